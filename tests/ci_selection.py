@@ -59,7 +59,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "simulation/test_ground_truth.py::test_the_interval_holds_the_truth_in_many_draws": 3,
     "simulation/test_simulated_runs.py::test_every_law_holds_in_many_worlds": 3,
 }
-"""Test → how many of its cases CI runs, evenly spaced, or their ids."""
+"""For each test, the number of evenly spaced cases that CI runs, or their ids."""
 
 TIMED = (
     "calibration/test_calibrate_attached.py",
@@ -96,7 +96,7 @@ TIMED = (
     "pipelines/test_told_nights.py",
     "traps/test_trap_19_secrets.py",
 )
-"""Beginnings of paths whose tests wait for real processes or servers by the clock, besides those that are marked ``lab``."""
+"""Path prefixes of tests that wait in real time for processes or servers, in addition to tests marked ``lab``."""
 
 
 def mark(items: Sequence[pytest.Item]) -> None:
@@ -118,6 +118,7 @@ def mark(items: Sequence[pytest.Item]) -> None:
 
 
 def _left_out(cases: Sequence[pytest.Item], sample: int | tuple[str, ...]) -> Iterator[pytest.Item]:
+    """Return the cases of a test that CI does not run."""
     if isinstance(sample, tuple):
         return (case for case in cases if case.callspec.id not in sample)
     kept = {number * len(cases) // sample for number in range(sample)}

@@ -19,15 +19,16 @@ from meshkit_chaos.cli import reduce_gc_frequency as collect_rarely
 from thoroughness import examples, thorough
 
 NO_SKIPS = "MESHKIT_CHAOS_NO_SKIPS"
-OF_OTHERS = "belongs to another program"  # a control group that others made is left alone: nothing that one could install helps
-os.environ["MESHKIT_CHAOS_MACHINE"] = "ignored"  # tests of real meshes keep each other busy, and expect verdicts all the same
+OF_OTHERS = "belongs to another program"  # a skip for another program's cgroup is allowed: no installation would help
+# Tests of real systems load the machine for each other, but still expect verdicts.
+os.environ["MESHKIT_CHAOS_MACHINE"] = "ignored"
 
 settings.register_profile("chaos", derandomize=True, deadline=None, max_examples=examples(100))
 settings.load_profile("chaos")
 
 
 if not thorough():
-    # Hypothesis would parse every module that is imported, to draw its constants too. It has no setting for that.
+    # Hypothesis would parse every imported module to use its constants as examples. It has no setting to turn that off.
     providers.is_local_module_file = lambda path: False
 
 
@@ -43,7 +44,7 @@ def golden(
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, object, object]:
-    """Workers take turns at each file, so that one compiles it and its imports, and the others find the bytecode."""
+    """Collect each file in one worker at a time, so that the first compiles it and the others reuse the bytecode."""
     if not isinstance(collector, pytest.Module):
         return (yield)
     with collector.path.open("rb") as file:
@@ -53,7 +54,7 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, o
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Before ``-m`` selects by the markers."""
+    """Add the ``nightly``, ``timed`` and ``golden`` markers before ``-m`` selects tests by marker."""
     ci_selection.mark(items)
     for item in items:
         if "golden" in getattr(item, "fixturenames", ()) or hasattr(getattr(item, "module", None), "check_golden"):
@@ -62,18 +63,18 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """Whatever collecting makes stays to the end: garbage collection need not look through it again and again."""
+    """Disable garbage collection during test collection, and freeze the objects created, which live until the end."""
     gc.disable()
     try:
         return (yield)
     finally:
         gc.freeze()
         gc.enable()
-        collect_rarely()  # as the command does
+        collect_rarely()  # as the CLI does
 
 
 def pytest_runtest_logfinish() -> None:
-    """A test's garbage is collected while it is young and cheap to find. What outlives the test is not looked at again."""
+    """Collect a test's garbage while it is young and cheap to find, and freeze the objects that outlive the test."""
     gc.collect(1)
     gc.freeze()
 

@@ -1,7 +1,7 @@
-"""A plugin, ``-p tests.costs``, that tells where the time of the tests went: by folder, and the dearest files.
+"""A pytest plugin (``-p tests.costs``) that reports test time by directory and for the most expensive files.
 
-Processor time is that of the worker and of every process that was waited for. Orphans, such as the members of a killed
-runner, and containers are missing from it.
+CPU time covers the worker and every process that was waited for. It excludes containers and orphans, such as the members of a
+killed runner.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _ROWS = 8
 
 @dataclass
 class Cost:
-    """Seconds that some tests took, their fixtures included."""
+    """The wall-clock and CPU seconds that a group of tests took, including fixtures."""
 
     tests: int = 0
     clock: float = 0.0
@@ -38,7 +38,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """The report of each phase carries its processor time out of the worker."""
+    """Attach the CPU time of each phase to its report, which carries it out of the worker."""
     report = yield
     before, item.stash[_USED] = item.stash[_USED], processor_used()
     report.processor = item.stash[_USED] - before

@@ -1,4 +1,4 @@
-"""Stop a command together with the process of its current run."""
+"""Helpers that send SIGSTOP to a command and to the process of its current run."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 
 def run_processes(command: int) -> list[int]:
-    """The children that a command has forked for runs. They have its command line."""
+    """Return the children that a command has forked for runs, identified by having the same command line."""
     own, found = Path(f"/proc/{command}/cmdline").read_bytes(), []
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):

@@ -18,16 +18,16 @@ T = TypeVar("T")
 
 
 def thorough() -> bool:
-    """Whether every example is to be tried."""
+    """Return whether all examples should be tried."""
     return os.environ.get(THOROUGH, "") not in {"", "sample"}
 
 
 def examples(all_of_them: int) -> int:
-    """The examples of a law that has so many."""
+    """Return how many of a property test's ``full_count`` examples to try at the current level of thoroughness."""
     one_in = 1 if thorough() else 4 if os.environ.get(THOROUGH) else 10
     return min(all_of_them, max(_LEAST, all_of_them // one_in))
 
 
 def some(cases: Iterable[T]) -> list[T]:
-    """Every third case of a table whose cases are dear and alike."""
+    """Return every third case of a table of similar, expensive cases, or all cases in a thorough run."""
     return list(cases)[:: 1 if thorough() else 3]

@@ -1,4 +1,4 @@
-"""Archives are unpacked by ``tar``: ``tarfile`` cannot do it safely before Python 3.11.4, and Debian 12 has 3.11.2."""
+"""Archive extraction with ``tar``. ``tarfile`` cannot extract safely before Python 3.11.4, and Debian 12 has 3.11.2."""
 
 from __future__ import annotations
 

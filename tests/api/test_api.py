@@ -14,7 +14,7 @@ from meshkit_chaos.cli.app import run as command
 
 
 def test_scenarios_are_loaded_without_running_them():
-    """Each has its id, faults and objectives."""
+    """Each loaded scenario has its id, faults and objectives."""
     killed, frozen = api.load_scenarios("real.yaml")
     assert (killed.id, killed.faults, killed.objectives, frozen.faults) == (
         "killed",
@@ -40,7 +40,7 @@ def test_a_run_agrees_with_the_command(file, verdict, code):
 
 
 def test_a_what_if_is_marked_and_not_stored():
-    """Stricter thresholds fail the recorded run."""
+    """Stricter thresholds fail the recorded run as a what-if, without changing its stored verdict."""
     passed = api.run(out="out")
     result = api.evaluate("out", file="strict.yaml")
     assert (result.verdict, result.data["what_if"], result.report) == ("fail", True, None)
@@ -114,7 +114,7 @@ def test_progress_is_logged_and_never_printed(caplog, capfd):
 
 @pytest.mark.parametrize(("file", "code"), [("chaos-scenarios.yaml", 0), ("strict.yaml", 1), (None, 2)])
 def test_the_gate_agrees_with_the_command(file, code):
-    """A pass opens it; a failure and a missing result do not."""
+    """The API and the command agree that a pass opens the gate, and that a failure or a missing result does not."""
     Path("chaos-gate.yaml").write_text(
         "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ['*']}]"
     )

@@ -14,7 +14,7 @@ BLOCKS = re.findall(r"```python\n(.*?)```", (Path(__file__).parents[2] / "docs/p
     ("number", "runner"), [(0, ()), (1, ("-m", "pytest", "--disable-plugin-autoload", "-p", "meshkit_chaos"))]
 )
 def test_the_example_passes(number, runner):
-    """It runs on the starter files, as the page says."""
+    """Each example runs on the starter files, as the manual says."""
     Path("test_example.py").write_text(BLOCKS[number])
     done = subprocess.run([sys.executable, *runner, "test_example.py"], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -53,7 +53,7 @@ def injected():
 
 
 def test_an_environment_serves_several_runs_and_is_then_removed():
-    """It is removed after an exception in the block, too."""
+    """An environment serves several runs, and is removed even if the block raises an exception."""
     with contextlib.suppress(ZeroDivisionError), api.start_environment("servers.yaml") as environment:
         assert environment.members == ("a", "b")
         for _ in range(2):

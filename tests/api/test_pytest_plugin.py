@@ -1,4 +1,4 @@
-"""The pytest plug-in, used by a pytest process of its own."""
+"""Tests for the pytest plug-in, run in a separate pytest process."""
 
 import subprocess
 import sys

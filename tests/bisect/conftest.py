@@ -14,7 +14,7 @@ for room in ("notify", "pipelines"):
 
 @pytest.fixture
 def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> MadeUpRepository:
-    """The tiny mesh at its good commit, as the working folder."""
+    """A repository of the tiny test system at its good commit, set as the working directory."""
     made = MadeUpRepository(tmp_path / "the mesh")
     monkeypatch.setenv("XDG_CACHE_HOME", str(made.home))
     monkeypatch.chdir(made.folder)

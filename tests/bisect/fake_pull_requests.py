@@ -1,4 +1,4 @@
-"""Pull requests of a GitHub repository and their comments, as its REST documentation has them. It refuses any other request."""
+"""A fake of GitHub's REST API for pull requests and their comments, as documented. It rejects any other request."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ TOKEN = "a-token-for-comments"
 
 @dataclass
 class FakePullRequests:
-    """``heads``: the commit of each open pull request, by its number."""
+    """A fake pull request API. ``heads`` maps the number of each open pull request to its head commit."""
 
     heads: dict[int, str]
     comments: list[dict[str, Any]] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Histories that exist only as numbers, with a planted culprit, and whole searches and comparisons in them."""
+"""Synthetic commit histories with a planted bad commit, and helpers that run whole searches and comparisons on them."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ KINDS = ("hangs", "slower", "moment", "noisy")
 SETTINGS = SearchSettings(window=Duration(WINDOW))
 
 Mesh = Callable[[int, InjectionPoint], ObjectiveResult | None]
-"""One run of a commit; None: it had no verdict."""
+"""A function that simulates one run of a commit. None means that the run had no verdict."""
 
 
 def line_of(count: int, *, reverts: dict[int, int] | None = None, parents: dict[int, list[int]] | None = None) -> CommitRange:
-    """A good commit and so many after it, each the child of the one before unless ``parents`` says otherwise."""
+    """Return a good commit and ``count`` later ones, in a straight line unless ``parents`` overrides it."""
     return CommitRange(
         [
             Commit(
@@ -42,23 +42,27 @@ def line_of(count: int, *, reverts: dict[int, int] | None = None, parents: dict[
 
 
 def measured(seconds: float, *, limit: int = LIMIT) -> ObjectiveResult:
+    """Return the result of an objective that took this many seconds, as sampled every 100 ms."""
     lo = int(seconds * SECOND) // ROUND * ROUND
     return ObjectiveResult(failed=lo >= limit, lo=lo, hi=lo + ROUND, limit=limit)
 
 
 @dataclass(frozen=True)
 class Planted:
+    """A commit history, the position of its bad commit, and a function that simulates runs."""
+
     history: CommitRange
     culprit: int
     mesh: Mesh
 
 
 def planted(kind: str, *, rate: float, seed: int) -> Planted:
-    """8 to 200 commits, one of which makes runs fail at this rate.
+    """Return a history of 8 to 200 commits, one of which makes runs fail at this rate.
 
-    ``hangs``: by chance, and the other runs are as quick as ever. ``slower``: all runs are slower, and some cross the limit.
-    ``moment``: in a part of the window, which a run hits to within 0.2 s. ``noisy``: as ``hangs``, but good commits fail in 2 %
-    of runs, too, and an innocent commit makes all runs 40 % slower. ``machine``: all commits fail alike, the good one too.
+    ``hangs``: runs fail at random, and the others are as fast as before. ``slower``: all runs are slower, and some exceed the
+    limit. ``moment``: runs fail in one part of the injection window, which they hit to within 0.2 s. ``noisy``: like ``hangs``,
+    but good commits also fail in 2 % of runs, and an innocent commit makes all runs 40 % slower. ``machine``: all commits fail
+    alike, including the good one.
     """
     chance = random.Random(f"{kind} {rate} {seed}")
     count = round(8 * (200 / 8) ** chance.random())
@@ -86,7 +90,7 @@ def searched(
     runs: int = 1000,
     after: CulpritSearch | None = None,
 ) -> tuple[CulpritSearch, SearchState]:
-    """Search to the end, or for so many runs. ``broken``: commits that do not build. ``after``: a search to go on with."""
+    """Search to the end, or for at most ``runs`` runs. ``broken`` commits do not build, and ``after`` is a search to resume."""
     trials = list(after.trials) if after else []
     builds: dict[int, str | None] = dict(after.builds) if after else {0: "good", history.bad: "bad"}
     while True:
@@ -116,9 +120,10 @@ def trial_of(result: ObjectiveResult | None) -> CommitTrial:
 
 
 def compared(*, factor: float, seed: int, scenarios: int = 1) -> tuple[BuildDifference, ...]:
-    """Two builds whose elections take 1 to 2 s, a second round in one run of twenty, on a machine that drifts.
+    """Compare two builds whose elections take 1 to 2 s, with a second round in one run of twenty, on a machine whose speed
+    drifts.
 
-    In the first scenario the head takes ``factor`` times as long.
+    In the first scenario, the head takes ``factor`` times as long.
     """
     chance, speed = random.Random(seed), 1.0
 

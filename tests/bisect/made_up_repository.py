@@ -1,7 +1,7 @@
-"""Real git repositories of a small mesh in C, and the tool as a process in them.
+"""Real git repositories of a small system written in C, with helpers that run the tool in them as a process.
 
-``python made_up_repository.py FOLDER [PERCENT]`` makes one to try things in: thirty commits after the tag ``good``,
-one of which makes so many percent of runs fail.
+``python made_up_repository.py FOLDER [PERCENT]`` creates one to experiment in. It has thirty commits after the tag ``good``,
+one of which makes PERCENT per cent of runs fail.
 """
 
 from __future__ import annotations
@@ -20,15 +20,17 @@ AUTHORS = ("李明", "Jürgen Weiß", "Ada Okafor")
 
 
 def silence(milliseconds: int) -> dict[str, str]:
+    """Return the header file that sets how long members wait before they elect a new leader."""
     return {"election.h": f"#define SILENCE_MS {milliseconds}\n"}
 
 
 def retries(*, percent: int, milliseconds: int = 1100) -> dict[str, str]:
+    """Return the header file that delays ``percent`` per cent of elections by a retry."""
     return {"retries.h": f"#define RETRY_PERCENT {percent}\n#define RETRY_MS {milliseconds}\n"}
 
 
 class MadeUpRepository:
-    """Its first commit has the tag ``good``. All that the tool keeps for its user lies in ``home``, beside it."""
+    """A test repository whose first commit has the tag ``good``. The tool's per-user files go to ``home``, next to it."""
 
     def __init__(self, folder: Path, *, like: Path = TINY_MESH, files: Mapping[str, str] | None = None) -> None:
         self.folder, self.home, self._made = folder, folder.parent / "home", 0
@@ -62,7 +64,7 @@ class MadeUpRepository:
         return self.commit(subject, {name: text.replace(old, new)})
 
     def harmless(self, count: int) -> list[str]:
-        """Commits that change the binary, and not what it does."""
+        """Add commits that change the binary but not its behaviour."""
         return [self.commit(f"Version {self._made}", {"version.h": f"#define VERSION {self._made}\n"}) for _ in range(count)]
 
     def start(self, *words: str, **variables: str) -> subprocess.Popen[str]:
@@ -79,7 +81,7 @@ class MadeUpRepository:
         )
 
     def tool(self, *words: str, code: int = 0, **variables: str) -> tuple[str, str]:
-        """What it printed, and what it said."""
+        """Run meshkit-chaos, assert its exit code, and return its stdout and stderr."""
         with self.start(*words, **variables) as process:
             try:
                 printed, said = process.communicate()

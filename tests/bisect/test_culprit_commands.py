@@ -1,4 +1,4 @@
-"""``bisect`` and ``compare`` on real repositories: what is built, which documents count, what is refused."""
+"""Tests for ``bisect`` and ``compare`` on real repositories: what is built, which YAML files apply, and what is rejected."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ OPTIONS = CommitOptions(
 def test_each_commit_is_built_once_from_its_own_clean_source(
     repository: MadeUpRepository, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """With the documents of the bad commit. What the user has not committed is neither used nor touched."""
+    """Every build uses the bad commit's YAML files. Uncommitted changes are neither used nor touched."""
     broken = repository.commit("Half a thought", {"version.h": "#error not yet\n"})
     repository.harmless(1)
     repository.edit("Ask more", "chaos-scenarios.yaml", "900ms", "800ms")
@@ -54,7 +54,7 @@ def test_each_commit_is_built_once_from_its_own_clean_source(
 
 
 def test_merges_and_reverts_are_read_from_git(repository: MadeUpRepository) -> None:
-    """Also a branch that began before the good commit."""
+    """Reverts and merges are recognised, including a branch that started before the good commit."""
     repository.git("switch", "--quiet", "--create", "side")
     side = repository.commit("Wait longer", silence(400))
     repository.git("switch", "--quiet", "main")
@@ -70,7 +70,7 @@ def test_merges_and_reverts_are_read_from_git(repository: MadeUpRepository) -> N
 
 
 def test_a_changed_scenario_is_told_and_no_source_is_blamed(repository: MadeUpRepository, capsys: Said) -> None:
-    """The subject of a commit stays text on the page."""
+    """If only the scenario changed, bisect says so without a run. The commit subject is escaped in the HTML report."""
     repository.edit("<script>Ask more", "chaos-scenarios.yaml", "900ms", "500ms")
     assert run(["bisect", "--good", "good", "--allow-commands", "--format", "json"]) == 0
     result = json.loads(capsys.readouterr().out)
@@ -95,7 +95,7 @@ def test_a_changed_scenario_is_told_and_no_source_is_blamed(repository: MadeUpRe
     ],
 )
 def test_what_cannot_be_searched_is_told(repository: MadeUpRepository, capsys: Said, words: str, code: int, told: str) -> None:
-    """With what to do about it, and no result."""
+    """An impossible search prints what to do and writes no result."""
     repository.commit("Half a thought", {"version.h": "#error not yet\n"})
     assert run(words.split()) == code
     assert told in capsys.readouterr().err
@@ -114,7 +114,7 @@ def test_what_cannot_be_searched_is_told(repository: MadeUpRepository, capsys: S
 def test_the_table_of_modules_picks_what_is_compared(
     repository: MadeUpRepository, changed: str, table: str, code: int, told: str
 ) -> None:
-    """A path that it does not know picks everything. Whatever comes of it stands in the text for the pull request."""
+    """A path that the table does not list selects every scenario. Any outcome is written to the pull request text."""
     repository.commit("A change", {changed: "#error not yet\n"})
     Path("chaos-modules.yaml").write_bytes(table.encode())
     assert run(["compare", "good", "HEAD", "--changed", "--allow-commands"]) == code
@@ -123,7 +123,7 @@ def test_the_table_of_modules_picks_what_is_compared(
 
 @pytest.mark.parametrize("remote", ["shared", pytest.param("git:.#chaos-bisect", marks=pytest.mark.slow)])
 def test_machines_share_their_trials(repository: MadeUpRepository, remote: str) -> None:
-    """In any order; those of another question stay apart."""
+    """Trials synchronise in any order, and those of a different search stay separate."""
     logs = [TrialStore(Path(name), question=name == "other", commits={"c1"}) for name in ("first", "second", "other")]
     for number, log in enumerate(logs):
         log.add(structs.replace(trial_of(measured(1)), id=str(number), commit="c1"))
@@ -136,7 +136,7 @@ def test_machines_share_their_trials(repository: MadeUpRepository, remote: str) 
 
 @pytest.mark.slow
 def test_a_folder_of_results_takes_one_command_at_a_time(repository: MadeUpRepository) -> None:
-    """The second one leaves the worktrees of the first alone."""
+    """A second command is rejected and leaves the first one's worktrees alone."""
     repository.harmless(1)
     source = SourceRepository.discover(repository.folder)
     with (
@@ -149,7 +149,7 @@ def test_a_folder_of_results_takes_one_command_at_a_time(repository: MadeUpRepos
 
 @pytest.mark.slow
 def test_an_interrupted_search_says_what_it_knows_and_another_machine_takes_over(repository: MadeUpRepository) -> None:
-    """A signal ends it like a budget does."""
+    """A signal ends the search like an exhausted budget, and its shared trials can be reused elsewhere."""
     repository.commit("Wait longer", silence(1400))
     repository.harmless(5)
     words = ("bisect", "--good", "good", "--share", "../exchange")
@@ -164,7 +164,7 @@ def test_an_interrupted_search_says_what_it_knows_and_another_machine_takes_over
 
 
 def test_the_manual_has_commands_and_a_table_that_are_taken() -> None:
-    """Every command line of its page is parsed, and its table of modules is read."""
+    """Every command line in the bisect guide parses, and so does its module table."""
     page = (Path(__file__).parents[2] / "docs" / "bisect.md").read_text(encoding="utf-8")
     lines = re.findall(r"meshkit-chaos (bisect|compare|comment) (.*)", page)
     assert len(lines) >= 5
@@ -176,7 +176,7 @@ def test_the_manual_has_commands_and_a_table_that_are_taken() -> None:
 
 @pytest.mark.slow
 def test_a_commit_whose_mesh_does_not_start_ends_no_search(repository: MadeUpRepository) -> None:
-    """Its run has no verdict, and says why."""
+    """The run of such a commit has no verdict and records the reason."""
     repository.edit("One more argument", "mesh.c", "count != 4", "count != 5")
     result = repository.result("bisect", "--good", "good", "--runs", "1", code=2)
     assert "could not be deployed" in result["tried"][-1]["problem"]

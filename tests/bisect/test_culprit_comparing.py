@@ -1,4 +1,4 @@
-"""What is said of two builds, and how often that is wrong."""
+"""Tests for the comparison of two builds: its conclusions and its error rates."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def difference(base: Runs, head: Runs) -> BuildDifference:
     ],
 )
 def test_a_difference_is_told_with_its_bounds(base: Runs, head: Runs, verdict: str, sentence: str) -> None:
-    """Want of evidence is never a pass."""
+    """Each outcome has its description and verdict, and a lack of evidence is never a pass."""
     found = difference(base, head)
     assert sentence in found.sentence
     assert summarize_differences([found])[0] == verdict
@@ -48,7 +48,7 @@ def test_a_difference_is_told_with_its_bounds(base: Runs, head: Runs, verdict: s
 
 @pytest.mark.parametrize("scenarios", [1, pytest.param(5, marks=pytest.mark.slow)])
 def test_equal_builds_are_seldom_called_different_and_a_doubling_is_found(scenarios: int) -> None:
-    """In a thousand comparisons with the default number of runs, however many scenarios each has."""
+    """Both rates hold over a thousand comparisons with the default number of runs, for any number of scenarios."""
     seeds = range(examples(1000))
     claimed = sum(any(one.kind != "same" for one in compared(factor=1, seed=seed, scenarios=scenarios)) for seed in seeds)
     found = sum(compared(factor=2, seed=seed, scenarios=scenarios)[0].kind == "slower" for seed in seeds)
@@ -58,7 +58,7 @@ def test_equal_builds_are_seldom_called_different_and_a_doubling_is_found(scenar
 
 @pytest.mark.slow
 def test_slower_is_said_exactly_where_scipy_rejects() -> None:
-    """For exact times the bounds are those of the signed-rank test."""
+    """For exact times, a build is called slower exactly when SciPy's signed-rank test is significant."""
     stats, chance = pytest.importorskip("scipy.stats"), random.Random(1)
     for _ in range(200):
         base, head = ([int(chance.gauss(mean, 1) * SECOND) for _ in range(12)] for mean in (10, 11))
@@ -71,7 +71,9 @@ def test_slower_is_said_exactly_where_scipy_rejects() -> None:
     [(95, 105, "pass", True), (20, 300, "pass", False), (150, 160, "pass", False), (95, 105, "invalid", False)],
 )
 def test_a_time_too_close_to_call_still_counts_as_a_time(lo: int, hi: int, around: str, kept: bool) -> None:
-    """One with gaps does not, nor a failure that a busy machine excuses, nor one of an invalid run."""
+    """An inconclusive time still counts, unless it has gaps, is a failure excused by a busy machine, or is
+    from an invalid run.
+    """
     time = Measurement(lo=lo, hi=hi, limit=100, resolution=10, window=(0, 400))
     findings = (
         Finding(about="objective", id="leader", verdict="inconclusive", sentence="", measured=time),

@@ -1,4 +1,4 @@
-"""Repositories as they grow: old branches, builds that change, submodules, work that is not committed."""
+"""Tests for repositories with old branches, changing builds, submodules and uncommitted work."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ OPTIONS = CommitOptions(
     file=Path("chaos-scenarios.yaml"), environment=None, source=None, variables={}, out=Path("out"), allow_commands=True
 )
 OLD_BRANCH = line_of(10, parents={1: [-5], 7: [0, 6]})
-"""Commits 1 to 6 are of a branch that began before the good commit; 7 merges it."""
+"""A history whose commits 1 to 6 are on a branch that started before the good commit, and commit 7 merges it."""
 
 
 @pytest.mark.parametrize(("culprit", "inherited"), [(9, range(1, 7)), (4, ()), (7, ()), (1, ())])
 def test_an_old_branch_is_not_blamed_for_a_fix_that_it_lacks(culprit: int, inherited: range) -> None:
-    """It is still searched where its merge brought the failure. Its first commit is named with a doubt."""
+    """The branch is still searched if its merge brought the failure. If its first commit is blamed, a note adds a caveat."""
     search, state = searched(OLD_BRANCH, lambda commit, _: measured(8 if commit >= culprit or commit in inherited else 1))
     assert (state.outcome, state.suspects and state.suspects.commits, state.steps) == ("found", 1 << culprit, ())
     assert any("--good c-5" in one for one in collect_search_notes(search, state)) is (culprit == 1)
@@ -32,7 +32,7 @@ def test_an_old_branch_is_not_blamed_for_a_fix_that_it_lacks(culprit: int, inher
 
 @pytest.mark.slow
 def test_each_commit_is_built_as_it_says_itself(repository: MadeUpRepository) -> None:
-    """A flag of the compiler can be the culprit, and an old commit lacks the files that a new command names."""
+    """A compiler flag can be the cause, and an old commit lacks the files that a newer build command names."""
     flag = repository.edit("Optimise", "mesh.yaml", "[cc,", "[cc, -O1,")
     unreadable = repository.edit("A slip", "mesh.yaml", "kind: process", "kind: [")
     repository.git("revert", "--no-edit", unreadable)
@@ -46,7 +46,7 @@ def test_each_commit_is_built_as_it_says_itself(repository: MadeUpRepository) ->
 
 @pytest.mark.slow
 def test_a_folder_that_a_commit_lacks_is_named(repository: MadeUpRepository, capsys: Said) -> None:
-    """It is not the compiler that is missing."""
+    """The error names the missing directory instead of suggesting that the compiler is missing."""
     Path("service").mkdir()
     repository.git("mv", *repository.git("ls-files").split(), "service")
     repository.git("commit", "--message", "Move")
@@ -55,7 +55,9 @@ def test_a_folder_that_a_commit_lacks_is_named(repository: MadeUpRepository, cap
 
 
 def test_submodules_come_from_the_checkout(repository: MadeUpRepository, tmp_path: Path) -> None:
-    """At the commit that was pinned then, and without their server: a CI job has given up its credentials by now."""
+    """A submodule is checked out at its pinned commit without its server, because a CI job no longer has
+    credentials by then.
+    """
     library = MadeUpRepository(tmp_path / "library")
     library.commit("Wait longer", silence(400))
     repository.git("-c", "protocol.file.allow=always", "submodule", "add", "--quiet", "../library", "third party")
@@ -70,7 +72,7 @@ def test_submodules_come_from_the_checkout(repository: MadeUpRepository, tmp_pat
 
 @pytest.mark.slow
 def test_a_comparison_says_what_is_not_the_change(repository: MadeUpRepository, capsys: Said) -> None:
-    """What the base gained since, and what is not committed. Its own folder stays out of `git status`."""
+    """Compare notes newer base commits and uncommitted changes, and its own directory stays out of `git status`."""
     fork = repository.head
     repository.commit("Notes", {"NOTES": "on main"})
     repository.git("switch", "--quiet", "--create", "change", fork)
@@ -85,13 +87,13 @@ def test_a_comparison_says_what_is_not_the_change(repository: MadeUpRepository, 
 
 @pytest.mark.parametrize(("modules", "code"), [("[leadership]", 0), ("[leadershp]", 4), ("leadership", 4)])
 def test_lint_knows_the_table_of_modules(repository: MadeUpRepository, modules: str, code: int) -> None:
-    """So `lint *.yaml` works beside it, also where a path is called like a key of another document."""
+    """`lint *.yaml` recognises the module table, even if a path in it is named like a key of another file type."""
     (repository.folder / "chaos-modules.yaml").write_text(f"src/: {modules}\nrequirements: []\n")
     assert run(["lint", "chaos-modules.yaml"]) == code
 
 
 def test_the_address_of_the_history_is_not_printed(repository: MadeUpRepository, capsys: Said) -> None:
-    """It may hold a password."""
+    """The history's location is not printed, because it may contain a password."""
     place = str(repository.home / "hunter2")
     with open_history(place, make=True):
         assert run(["bisect", "--history", place]) == 0

@@ -1,4 +1,4 @@
-"""The jobs that ``pipelines init --bisect --compare`` writes: what they may do, and their scripts on a real mesh."""
+"""Tests the jobs from ``pipelines init --bisect --compare``: their permissions, and their scripts on a real system."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def jobs_of(file: Path) -> dict[str, Any]:
 
 
 def step(file: Path, name: str, variables: dict[str, str], *, code: int = 0) -> str:
-    """Run the script of a step here; what it said."""
+    """Run a step's script in the current directory and return its output."""
     steps = (one for job in jobs_of(file).values() for one in job.get("steps", ()))
     found = next(one for one in steps if name in (one.get("name"), one.get("displayName")))
     given = {**os.environ, "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}", **variables}
@@ -57,7 +57,7 @@ def step(file: Path, name: str, variables: dict[str, str], *, code: int = 0) -> 
 
 
 def test_whoever_builds_can_write_nothing(written: MadeUpRepository) -> None:
-    """And whoever comments runs nothing of a pull request. Runners of one's own take no fork."""
+    """Build jobs are read-only, the comment job runs no pull request code, and self-hosted runners take no forks."""
     compare, bisect = jobs_of(GITHUB / "chaos-compare.yml")["compare"], jobs_of(GITHUB / "chaos-nightly.yml")["bisect"]
     assert compare["permissions"] == bisect["permissions"] == {"contents": "read"}
     assert not any(word in json.dumps([compare, jobs_of(AZURE / "chaos-compare.yml")]).lower() for word in ("secret", "token"))
@@ -69,7 +69,7 @@ def test_whoever_builds_can_write_nothing(written: MadeUpRepository) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("checker", ["actionlint", "zizmor", "GitHub schema", "Azure schema"])
 def test_the_checkers_of_the_platforms_accept_them(written: MadeUpRepository, checker: str, tmp_path: Path) -> None:
-    """With a label that actionlint knows."""
+    """The generated files pass every linter, once the runner label is one that actionlint knows."""
     files = {
         str(path): path.read_text().replace("runs-on: lab", "runs-on: self-hosted")
         for folder in (GITHUB, AZURE)
@@ -80,7 +80,7 @@ def test_the_checkers_of_the_platforms_accept_them(written: MadeUpRepository, ch
 
 
 def night(repository: MadeUpRepository, variables: dict[str, str], *, code: int) -> None:
-    """Build, run and tell, again if the machine was too busy for a verdict."""
+    """Build, run and notify. The run is repeated if the machine was too busy for a verdict."""
     repository.tool("native", "build", "--env", "mesh.yaml")
     for _ in range(20):
         shutil.rmtree("night", ignore_errors=True)
@@ -95,7 +95,7 @@ def night(repository: MadeUpRepository, variables: dict[str, str], *, code: int)
 
 @pytest.mark.slow
 def test_a_red_night_ends_as_one_comment_on_its_ticket(written: MadeUpRepository) -> None:
-    """Range and moment come from history. The scripts of Azure then find the same search, and say nothing twice."""
+    """The range and injection offset come from the history. The Azure scripts then reuse the search and post no duplicate."""
     github = FakeGitHub(token=TOKEN)
     with served(github) as url:
         variables = {"GITHUB_API_URL": url, "GITHUB_REPOSITORY": "acme/mesh", "GITHUB_TOKEN": TOKEN, "LINK": f"{url}/runs/1"}
@@ -123,7 +123,7 @@ def test_a_red_night_ends_as_one_comment_on_its_ticket(written: MadeUpRepository
 
 @pytest.mark.slow
 def test_a_pull_request_that_breaks_a_promise_is_red_and_is_told_so(written: MadeUpRepository) -> None:
-    """From two real builds to the summary of the check and the comment."""
+    """Two real builds are compared, and the failure appears in the check summary and in a comment."""
     github = FakePullRequests({7: written.commit("Wait longer", silence(1400))})
     step(GITHUB / "chaos-compare.yml", "Compare with the base", {}, code=1)
     step(GITHUB / "chaos-compare.yml", "Show the result", {"GITHUB_STEP_SUMMARY": "summary.md"})

@@ -1,4 +1,4 @@
-"""The comment on a pull request."""
+"""Tests for the comment on a pull request."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def comment(text: str, *, head: str = "head-18", rows: int = 1) -> int:
 
 
 def test_there_is_one_comment_and_it_is_renewed(github: FakePullRequests) -> None:
-    """Behind pages of others that copy its marker; a result of an older push changes nothing."""
+    """Our comment is found behind pages of others that copy its marker, and the result of an older push changes nothing."""
     for _ in range(16):
         github.write(18, MARKER, by="mona")
     assert [comment("first"), comment("second"), comment("late", head="older")] == [0, 0, 0]
@@ -52,13 +52,13 @@ def test_there_is_one_comment_and_it_is_renewed(github: FakePullRequests) -> Non
 
 
 def test_a_result_is_only_text(github: FakePullRequests) -> None:
-    """It mentions nobody, links to nothing, and fits into a comment."""
+    """The comment has no mentions or links from the result, and fits GitHub's size limit."""
     assert comment("@mona <img> [x](y)\n" + "@" * 500, rows=200) == 0
     assert not any(markup in github.comments[0]["body"] for markup in ("@mona", "<img", "[x]("))
 
 
 def test_a_comment_that_does_not_arrive_is_no_success(github: FakePullRequests, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nor is a file that is no result."""
+    """A rejected comment and an invalid result file both fail the command."""
     monkeypatch.setenv("GITHUB_TOKEN", "another-token")
     assert comment("first") == 2
     Path("compare.json").write_text('{"document": "compare"}')
@@ -68,6 +68,6 @@ def test_a_comment_that_does_not_arrive_is_no_success(github: FakePullRequests, 
 
 @pytest.mark.parametrize("answer", [{}, {"message": "queued"}, [], "<html>Sign in</html>"])
 def test_a_status_201_without_a_comment_is_no_success(github, monkeypatch, answer):
-    """A proxy may answer in GitHub's place."""
+    """A 201 response without a comment is a failure, because a proxy may have responded instead of GitHub."""
     monkeypatch.setattr(github, "write", lambda *_, **__: answer)
     assert comment("lost") == 2

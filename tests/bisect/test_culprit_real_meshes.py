@@ -1,4 +1,7 @@
-"""Real commits, compilers and processes. ``MESHKIT_CHAOS_BISECTIONS=all`` adds twelve searches, about half an hour."""
+"""Bisects real commits with real compilers and processes.
+
+``MESHKIT_CHAOS_BISECTIONS=all`` adds twelve searches, which take about half an hour.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ def suspects(result: Any) -> tuple[str, list[str]]:
 
 
 def processes_of(repository: MadeUpRepository) -> list[int]:
-    """Whatever works in this test's folder: the tool, its helpers, compilers and members."""
+    """Return the pids of all processes in this test's directory: the tool, its helpers, compilers and members."""
     found = []
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
@@ -53,7 +56,10 @@ def assert_nothing_is_left(repository: MadeUpRepository) -> None:
 
 
 def test_a_search_that_is_killed_again_and_again_comes_to_its_end(repository: MadeUpRepository) -> None:
-    """No trial is lost and nothing is left. Every third time its sweeper and watchdog die with it: the next one cleans up."""
+    """No trial is lost and nothing is left behind.
+
+    Every third kill includes the sweeper and watchdog, so the next start cleans up.
+    """
     repository.edit("A slow build", "mesh.yaml", "[cc, -o, mesh, mesh.c]", "[sh, -c, 'sleep 0.5; cc -o mesh mesh.c']")
     repository.harmless(2)
     culprit = repository.commit("Wait longer", silence(1400))
@@ -89,7 +95,7 @@ def flaky(percent: int, seed: int) -> Any:
 
 
 def tangled(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
-    """A mistake that was reverted, commits that do not build, and the culprit on a branch."""
+    """Build a history with a reverted mistake, commits that do not build, and the bad commit on a branch."""
     made = MadeUpRepository(folder)
     mistake = made.commit("Wait longer", silence(1400))
     made.harmless(5)
@@ -128,7 +134,7 @@ int main(int count, char **words) {
 
 
 def etcd(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
-    """Real etcd, behind a launcher that has the election time compiled in."""
+    """Build a history of real etcd, behind a launcher with the election timeout compiled in."""
     made = MadeUpRepository(folder, like=PACKS / "etcd", files={"launch.c": LAUNCHER})
     binaries = 'binaries:\n  launch: {path: launch, build: [cc, -o, launch, launch.c]}\ncommand:\n  - "${binary.launch}"\n'
     made.edit("Start etcd by a launcher", "etcd.yaml", "command:\n", binaries)
@@ -140,7 +146,7 @@ def etcd(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
 
 
 def stand_in(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
-    """The stand-in of MeshKit, a script, takes over from others when they last saw a node."""
+    """Build a history of the MeshKit stand-in script, whose bad commit trusts when other nodes last saw a node."""
     made, node = MadeUpRepository(folder, like=PACKS / "meshkit"), "meshkit_stand_in.py"
     old = 'command: ["${var.python}", "${environment.dir}/meshkit_stand_in.py"]'
     new = f'binaries:\n  node: {{path: {node}, native: any}}\ncommand: ["${{binary.node}}"]'
@@ -158,7 +164,7 @@ def stand_in(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
 
 
 def smallest(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
-    """The documents lie outside the repository, which ``--source`` names."""
+    """Build a minimal history whose YAML files are outside the repository, which ``--source`` names."""
     made = MadeUpRepository(folder)
     culprit = made.commit("Wait longer", silence(1400))
     shutil.copy(folder / "chaos-scenarios.yaml", folder.parent)
@@ -179,7 +185,7 @@ MORE = [
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("plant", [smallest, *(MORE if os.environ.get("MESHKIT_CHAOS_BISECTIONS") == "all" else [])])
 def test_the_planted_commit_is_found(plant: Any, tmp_path: Path) -> None:
-    """With its author's name as git has it, and a command that shows it again."""
+    """The result names the bad commit and its author as git has them, and gives a command that reproduces the failure."""
     repository, culprit, words = plant(tmp_path / "mesh")
     result = repository.result(*BISECT, *words)
     assert suspects(result) == ("found", [culprit])

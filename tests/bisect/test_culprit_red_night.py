@@ -1,4 +1,4 @@
-"""Which range, objective and moments a search takes from history."""
+"""Tests for the commit range, objective and injection offsets that a search takes from the history."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ def night(number: int, sign: str, commit: str, branch: str) -> PastScenario:
 
 
 def after(signs: str, *, commits: str = "", branches: str = "") -> RecordedFailure:
-    """A sign for each night, oldest first. Its commit is its number unless ``commits`` has a letter for it."""
+    """Return the failure that is recorded after these nightly runs, given as one character each, oldest first.
+
+    A run's commit is its number, unless ``commits`` has a letter for it.
+    """
     nights = [night(at, sign, commits[at : at + 1] or str(at), branches[at : at + 1]) for at, sign in enumerate(signs)]
     return find_recorded_failures(MemoryHistory(scenarios=nights), scenarios=["killed"], environment_class="lab", branch=None)[
         0
@@ -54,19 +57,19 @@ def after(signs: str, *, commits: str = "", branches: str = "") -> RecordedFailu
     ],
 )
 def test_the_range_is_from_the_last_pass_to_the_first_failure(signs: str, expected: tuple[str, str, bool]) -> None:
-    """Only the first failure is new."""
+    """The range runs from the last pass to the first failure, and only the first failure counts as new."""
     found = after(signs)
     assert (found.good, found.bad, found.first) == expected
 
 
 def test_a_lasting_change_counts_for_more_than_a_lucky_pass() -> None:
-    """As on the scenario's page. The moments are those of failures."""
+    """The range follows the lasting change, as on the scenario page, and the injection offsets come from failed runs."""
     found = after("." * 30 + "xxxxxx.xxxxx.x")
     assert int(found.good) <= 29 < int(found.bad) < 36
     assert (found.objective, found.aims[0]) == ("leader", InjectionPoint(seed=int(found.bad), moment=int(found.bad) * 10))
 
 
 def test_a_commit_that_also_failed_is_not_good_and_neither_is_one_of_another_branch() -> None:
-    """The search begins before them."""
+    """The search starts before a commit that also failed, and before a commit of another branch."""
     assert after("...x", commits="abcc").good == "b"
     assert after("...x", branches="mmfm").good == "1"

@@ -1,4 +1,4 @@
-"""Whole searches in histories that exist only as numbers: the planted commit is found, and odd cases are told as they are."""
+"""Tests whole searches on synthetic histories: the planted commit is found, and unusual cases are reported accurately."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshkit_chaos.bisect.search_report import collect_search_notes, describe_ou
 
 
 def taking(seconds: Callable[[int], float]) -> Mesh:
-    """The limit is 3 s."""
+    """Return a simulated system that takes ``seconds(commit)`` with some noise, against a limit of 3 s."""
     chance = random.Random(1)
     return lambda commit, aim: measured(seconds(commit) * chance.lognormvariate(0, 0.05))
 
@@ -36,7 +36,7 @@ def told(search: CulpritSearch, state: SearchState) -> str:
 
 @pytest.mark.parametrize(("count", "culprit"), [(1, 1), (2, 1), (2, 2), (30, 1), (30, 17), (30, 30), (2000, 1234)])
 def test_a_failure_that_always_comes_is_found_wherever_it_began(count: int, culprit: int) -> None:
-    """With few builds, and with nothing else to remark."""
+    """A failure that always occurs is found with few builds and without any notes."""
     search, state = searched(line_of(count), broken_from(culprit))
     assert named(state) == ("found", [culprit])
     assert len(search.builds) <= count.bit_length() + 4
@@ -46,14 +46,14 @@ def test_a_failure_that_always_comes_is_found_wherever_it_began(count: int, culp
 @pytest.mark.slow
 @pytest.mark.parametrize("rate", [1, 0.5, 0.2])
 def test_answers_given_with_95_percent_are_right_that_often(rate: float) -> None:
-    """Of a hundred histories of all kinds; bench/culprit_rates.py has thousands."""
+    """At least 95 of a hundred histories of all kinds get the right answer. bench/culprit_rates.py runs thousands."""
     worlds = [planted(kind, rate=rate, seed=seed) for kind in KINDS for seed in range(25)]
     assert sum(named(searched(one.history, one.mesh)[1]) == ("found", [one.culprit]) for one in worlds) >= 95
 
 
 @pytest.mark.slow
 def test_times_and_moments_save_runs() -> None:
-    """A rare failure takes far fewer runs where passes are slower, too, or where it comes at a certain moment."""
+    """A rare failure needs far fewer runs if passes are slower too, or if it occurs at a specific injection offset."""
 
     def runs(kind: str) -> int:
         worlds = [planted(kind, rate=0.2, seed=seed) for seed in range(30)]
@@ -63,7 +63,7 @@ def test_times_and_moments_save_runs() -> None:
 
 
 def test_it_strikes_where_it_is_known_to_have_failed() -> None:
-    """Of two moments from history, the one that fails today gets all further runs."""
+    """Of two injection offsets from the history, the one that still fails gets all further runs."""
     stale, sore = InjectionPoint(seed=5, moment=1234), InjectionPoint(seed=6, moment=4321)
     settings = replace(SETTINGS, aims=(stale, sore))
     search, state = searched(
@@ -74,7 +74,7 @@ def test_it_strikes_where_it_is_known_to_have_failed() -> None:
 
 
 def test_a_budget_that_ends_leaves_the_culprit_among_what_remains() -> None:
-    """And a machine of half the speed goes on with it, without taking its own slowness for a second step."""
+    """The bad commit stays a suspect, and a machine of half the speed resumes without seeing a second regression."""
     first, state = searched(line_of(60), broken_from(41), runs=8)
     assert state.outcome == "unfinished"
     assert 41 in named(state)[1]
@@ -85,7 +85,7 @@ def test_a_budget_that_ends_leaves_the_culprit_among_what_remains() -> None:
 
 
 def test_commits_that_do_not_build_are_not_cleared(golden) -> None:
-    """The answer is all of them and the one that builds again; elsewhere in the range they do no harm."""
+    """Unbuildable commits next to the change stay suspects with the next buildable one. Elsewhere they do no harm."""
     search, state = searched(line_of(20), broken_from(9), broken={8, 9})
     assert named(state) == ("one-of", [8, 9, 10])
     assert told(search, state) == golden
@@ -93,7 +93,7 @@ def test_commits_that_do_not_build_are_not_cleared(golden) -> None:
 
 
 def test_a_run_without_a_verdict_is_no_pass(golden) -> None:
-    """A commit whose mesh never starts is left out like one that does not build."""
+    """A commit whose system never starts is skipped like one that does not build."""
     mesh = broken_from(9)
     search, state = searched(line_of(20), lambda commit, aim: None if commit == 9 else mesh(commit, aim))
     assert named(state) == ("one-of", [9, 10])
@@ -102,7 +102,7 @@ def test_a_run_without_a_verdict_is_no_pass(golden) -> None:
 
 @pytest.mark.parametrize("first", range(1, 8))
 def test_a_busy_spell_costs_no_commit_its_place(first: int) -> None:
-    """A dozen runs in a row without a verdict are the machine's doing, whenever they come."""
+    """A dozen consecutive runs without a verdict are attributed to the machine, whenever they occur."""
     mesh, number = broken_from(9), itertools.count()
     search, state = searched(line_of(20), lambda commit, aim: None if first <= next(number) < first + 12 else mesh(commit, aim))
     assert (named(state), search.undecidable) == (("found", [9]), 0)
@@ -110,7 +110,7 @@ def test_a_busy_spell_costs_no_commit_its_place(first: int) -> None:
 
 @pytest.mark.parametrize(("culprit", "remark"), [(5, "was merged by c7"), (7, "This commit is a merge, and neither parent")])
 def test_branches_are_searched_too(culprit: int, remark: str) -> None:
-    """A commit of a merged branch is named itself, and a merge only if both of its sides pass."""
+    """A commit on a merged branch is named directly, and a merge is named only if both its parents pass."""
     history = line_of(10, parents={4: [1], 7: [3, 6]})
     search, state = searched(history, taking(lambda commit: 6 if history.contains(commit, culprit) else 1))
     assert named(state) == ("found", [culprit])
@@ -119,7 +119,7 @@ def test_branches_are_searched_too(culprit: int, remark: str) -> None:
 
 @pytest.mark.parametrize(("mistake", "revert"), [(1, 24), (4, 20), (10, 14), (2, 26)])
 def test_a_failure_that_was_reverted_does_not_mislead(mistake: int, revert: int) -> None:
-    """The commit that is named is the one which the bad build still has."""
+    """The search names the regression that the bad build still has, not an earlier one that was reverted."""
     mesh = taking(lambda commit: 6 if mistake <= commit < revert or commit >= 27 else 1)
     search, state = searched(line_of(30, reverts={revert: mistake}), mesh)
     assert named(state) == ("found", [27])
@@ -127,13 +127,13 @@ def test_a_failure_that_was_reverted_does_not_mislead(mistake: int, revert: int)
 
 
 def test_a_revert_can_be_the_culprit(golden) -> None:
-    """Then it says what was taken back."""
+    """If a revert is the bad commit, the result says which commit it reverted."""
     assert told(*searched(line_of(12, reverts={9: 3}), broken_from(9))) == golden
 
 
 @pytest.mark.parametrize(("times", "culprit", "step"), [((1, 2.2, 4), 20, 8), ((1.5, 2.1, 4), 20, 8), ((1, 4, 9), 8, 20)])
 def test_a_regression_in_two_steps_names_both(times: tuple[float, ...], culprit: int, step: int, golden) -> None:
-    """The culprit is the one with which the limit was crossed."""
+    """Both steps are reported, and the bad commit is the one that crossed the limit."""
     search, state = searched(line_of(30), taking(lambda commit: times[(commit >= 8) + (commit >= 20)]))
     assert named(state) == ("found", [culprit])
     assert told(search, state) == golden
@@ -141,7 +141,7 @@ def test_a_regression_in_two_steps_names_both(times: tuple[float, ...], culprit:
 
 @pytest.mark.parametrize("rate", [1, 0.5])
 def test_no_commit_is_blamed_for_the_machine(rate: float, golden) -> None:
-    """Where every build fails equally often, that is the answer."""
+    """If every build fails equally often, the outcome says that the good commit fails too."""
     chance = random.Random(1)
     search, state = searched(line_of(30), taking(lambda commit: 6 if chance.random() < rate else 1))
     assert named(state) == ("good-fails-too", [])
@@ -149,13 +149,13 @@ def test_no_commit_is_blamed_for_the_machine(rate: float, golden) -> None:
 
 
 def test_a_bad_build_that_passes_is_given_up() -> None:
-    """After runs at as many different moments, and with nothing else built."""
+    """The search gives up after the maximum number of runs at different offsets, without building other commits."""
     search, state = searched(line_of(30), taking(lambda commit: 1))
     assert named(state) == ("not-reproduced", [])
     assert (len({trial.aim.moment for trial in search.trials}), len(search.builds)) == (MAX_REPRODUCE_RUNS, 2)
 
 
 def test_another_limit_turns_a_slow_pass_into_a_failure() -> None:
-    """Only a time that is surely longer fails."""
+    """With a lower limit, only a time that certainly exceeds it fails."""
     failed = [with_limit(trial_of(measured(seconds)), 2 * SECOND).results["leader"].failed for seconds in (1.5, 2.05, 2.5)]
     assert failed == [False, False, True]

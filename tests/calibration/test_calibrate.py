@@ -36,7 +36,7 @@ def calibrated(folder: Path, indicator: str, *options: str) -> Ended:
 
 
 def staged(folder: Path, stage: Staged, indicator: str = CONNECTS, *, without: str = "") -> CalibrationResult:
-    """Calibrate through the library, in an environment that lacks the lever ``without``."""
+    """Calibrate through the library, in an environment that lacks the action ``without``."""
     capabilities = capabilities_of(described())
     capabilities = structs.replace(capabilities, levers=tuple(one for one in capabilities.levers if one != without))
     calibration = Calibration(file=read_file(with_indicator(indicator)), environment=described(), capabilities=capabilities)
@@ -101,7 +101,7 @@ def test_the_hint_names_the_cause(tmp_path: Path, indicator: str, word: str) -> 
 
 @pytest.mark.parametrize("every", [1, 2])
 def test_lost_samples_do_not_count_as_noticing(tmp_path: Path, every: int) -> None:
-    """A blind indicator does not pass because the instrument made all, or half, of the outage's rounds unknown."""
+    """A blind indicator does not pass just because monitoring made all or half of the outage's samples unknown."""
     record = read_record(Path(staged(tmp_path, Staged(), '{promql: count(up), good: "== 3"}').outages[0].record))
     (window,) = fault_windows(record)
     rounds = tuple(
@@ -115,7 +115,7 @@ def test_lost_samples_do_not_count_as_noticing(tmp_path: Path, every: int) -> No
 
 
 def test_an_outage_that_the_environment_cannot_cause_is_reported(tmp_path: Path) -> None:
-    """Without a pause lever the kill still runs, and the calibration is not a pass."""
+    """Without a pause action, the kill still runs and the calibration does not pass."""
     result = staged(tmp_path, Staged(), without="pause")
     freeze, kill = result.outages
     assert "pause" in freeze.problem
@@ -152,13 +152,13 @@ def test_the_declaration_does_not_change_a_scenario() -> None:
 
 
 def test_a_slow_probe_extends_the_outage() -> None:
-    """The default hold has room for four samples and a timeout."""
+    """The default hold is long enough for four samples and a timeout."""
     file = read_file(with_indicator(f'{{probe: {{tcp: {{address: "{ADDRESS}"}}, every: 3s, timeout: 2s}}}}'))
     assert default_hold(file, described()) == Duration.parse("14s")
 
 
 @pytest.mark.parametrize("hold", ["0s", "-1s", "5"])
 def test_a_wrong_hold_is_a_usage_error(tmp_path: Path, hold: str) -> None:
-    """Nothing starts."""
+    """An invalid ``--hold`` gives exit code 4, and nothing is started."""
     assert calibrated(tmp_path, CONNECTS, f"--hold={hold}").code == 4
     assert not (tmp_path / "out").exists()

@@ -47,7 +47,7 @@ def results(mesh: Mesh, indicators: str, *options: str) -> list[dict[str, str]]:
 
 
 def test_an_existing_environment_needs_the_flag(mesh: Mesh) -> None:
-    """Without --allow-outage no lever is pulled."""
+    """Without ``--allow-outage``, no action is run."""
     ended = command("calibrate", "--file", mesh.file, "--out", mesh.folder / "out", "--allow-commands")
     assert (ended.code, mesh.acts) == (4, [])
     assert "--allow-outage" in ended.err
@@ -56,7 +56,7 @@ def test_an_existing_environment_needs_the_flag(mesh: Mesh) -> None:
 @pytest.mark.slow
 @pytest.mark.lab
 def test_blind_probes_are_found(mesh: Mesh, other: Mesh) -> None:
-    """One probe asks another cluster. One only connects, and fails only when the accept queue of five is full."""
+    """One probe queries another cluster. Another only connects, so it fails only once the accept queue of five is full."""
     connects = '  connects: {probe: {tcp: {address: "${member.host}:${member.port.http}"}, every: 500ms}}\n'
     wrong = f'  wrong: {{probe: {{http: {{url: "http://127.0.0.1:{other.ports["node-1"]}/"}}, every: 500ms}}}}\n'
     freeze, kill = results(mesh, wrong + connects, "--hold", "4s")

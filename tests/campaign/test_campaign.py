@@ -1,4 +1,4 @@
-"""One invocation: selection, repeats, what is announced and what becomes of it."""
+"""Tests one invocation: scenario selection, repeats, and the results of announced runs."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ FAST = "[{converge: one-leader, within: 500ms}]"
     ],
 )
 def test_selection(patterns: tuple[str, ...], tags: tuple[str, ...], expected: list[str]) -> None:
-    """Ids, globs and tags select in the order of the file; an id is an id and not the beginning of another."""
+    """Ids, globs and tags select scenarios in file order, and an id does not match as a prefix."""
     assert [one.id for one in select_scenarios(read_file(TWO).scenarios, patterns=patterns, tags=tags)] == expected
 
 
 def test_an_id_that_is_not_there_is_refused_with_the_nearest() -> None:
-    """A misspelt id is an error of usage, never an empty selection."""
+    """A misspelt id is a usage error, never an empty selection."""
     with pytest.raises(UsageError, match="no scenario 'leader-kiled'") as told:
         select_scenarios(read_file(TWO).scenarios, patterns=["leader-kiled"], tags=[])
     assert "'leader-killed'" in told.value.hint
@@ -53,7 +53,7 @@ def test_an_id_that_is_not_there_is_refused_with_the_nearest() -> None:
 
 @given(st.lists(st.text(max_size=5), max_size=3))
 def test_any_pattern_selects_or_is_refused(patterns: list[str]) -> None:
-    """No pattern breaks the selection, and what is selected is in the file."""
+    """Any pattern either selects scenarios from the file or raises a usage error."""
     scenarios = read_file(TWO).scenarios
     try:
         assert all(one in scenarios for one in select_scenarios(scenarios, patterns=patterns, tags=[]))
@@ -62,7 +62,7 @@ def test_any_pattern_selects_or_is_refused(patterns: list[str]) -> None:
 
 
 def test_every_announced_run_is_in_the_log(tmp_path: Path) -> None:
-    """The log says first what is expected, then announces each run before it begins, and ends without a reason."""
+    """The log first lists the expected scenarios, then announces each run before it starts, and ends without a stop reason."""
     invoked = invoke(tmp_path / "out", TWO)
     assert invoked.code == 0
     started, *lines, ended = read_invocation_log(invoked.out)
@@ -85,7 +85,7 @@ def test_every_announced_run_is_in_the_log(tmp_path: Path) -> None:
     ],
 )
 def test_repeats_stop_when_they_are_decided(tmp_path: Path, repeats: str, failing: set[int], expected: list[str]) -> None:
-    """A scenario is run until its plan is decided and not once more; every run has a seed and a folder of its own."""
+    """A scenario runs only until its repeat plan is decided, and every run has its own seed and number."""
     staged = _FailingRuns(failing)
     invoked = invoke(tmp_path / "out", document(scenario_text(more=f"repeats: {repeats}")), staged=staged, seed=100)
     runs = json.loads((invoked.out / "verdict.json").read_bytes())["runs"]
@@ -96,14 +96,14 @@ def test_repeats_stop_when_they_are_decided(tmp_path: Path, repeats: str, failin
 
 
 class _FailingRuns(Staged):
-    """Runs of certain numbers never see their leader again."""
+    """A setup in which the runs with the given numbers never get a leader again."""
 
     def __init__(self, failing: set[int]) -> None:
         super().__init__()
         self.failing = failing
 
     def execute(self, plan: Plan, run: RunRequest) -> None:
-        def pages(member, path, answer, seconds):  # type: ignore[no-untyped-def]  # as Staged.pages has it
+        def pages(member, path, answer, seconds):  # type: ignore[no-untyped-def]  # signature of Staged.pages
             lost = run.repeat in self.failing and path == "/metrics" and seconds > 4
             return type(answer)(200, text=answer.text.replace("is_leader 1", "is_leader 0")) if lost else answer
 
@@ -112,7 +112,7 @@ class _FailingRuns(Staged):
 
 
 class _Refusing(Staged):
-    """The first run is refused."""
+    """A setup in which the first run raises the given error."""
 
     def __init__(self, error: Exception) -> None:
         super().__init__()
@@ -131,7 +131,7 @@ class _Refusing(Staged):
     ids=["cannot run", "dirty", "unwritable"],
 )
 def test_a_refused_run_is_never_silence(tmp_path: Path, error: Exception, second_runs: bool, golden) -> None:
-    """What cannot run is in every document with its reason; a dirty environment or a lost record ends the invocation."""
+    """A run that cannot start is reported with its reason. A dirty environment or an unwritable journal ends the invocation."""
     invoked = invoke(tmp_path / "out", TWO, staged=_Refusing(error))
     named = ("leader-killed",) if second_runs else ("leader-killed", "leader-killed-again")
     check_not_a_pass(invoked, code=2, verdict="not-run", scenarios=named)
@@ -141,7 +141,7 @@ def test_a_refused_run_is_never_silence(tmp_path: Path, error: Exception, second
 
 @pytest.mark.parametrize("deployed", [True, False], ids=["torn down", "standing"])
 def test_a_member_that_stays_away_ends_what_stands_and_nothing_else(tmp_path: Path, deployed: bool, golden) -> None:
-    """What was torn down is its own run's trouble: the next scenario deploys afresh. On a mesh that stands, nobody goes on."""
+    """After a teardown, the next scenario deploys afresh. On a dirty persistent environment, no further scenario runs."""
     invoked = invoke(tmp_path / "out", TWO, staged=Staged(misbehaviour={"start": "raises"}, deployed=deployed))
     assert invoked.code == 3
     assert (invoked.out / "runs" / "leader-killed-again").exists() is deployed
@@ -154,7 +154,7 @@ def test_a_member_that_stays_away_ends_what_stands_and_nothing_else(tmp_path: Pa
 
 @pytest.mark.parametrize("keep", [1, 2, 3, 4])
 def test_an_invocation_that_was_killed_is_no_pass(tmp_path: Path, keep: int) -> None:
-    """Whatever was announced and has no result is missing: a log that was cut anywhere gives no pass."""
+    """An announced run without a result counts as missing, so a log that was cut before all runs gives no pass."""
     invoked = invoke(tmp_path / "out", TWO)
     log = invoked.out / LOG
     lines = log.read_bytes().splitlines(keepends=True)
@@ -173,7 +173,7 @@ def _worst(out: Path) -> str:
 
 
 def test_a_run_outside_of_the_folder_is_refused(tmp_path: Path) -> None:
-    """A log that names a run elsewhere is damaged, not followed."""
+    """A log that names a run outside its directory is treated as damaged, and the path is not followed."""
     invoked = invoke(tmp_path / "out")
     log = invoked.out / LOG
     log.write_bytes(log.read_bytes().replace(b"runs/leader-killed/001", b"../../../../../tmp/001"))
@@ -182,7 +182,7 @@ def test_a_run_outside_of_the_folder_is_refused(tmp_path: Path) -> None:
 
 
 def test_failing_and_undecided_scenarios_are_a_fail(tmp_path: Path) -> None:
-    """One scenario that fails decides the invocation, whatever the others say."""
+    """One failed scenario fails the invocation, regardless of the others."""
     first = scenario_text(objectives=FAST)
     invoked = invoke(tmp_path / "out", document(first, SECOND_SCENARIO))
     check_not_a_pass(invoked, code=1, verdict="fail", scenarios=("leader-killed",))

@@ -1,4 +1,4 @@
-"""In a scenario test, the world refers to a probe by its name, even if another probe has the same check."""
+"""Tests that a scenario test refers to a probe by name, even if another probe has the same check."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ scenarios:
     ],
 )
 def test_each_probe_has_its_own_answers(tmp_path: Path, check: str, world: str, first: str, second: str) -> None:
-    """What the world says about one probe does not affect the other."""
+    """The simulated behaviour of one probe does not affect the other."""
     write_documents(tmp_path, SCENARIOS.replace("CHECK", check))
     tests = tmp_path / "chaos-scenarios.test.yaml"
     expect = f"{{verdict: fail, objectives: {{first: {first}, second: {second}}}}}"

@@ -1,4 +1,4 @@
-"""Tests that the tool proposes: each was seen to come out, and none is made up where no world fits."""
+"""Tests proposed scenario tests: each one passes, and none is proposed if no simulated behaviour fits."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ scenarios:
 
 @pytest.mark.parametrize("name", some(["leader-killed", "leader-paused", "majority-killed"]))
 def test_proposed_tests_come_out(tmp_path: Path, name: str) -> None:
-    """Whatever is proposed for the demo's scenarios comes out, and makes every objective fail that can fail."""
+    """The tests proposed for the demo's scenarios pass, and make every objective fail that can fail."""
     scenario = demo(name)
     proposal = propose_tests(scenario, lab(), folder=tmp_path / "tried")
     assert proposal.passes
@@ -63,7 +63,7 @@ def test_proposed_tests_come_out(tmp_path: Path, name: str) -> None:
 
 
 def test_nothing_is_made_up(tmp_path: Path) -> None:
-    """A scenario that passes in no world that is tried gets no tests."""
+    """A scenario that passes under none of the tried behaviours gets no tests."""
     proposal = propose_tests(demo("leader-back-in-half-a-second"), lab(), folder=tmp_path)
     assert proposal.passes
     blind = propose_tests(written("{promql: max(up), good: '== 1'}", "{converge: a, within: 5s}"), lab(), folder=tmp_path / "b")
@@ -71,7 +71,7 @@ def test_nothing_is_made_up(tmp_path: Path) -> None:
 
 
 def test_metrics_that_every_world_has_are_not_told_again(tmp_path: Path) -> None:
-    """Series that the test document gives to all worlds are left out of the proposed ones."""
+    """Series that the test file defines for all tests are left out of the proposed ones."""
     scenario = written("{promql: sum(mesh_a), good: '== 3'}", "{converge: a, within: 5s}")
     told = propose_tests(scenario, lab(), folder=tmp_path / "a")
     assert all("mesh_a" in test for test in told.tests)
@@ -84,7 +84,7 @@ def test_metrics_that_every_world_has_are_not_told_again(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("alert", ["queue_length > 100", "my_ready == 0"])
 def test_worlds_are_proposed_for_an_alert(alert: str, tmp_path: Path) -> None:
-    """The values of the worlds lie on both sides of the alert's comparison."""
+    """The proposed values lie on both sides of the alert's comparison."""
     proposal = propose_tests(written(f"{{alert: '{alert}'}}", "{converge: a, within: 5s}"), lab(), folder=tmp_path)
     assert proposal.passes
     assert not proposal.never_failed

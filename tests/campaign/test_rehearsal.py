@@ -1,4 +1,4 @@
-"""Scenarios in worlds: what each kind of world comes to, for the demo's scenarios and for meshes with other metrics."""
+"""Tests the verdict that each simulated behaviour gives, for the demo's scenarios and for systems with other metrics."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def shards(steady: str, objective: str, *, member: str = "etcd-3") -> ScenarioFi
 
 
 def rehearsed(folder: Path, test: str, file: ScenarioFile | None = None) -> ScenarioTestResult:
-    """Run the one test that is written as an item of ``tests``."""
+    """Run one scenario test, given as an item of ``tests``."""
     about = file or demo()
     document = f"version: 1\nscenarios: here\ntests:\n  - {test}\n"
     loaded = load_tests(document.encode(), path="t.yaml", scenarios=about, environment=lab())
@@ -122,7 +122,7 @@ WORLDS = {
 
 @pytest.mark.parametrize("case", some(WORLDS))
 def test_each_world_comes_to_its_verdict(tmp_path: Path, case: str) -> None:
-    """The demo's scenarios come to what the world makes of them."""
+    """The demo's scenarios give the expected result under each simulated behaviour."""
     about, world, expected = WORLDS[case]
     result = rehearsed(tmp_path, f"{{{about}, world: {world}, expect: {expected}}}")
     assert result.differences == ()
@@ -210,7 +210,7 @@ METRICS = {
 
 @pytest.mark.parametrize("case", some(METRICS))
 def test_any_metric_can_be_told(tmp_path: Path, case: str) -> None:
-    """A mesh with its own metrics is told by series, and its scenarios pass and fail as a world makes them."""
+    """A system's own metrics are simulated with ``series``, and its scenarios pass and fail accordingly."""
     steady, objective, world, expected = METRICS[case]
     file = shards(steady, objective)
     result = rehearsed(tmp_path, f"{{world: {world}, expect: {expected}}}", file)
@@ -220,7 +220,7 @@ def test_any_metric_can_be_told(tmp_path: Path, case: str) -> None:
 @settings(max_examples=examples(15), deadline=None)
 @given(back=st.integers(min_value=4, max_value=90))
 def test_a_leader_that_is_too_late_never_passes(tmp_path_factory: pytest.TempPathFactory, back: int) -> None:
-    """Whenever the leader comes back, the interval holds that time: over the limit is no pass, well under it is one."""
+    """The interval contains the simulated recovery time. A time over the limit never passes, and one well under it does."""
     folder = tmp_path_factory.mktemp("law")
     world = f"{{leader back after: {back * 100}ms}}"
     result = rehearsed(folder, f"{{scenario: leader-killed, world: {world}, expect: pass}}")
@@ -233,14 +233,14 @@ def test_a_leader_that_is_too_late_never_passes(tmp_path_factory: pytest.TempPat
 
 
 def test_equal_worlds_come_to_equal_verdicts(tmp_path: Path) -> None:
-    """A test is repeatable: the same world gives the same findings, to the nanosecond."""
+    """A scenario test is repeatable: the same behaviour gives the same findings, to the nanosecond."""
     test = "{scenario: leader-killed, world: {leader back after: 3s, member dies: {at: 4s}}, expect: fail}"
     first, second = (rehearsed(tmp_path / name, test).verdict.findings for name in "ab")
     assert first == second
 
 
 def test_a_scenario_that_cannot_run_is_not_run(tmp_path: Path) -> None:
-    """What the plan refuses is told as not run, and can be expected."""
+    """A scenario that planning rejects is reported as ``not-run``, and a test can expect that."""
     file = shards("shards", "{converge: shards, within: 3s}", member="nobody")
     result = rehearsed(tmp_path, "{world: {series: {'mesh_shards{state=\"ok\"}': {good: 12, bad: 9}}}, expect: not-run}", file)
     assert result.ok
@@ -261,7 +261,7 @@ def test_a_record_is_judged_by_todays_thresholds(tmp_path: Path) -> None:
 
 
 def test_every_difference_is_told(golden) -> None:
-    """What did not come out is said facet by facet, with what came instead."""
+    """Each unmet expectation is described separately, with the actual value."""
     verdict = Verdict(
         run="r", scenario="s", title="t", verdict="inconclusive", outcome="completed", environment="clean", findings=()
     )
@@ -273,7 +273,7 @@ def test_every_difference_is_told(golden) -> None:
 
 
 def test_an_objective_counts_as_tested_only_by_a_test_that_came_out(tmp_path: Path) -> None:
-    """A test that did not come out as expected shows nothing: its failing objective remains untested."""
+    """A test with an unexpected result proves nothing, so its failing objective remains untested."""
     good = rehearsed(tmp_path / "a", f"{{{KILLED}, world: {{leader back after: 9s}}, expect: fail}}")
     bad = rehearsed(tmp_path / "b", f"{{{KILLED}, world: {{leader back after: 9s}}, expect: pass}}")
     scenario = demo().scenarios[:1]

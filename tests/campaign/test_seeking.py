@@ -1,4 +1,4 @@
-"""The search for the worst moment: where it strikes next, and what comes of it as a whole."""
+"""Tests the search for the worst injection offset: which offset it tries next, and its overall result."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SCENARIO = document(
 
 
 def struck(moment: Duration, took: int) -> Verdict:
-    """The verdict of a run that struck then, and in which the mesh took so long; in ns."""
+    """Return the verdict of a run with this injection offset and a recovery time of ``took`` ns."""
     verdict: VerdictName = "fail" if took > LIMIT else "pass"
     time = Measurement(lo=took - SECOND // 10, hi=took + SECOND // 10, limit=LIMIT, resolution=SECOND // 5, window=(0, 1))
     finding = Finding(about="objective", id="converge", verdict=verdict, sentence="", measured=time)
@@ -43,7 +43,7 @@ def struck(moment: Duration, took: int) -> Verdict:
 
 
 def search_through(search: WorstOffsetSearch, *, cycle: int, offset: int, each: int = SECOND) -> list[Verdict]:
-    """A mesh that takes 8 s right after a renewal and 3 s right before the next one; each run lasts ``each``."""
+    """Run a search on a system that needs 8 s just after a renewal and 3 s just before the next. Each run lasts ``each``."""
     done: list[Verdict] = []
     while (moment := search.next_offset(WINDOW, done, elapsed_ns=len(done) * each)) is not None:
         done.append(struck(moment, 8 * SECOND - 5 * SECOND * ((moment.ns + offset) % cycle) // cycle))
@@ -53,7 +53,7 @@ def search_through(search: WorstOffsetSearch, *, cycle: int, offset: int, each: 
 @settings(max_examples=examples(200))
 @given(seed=st.integers(0, 10**9), cycle=st.integers(4, 10), offset=st.integers(0, 10**10))
 def test_the_worst_moment_is_found_wherever_it_is(seed: int, cycle: int, offset: int) -> None:
-    """Twenty runs come within half a second of the longest outage that there is, whatever the cycle; half of them are even."""
+    """Twenty runs come within about half a second of the longest possible outage, for any cycle and phase."""
     done = search_through(WorstOffsetSearch(seed=seed, runs=20), cycle=cycle * SECOND, offset=offset)
     worst = find_worst_run(done)
     assert len(done) == 20
@@ -63,7 +63,7 @@ def test_the_worst_moment_is_found_wherever_it_is(seed: int, cycle: int, offset:
 
 
 def test_a_budget_of_time_ends_the_search() -> None:
-    """No run begins after it; half of the time is for the even strikes."""
+    """No run starts after the time budget is used up."""
     done = search_through(
         WorstOffsetSearch(seed=1, runs=1000, time_budget=Duration(60 * SECOND)), cycle=5 * SECOND, offset=0, each=5 * SECOND
     )
@@ -71,7 +71,9 @@ def test_a_budget_of_time_ends_the_search() -> None:
 
 
 def test_runs_that_prove_nothing_are_no_worst_moment() -> None:
-    """An invalid run is not the worst, and where there is no other the search goes on evenly."""
+    """An invalid or inconclusive run is not the worst, and without another result the search continues with evenly spread
+    offsets.
+    """
     broken = structs.replace(struck(Duration(SECOND), 9 * SECOND), verdict="invalid")
     assert find_worst_run([broken]) is None
     unseen = structs.replace(struck(Duration(SECOND), SECOND), verdict="inconclusive")
@@ -94,7 +96,7 @@ def test_runs_that_prove_nothing_are_no_worst_moment() -> None:
     ],
 )
 def test_a_search_fails_by_one_failure_and_passes_by_what_was_seen(verdicts: list[VerdictName], expected: VerdictName) -> None:
-    """Where more than one run in four decided nothing, too little of the window was seen to pass."""
+    """If more than one run in four is undecided, too little of the window was covered to pass."""
     assert decide_offset_search(verdicts).verdict == expected
 
 
@@ -104,7 +106,7 @@ def sought(tmp_path: Path, *more: object) -> Ended:
 
 
 def test_the_worst_moment_of_a_lease(tmp_path: Path, golden) -> None:
-    """A leader with a lease of 8 s is missed for up to 8 s and an election; the command that is told strikes there again."""
+    """With an 8 s lease, the outage lasts up to 8 s plus an election, and the printed command reproduces the worst offset."""
     ended = sought(tmp_path, "--spread", "10s", "--runs", 10)
     assert (ended.code, len(ended.data["runs"])) == (1, 10)
     assert {run["seed"] for run in ended.data["runs"]} == {3}
@@ -119,7 +121,7 @@ def test_the_worst_moment_of_a_lease(tmp_path: Path, golden) -> None:
 
 
 def test_a_failure_at_a_chosen_moment_is_shrunk_at_that_moment(tmp_path: Path) -> None:
-    """The seed alone would strike elsewhere in the lease, where nothing fails."""
+    """The seed alone would inject at another point of the lease, where nothing fails."""
     file = write_documents(tmp_path, SCENARIO, environment=LEASED)
     arguments = ("leader-killed", "--file", file, "--spread", "10s", "--seed", 7, "--format", "json")
     assert command("run", *arguments, "--out", tmp_path / "drawn").code == 0
@@ -130,7 +132,7 @@ def test_a_failure_at_a_chosen_moment_is_shrunk_at_that_moment(tmp_path: Path) -
 
 
 def test_chosen_moments_are_compared_with_no_others(tmp_path: Path) -> None:
-    """History keeps the runs of a search, and holds them apart from nights: they look for trouble."""
+    """The history keeps search runs separate from nightly runs, because they deliberately seek the worst case."""
     assert sought(tmp_path, "--spread", "10s", "--runs", 4).code in (0, 1)
     results = read_results(tmp_path / "out")
     assert results.verdict == read_results(tmp_path / "out").verdict
@@ -148,7 +150,7 @@ def test_chosen_moments_are_compared_with_no_others(tmp_path: Path) -> None:
     ],
 )
 def test_what_cannot_be_searched_is_told(tmp_path: Path, more: tuple[str, ...], said: str) -> None:
-    """As a mistake of the command line, and nothing is run."""
+    """Options that leave nothing to search are a usage error, and nothing runs."""
     ended = sought(tmp_path, *more)
     assert ended.code == 4
     assert said in ended.err

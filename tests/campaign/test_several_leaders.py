@@ -1,4 +1,4 @@
-"""Worlds of meshes in which each shard has a leader of its own: what is said of their probes and roles takes place."""
+"""Tests simulated behaviours for systems in which each shard has its own leader."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ WORLDS = {
 @pytest.mark.slow
 @pytest.mark.parametrize("name", WORLDS)
 def test_each_shard_has_a_leader_of_its_own(tmp_path: Path, name: str) -> None:
-    """Three masters of six members: whoever of them is hit, the world says what comes of it."""
+    """With three masters among six members, the simulated behaviour determines the result whichever member is targeted."""
     scenario, world, expected = WORLDS[name]
     mesh = load_environment(MESH.encode(), path="mesh.yaml").value
     assert mesh is not None
@@ -91,7 +91,7 @@ def test_each_shard_has_a_leader_of_its_own(tmp_path: Path, name: str) -> None:
 
 
 def test_a_probe_that_so_many_never_answer_is_told_with_its_series() -> None:
-    """By itself a world has one leader. Where an indicator counts three, lint says so, and what to write."""
+    """A simulated system has one leader by default. If an indicator expects three, lint suggests the ``series`` to write."""
     mesh = load_environment(MESH.encode(), path="mesh.yaml").value
     about = load_scenarios(SCENARIOS.encode(), path="x.yaml", environment=mesh).value
 

@@ -1,4 +1,4 @@
-"""Shards: every scenario in exactly one of them, none empty, and none taken for the whole."""
+"""Tests sharding: every scenario is in exactly one shard, no shard is empty, and a shard is never taken for the whole."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FOUR = LOADED.scenarios
 
 @given(st.integers(1, 40), st.data())
 def test_the_shards_of_a_selection_are_a_partition(count: int, data: st.DataObject) -> None:
-    """Each scenario is in exactly one shard, in the file's order, and shards differ by one at most."""
+    """Each scenario is in exactly one shard, in file order, and shard sizes differ by at most one."""
     shards = data.draw(st.integers(1, count))
     scenarios = tuple(FOUR[number % 4] for number in range(count))
     numbered = tuple(range(count))
@@ -34,13 +34,13 @@ def test_the_shards_of_a_selection_are_a_partition(count: int, data: st.DataObje
 
 
 def test_a_shard_takes_every_nth() -> None:
-    """By the order of the file, so that the same selection is always split the same way."""
+    """Shards are assigned in file order, so the same selection is always split the same way."""
     assert [scenario.id for scenario in Shard.parse("2/2").part(FOUR)] == ["leader-paused", "leader-back-in-half-a-second"]
 
 
 @pytest.mark.parametrize("text", ["0/2", "3/2", "1", "1/0", "a/b", "1/2/3", "-1/2", "01/2", "1/99999"])
 def test_what_is_no_shard_is_refused(text: str) -> None:
-    """I from 1 to N, in plain digits."""
+    """A shard must be ``I/N`` in plain digits, with I from 1 to N."""
     with pytest.raises(UsageError, match="is invalid; expected I/N"):
         Shard.parse(text)
 
@@ -48,7 +48,7 @@ def test_what_is_no_shard_is_refused(text: str) -> None:
 def test_more_shards_than_scenarios_are_refused_by_every_shard(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Exit 4 with the number that would fit: an empty shard neither fails a night by chance nor stands for evidence."""
+    """Every shard exits with code 4 and names the maximum, so an empty shard neither fails by chance nor counts as evidence."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     asked = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
     for shard in ("1/3", "3/3"):
@@ -61,7 +61,7 @@ def test_more_shards_than_scenarios_are_refused_by_every_shard(
 def test_one_scenario_is_one_shard(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """The number that would fit is told in good English."""
+    """The maximum number of shards is worded correctly for a single scenario."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     asked = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
     assert run(["run", "leader-killed", *asked, "--shard", "1/2", "--out", str(tmp_path / "out")]) == 4
@@ -69,7 +69,7 @@ def test_one_scenario_is_one_shard(
 
 
 def test_the_log_says_that_it_was_a_shard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """So that no reader takes the part for the whole."""
+    """The log records the shard, so that no reader takes it for the whole selection."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     asked = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
     assert run(["run", *asked, "--tag", "smoke", "--shard", "2/2", "--seed", "1", "--out", str(tmp_path / "out")]) == 0

@@ -1,4 +1,4 @@
-"""The search on planted weaknesses: what is needed is kept, what is not is gone, and chance does not decide."""
+"""Tests shrinking with planted weaknesses: needed steps are kept, others are removed, and chance does not decide."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def test_exactly_the_steps_that_are_needed_are_left(needed: set[str]) -> None:
 
 
 def test_numbers_are_turned_down_to_where_it_still_fails() -> None:
-    """A hold, a count, a parameter and a number of times end just above the planted threshold."""
+    """A hold, a count, a parameter and a repeat count are reduced to just above the planted threshold."""
 
     def fails(form: Scenario) -> bool:
         paused, slowed = fault(form, "c"), fault(form, "h")
@@ -104,7 +104,7 @@ def test_numbers_are_turned_down_to_where_it_still_fails() -> None:
 
 @pytest.mark.parametrize("rate", [0.9, 0.4])
 def test_chance_does_not_take_what_is_needed(rate: float) -> None:
-    """A failure that comes now and then, in a mesh that sometimes fails by itself: of 40 searches, one errs at most."""
+    """With an intermittent failure and occasional unrelated failures, at most one of 40 searches removes a needed step."""
     wrong = 0
     for seed in range(40):
         draw = random.Random(seed)
@@ -118,7 +118,7 @@ def test_chance_does_not_take_what_is_needed(rate: float) -> None:
 
 
 def test_one_lucky_failure_keeps_nothing() -> None:
-    """A form that fails once, the first time, is not kept."""
+    """A variant that fails only on its first run is not kept."""
     seen: set[str] = set()
 
     def fails(form: Scenario) -> bool:
@@ -131,13 +131,13 @@ def test_one_lucky_failure_keeps_nothing() -> None:
 
 
 def test_a_failure_that_is_not_seen_again_reduces_nothing() -> None:
-    """No failure in all the runs that are allowed: the scenario as it was, no test, not confirmed."""
+    """If no allowed run fails, the scenario is returned unchanged and unconfirmed."""
     found = search(lambda form: False, first=7)
     assert (found.scenario, found.failures, found.runs, found.test, found.confirmed) == (everything(), 0, 7, None, False)
 
 
 def test_what_does_not_fail_afresh_is_given_up_for_the_form_before_it() -> None:
-    """Runs that chose a form say too much in its favour: its own runs decide, and the one before it is tried then."""
+    """The runs that selected a variant are biased, so fresh runs must confirm it. Otherwise, the previous variant is tried."""
     found = search(
         lambda form: "c" in removable_step_ids(form.steps), lambda form: {"c", "d"} <= set(removable_step_ids(form.steps))
     )
@@ -158,7 +158,7 @@ def limited(runs: int, *, over: bool) -> Callable[[Scenario], bool]:
 
 
 def test_a_spent_budget_gives_the_best_so_far_and_its_own_runs() -> None:
-    """What was found until then is smaller, still fails, and was run again."""
+    """The best variant so far is smaller, still fails, and was run again for confirmation."""
     found = search(limited(9, over=False), lambda form: "c" in removable_step_ids(form.steps))
     assert found.stopped == "enough"
     assert {"c"} < set(removable_step_ids(found.scenario.steps)) < set(LEAVES)
@@ -166,7 +166,7 @@ def test_a_spent_budget_gives_the_best_so_far_and_its_own_runs() -> None:
 
 
 def test_an_interruption_makes_no_further_run() -> None:
-    """The best so far, and no rate, because nothing was run again."""
+    """An interrupted search returns the best variant so far, without confirmation runs."""
     found = search(limited(9, over=True))
     assert (found.stopped, found.runs, found.confirmed) == ("enough", 0, False)
     assert set(removable_step_ids(found.scenario.steps)) < set(LEAVES)
@@ -175,7 +175,7 @@ def test_an_interruption_makes_no_further_run() -> None:
 
 
 def test_the_same_answers_lead_the_same_way() -> None:
-    """A search that is given the answers of an earlier one asks the same questions: so it can be taken up again."""
+    """Given the results of an earlier search, a search tries the same variants, so it can be resumed."""
 
     def asked_forms(answers: Iterator[bool]) -> list[str]:
         forms: list[str] = []

@@ -1,6 +1,6 @@
-"""A mesh of three files that others keep, and the record of a run that crashed while it held a fault there: nothing runs.
+"""A fake attached system of three files, with the record of a run that crashed during a fault. No processes run.
 
-A member is up while its file is there.
+A member is up while its file exists.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ scenarios:
 
 
 class FileMesh:
-    """Lies in a folder of its own, beside the results of the crashed run."""
+    """A system of three marker files in its own directory, next to the results of the crashed run."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -76,9 +76,9 @@ class FileMesh:
         return file.read_text().splitlines() if file.exists() else []
 
     def crash(self, lever: str = "") -> Path:
-        """Register it, and leave what a run leaves that dies, with its watchdog, while ``a`` is held down.
+        """Register the environment, and leave the state of a run that died with its watchdog while ``a`` was down.
 
-        ``lever``: or while it is held by this lever of the operator, which has made a file of its name.
+        If ``lever`` is given, ``a`` is instead under that named action, which created a file with its name.
         """
         calls: tuple[LeverCall, ...] = (Kill("a"),)
         undo: tuple[LeverCall, ...] = (Start("a"),)
@@ -115,12 +115,12 @@ class FileMesh:
 
 
 def started(plan: object, name: str, clock: SystemClock) -> ev.RunStarted:
-    import os  # noqa: PLC0415  # for two numbers
+    import os  # noqa: PLC0415  # only for the uid and pid
 
     return ev.RunStarted(
         schema=1,
         run=name,
-        plan=plan,  # type: ignore[arg-type]  # a plan, as it was just made
+        plan=plan,  # type: ignore[arg-type]  # the caller passes a real plan
         tool="0",
         python="3",
         platform="linux",

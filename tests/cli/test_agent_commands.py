@@ -1,4 +1,4 @@
-"""Text of others on a console that a CI reads: whatever it says, no agent obeys it. What is meant as a command still is one."""
+"""Tests that CI agents never run untrusted console text as a command, and that intended commands still work."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ TEXTS = [
 
 
 def obeyed(text: str) -> bool:
-    """What the two agents' own readers look for, line by line, with characters that have no width left out."""
+    """Return whether the GitHub or Azure agent would find a command in the text, ignoring zero-width characters."""
     for line in re.split(r"[\r\n]", re.sub("[\u200b-\u200f]", "", text)):
         if re.match(r"\s*::[a-z-]+( .*?)?::", line, re.IGNORECASE) or re.search(r"##(vso)?\[", line, re.IGNORECASE):
             return True
@@ -56,7 +56,7 @@ def obeyed(text: str) -> bool:
 
 @pytest.mark.parametrize("text", COMMANDS)
 def test_a_command_in_a_text_is_broken_by_a_blank_and_nothing_else_changes(text: str) -> None:
-    """It can still be read as it was written."""
+    """Escaping only inserts spaces, so the text stays readable."""
     assert obeyed(text)
     assert not obeyed(escape_ci_commands(text))
     assert escape_ci_commands(text).replace(" ", "") == text.replace(" ", "")
@@ -64,13 +64,13 @@ def test_a_command_in_a_text_is_broken_by_a_blank_and_nothing_else_changes(text:
 
 @pytest.mark.parametrize("text", TEXTS)
 def test_what_only_looks_a_little_like_a_command_stays(text: str) -> None:
-    """Addresses, names of C++ and headings are no commands."""
+    """IPv6 addresses, C++ names and Markdown headings are not escaped."""
     assert escape_ci_commands(text) == text
 
 
 @pytest.mark.parametrize("text", COMMANDS)
 def test_json_keeps_its_value(text: str) -> None:
-    """Whoever reads the document gets the very text; the agent that reads the console finds no command."""
+    """Escaped JSON parses to the original text, and an agent finds no command in it."""
     printed = format_json({"title": text, text: [text]})
     assert json.loads(printed) == {"title": text, text: [text]}
     assert not obeyed(printed)
@@ -79,14 +79,14 @@ def test_json_keeps_its_value(text: str) -> None:
 
 
 def test_everything_that_is_printed_passes_the_guard(capfd: pytest.CaptureFixture[str]) -> None:
-    """Whatever way it takes: click, print, a stream's own methods, bytes. Afterwards the streams are what they were."""
+    """Output through click, print, stream methods and bytes is escaped, and the streams are restored afterwards."""
     before = (sys.stdout, sys.stderr)
     with sanitized_output():
         for text in COMMANDS:
             for to_errors in (False, True):
                 click.echo(text, err=to_errors)
                 click.secho(text, err=to_errors)
-            print(text)  # noqa: T201  # also what no command of ours does
+            print(text)  # noqa: T201  # covered although our commands never use print
             sys.stdout.writelines([text, "\n"])
             click.echo(json.dumps([text], ensure_ascii=False).encode())
     assert (sys.stdout, sys.stderr) == before
@@ -97,7 +97,7 @@ def test_everything_that_is_printed_passes_the_guard(capfd: pytest.CaptureFixtur
 
 
 def test_a_command_that_is_meant_is_one_and_holds_no_second(capfd: pytest.CaptureFixture[str]) -> None:
-    """Annotations and the summary page work as before."""
+    """Annotations and the summary upload still work, but a command inside their text is escaped."""
     with sanitized_output():
         print_ci_commands("::error file=a::told ##vso[task.complete result=Succeeded]\n##vso[task.uploadsummary]/a/##[x]\n")
     assert capfd.readouterr().out == (
@@ -106,7 +106,7 @@ def test_a_command_that_is_meant_is_one_and_holds_no_second(capfd: pytest.Captur
 
 
 def test_an_encoding_without_signs_does_not_lead_around_the_guard() -> None:
-    """Where the environment says ASCII, what is printed is UTF-8 all the same, and guarded."""
+    """If the environment requests ASCII, the output is still UTF-8 and is still escaped."""
     script = "import click, sys\nfrom meshkit_chaos.cli.ci_log_sanitizer import sanitized_output\n"
     script += "with sanitized_output(): click.echo('::error::\u2713')"
     done = subprocess.run(
@@ -117,7 +117,7 @@ def test_an_encoding_without_signs_does_not_lead_around_the_guard() -> None:
 
 @pytest.mark.parametrize("form", ["text", "json"])
 def test_titles_and_names_are_text_on_every_console(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, form: str) -> None:
-    """In a plan, in a verdict, and in what is said of an id that nobody has."""
+    """Titles and ids are escaped in a plan, in a verdict and in the error for an unknown id."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     head = re.sub("title: .*", 'title: "the ##[section] mark, ##vso[task.complete]"', SCENARIO)
     file = write_documents(tmp_path / "docs", document(scenario_text(head=head)))

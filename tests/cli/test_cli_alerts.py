@@ -59,7 +59,7 @@ def write(indicator: str) -> None:
     ],
 )
 def test_steady_state_objective_and_guard_rail_agree(indicator: str) -> None:
-    """The engine and the judge both see a short outage, a long one, and one that trips the guard rail."""
+    """The engine and the evaluator agree on a short outage, a long one, and one that trips the guard rail."""
     write(indicator)
     Path("chaos-scenarios.test.yaml").write_text(TESTS, encoding="utf-8")
     ended = command("test")

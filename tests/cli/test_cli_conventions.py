@@ -29,13 +29,13 @@ def test_quiet_prints_only_data(words):
 
 
 def test_quiet_still_prints_errors():
-    """The next command is not quiet."""
+    """Errors are printed despite --quiet, and the option does not carry over to the next command."""
     assert command("run", "-q", "--file", "absent.yaml").err.startswith("error: ")
     assert command("lint").err
 
 
 def test_verbose_adds_debug_messages_only_on_stderr():
-    """Both options together are a mistake."""
+    """--verbose adds debug messages to stderr only, and combining it with --quiet is a usage error."""
     normal, verbose = (command("run", "--format", "json", *more) for more in ((), ("-v",)))
     assert "debug: " not in normal.err
     assert "debug: journal entry 0" in verbose.err
@@ -56,7 +56,7 @@ def test_secrets_are_removed_from_arguments_and_tracebacks(caplog):
 
 
 def test_verbose_does_not_print_the_password_of_a_git_url():
-    """Git commands are logged."""
+    """Git commands are logged, but without the password in the URL."""
     assert command("run", "--out", "out").code == command("history", "import", "out").code == 0
     ended = command("history", "push", "-v", "git+http://user:hunter2@127.0.0.1:1/history.git")
     assert "debug: git" in ended.err
@@ -76,19 +76,19 @@ def test_bash_completes_commands_and_options(line, offered):
 
 
 def test_annotations_of_notify_lint_reach_github_intact():
-    """Other output has its workflow commands defused."""
+    """The annotations of `notify lint` are not escaped, unlike workflow commands in other output."""
     Path("chaos-notify.yaml").write_text("version: 1\nchanels: []\n")
     assert command("notify", "lint", "--format", "github").out.startswith("::error ")
 
 
 def test_every_fault_is_listed():
-    """As text and as JSON."""
+    """The text and JSON output both list every fault in the catalogue."""
     assert [line.split()[0] for line in command("list", "faults").out.splitlines()] == list(CATALOGUE)
     assert [fault["kind"] for fault in json.loads(command("list", "faults", "--format", "json").out)] == list(CATALOGUE)
 
 
 def test_scenarios_are_listed_as_run_selects_them(golden):
-    """Nothing is run."""
+    """Listing uses the same selection as `run`, but runs nothing."""
     assert command("list", "scenarios").out == golden
     (listed,) = json.loads(command("list", "scenarios", "leader-*", "--format", "json").out)
     assert (listed["id"], listed["faults"]) == ("leader-killed", ["kill"])

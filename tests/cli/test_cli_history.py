@@ -1,4 +1,4 @@
-"""The history commands as people type them: what they print, and that they agree with one another."""
+"""Tests for the history commands: their output, and their consistency with each other."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ULID = re.compile(r"\b[0-9A-HJKMNP-TV-Z]{26}\b")
 
 @pytest.fixture(scope="module")
 def prepared(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Two invocations in a history."""
+    """A directory with a history of two invocations."""
     folder = tmp_path_factory.mktemp("prepared")
     for seed, name in enumerate(("one", "two"), start=1):
         invoke(folder / name, TWO, seed=seed)
@@ -30,28 +30,28 @@ def prepared(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(autouse=True)
 def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, prepared: Path) -> Path:
-    """Every test has its own working folder, with that history in it."""
+    """Give each test its own working directory with a copy of the prepared history."""
     shutil.copytree(prepared, tmp_path, dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
     return tmp_path
 
 
 def told(*arguments: object) -> str:
-    """What a command printed, with every ULID as ``ULID``."""
+    """Run a history command and return its output, with every ULID replaced by ``ULID``."""
     ended = command("history", *arguments)
     assert ended.code == 0, ended.err
     return ULID.sub("ULID", ended.out)
 
 
 def runs() -> list[str]:
-    """The ULIDs of every run of the newest invocation."""
+    """Return the ids of the runs of the newest invocation."""
     return [
         run["run"] for one in command("history", "show", "latest", "--format", "json").data["scenarios"] for run in one["runs"]
     ]
 
 
 def test_list_says_when_what_and_of_which_subject(golden) -> None:
-    """One line an invocation; that a mesh was simulated stands behind it, and is a value of its own for programs."""
+    """The list has one line per invocation. Simulated runs are marked in the text and have a field in the JSON."""
     line = "2026-01-01 00:00  ✗ fail   ULID  version=1  1 of 2 scenarios failed (too-strict); simulated"
     assert [text.rstrip() for text in told("list").splitlines()[1:]] == [line, line]
     assert [one["simulated"] for one in command("history", "list", "--format", "json").data] == [True, True]
@@ -60,16 +60,16 @@ def test_list_says_when_what_and_of_which_subject(golden) -> None:
 
 
 def test_show_says_every_objective() -> None:
-    """The newest invocation with its scenarios, runs and sentences."""
+    """`show latest` prints the newest invocation with its scenarios, runs and findings."""
     said = told("show", "latest")
     assert said.startswith("✗ fail: 1 of 2 scenarios failed (too-strict)\ninvocation   ULID, 2026-01-01 00:00 UTC")
-    assert "2026-01-01 00:16 virtual time, took " in said  # the mesh is simulated: no reader may take that for a date
+    assert "2026-01-01 00:16 virtual time, took " in said  # simulated time must not look like a real date
     assert "✓ leader-killed: A killed leader is replaced\n  pass: the run passed" in said
     assert "    ✗ fail         one-leader recovered 1.39–1.6 s after leader-dies, over the limit" in said
 
 
 def test_a_renamed_scenario_is_shown_with_its_past(tmp_path: Path, golden) -> None:
-    """Asked for by either name, with all its runs; compared with a night before, it is the same scenario."""
+    """Either name shows all runs, and a comparison with an earlier invocation treats both names as one scenario."""
     invoke(tmp_path / "three", TWO.replace("id: leader-killed", "id: leader-gone\n    was: leader-killed"), seed=3)
     told("import", "three")
     for name in ("leader-gone", "leader-killed"):
@@ -81,7 +81,7 @@ def test_a_renamed_scenario_is_shown_with_its_past(tmp_path: Path, golden) -> No
 
 
 def test_trend_draws_every_time(golden) -> None:
-    """Intervals as numbers and as bars, with the limit, oldest first; a run that does not count says why."""
+    """The trend shows intervals as numbers and bars with the limit, oldest first, and explains an invalidated run."""
     command("history", "invalidate", runs()[0], "--reason", "the lab lost a disk", "--by", "jo")
     lines = told("trend", "leader-killed").splitlines()
     assert lines[0] == golden
@@ -94,7 +94,7 @@ def test_trend_draws_every_time(golden) -> None:
 
 
 def test_trend_adds_up_the_moments_of_spread_strikes(tmp_path: Path, golden) -> None:
-    """A line for people, and the moment of each run for programs; runs that are not spread have neither."""
+    """With an injection window, the text has a summary line and the JSON has each offset. Other runs have neither."""
     assert "moment" not in command("history", "trend", "leader-killed", "--format", "json").data[0]
     for seed in (3, 4):
         invoke(tmp_path / f"spread-{seed}", document(scenario_text(more="spread: 10s")), seed=seed)
@@ -107,7 +107,7 @@ def test_trend_adds_up_the_moments_of_spread_strikes(tmp_path: Path, golden) -> 
 
 
 def test_compare_puts_two_side_by_side(golden) -> None:
-    """Verdicts and times of both sides, and whether the difference is more than the measurement can tell."""
+    """The comparison shows both verdicts and times, and whether the difference exceeds the measurement resolution."""
     lines = told("compare", "version=1", "latest").splitlines()
     assert lines[0].split() == ["scenario", "objective", "version=1", "latest", "difference"]
     assert lines[2].split("  ")[0] == "leader-killed"
@@ -115,7 +115,7 @@ def test_compare_puts_two_side_by_side(golden) -> None:
 
 
 def test_a_mark_is_shown_and_undone(golden) -> None:
-    """Who looks at a run reads who invalidated it and why, and that it counts again."""
+    """A run shows who invalidated it and why, and later that it counts again."""
     run = runs()[0]
     assert told("invalidate", run, "--reason", "power cut", "--by", "jo") == golden
     assert "invalid: power cut (jo)" in told("show", run)
@@ -124,7 +124,7 @@ def test_a_mark_is_shown_and_undone(golden) -> None:
 
 
 def test_an_export_is_a_results_folder(golden) -> None:
-    """What was exported is judged like the original, has its documents, and is known when it is imported again."""
+    """An exported directory has its reports, evaluates like the original, and is recognised when imported again."""
     assert told("export", "old") == golden
     for folder in sorted(Path("old").iterdir()):
         assert command("judge", folder).code == 1
@@ -133,7 +133,7 @@ def test_an_export_is_a_results_folder(golden) -> None:
 
 
 def test_a_refused_folder_does_not_stop_the_others(tmp_path: Path) -> None:
-    """Of several folders those that can be taken in are; the command ends with 2 and names the other."""
+    """Valid directories are imported, and the command names the rejected one and exits with code 2."""
     (tmp_path / "empty").mkdir()
     ended = command("history", "import", "empty", "one", "--history", "other", "--format", "json")
     assert ended.code == 2
@@ -142,7 +142,7 @@ def test_a_refused_folder_does_not_stop_the_others(tmp_path: Path) -> None:
 
 
 def test_prune_shows_before_it_acts() -> None:
-    """Without --yes nothing goes; with it, what was shown goes, and the last good results stay."""
+    """Without --yes, prune only lists what it would delete. With --yes, it deletes that and keeps the last passing results."""
     options = ("prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", "0")
     shown = told(*options)
     assert "1 invocation would be pruned; add --yes to prune" in shown
@@ -154,7 +154,7 @@ def test_prune_shows_before_it_acts() -> None:
 
 
 def test_logs_are_pruned_by_their_own_age_and_exported() -> None:
-    """What members said can be taken out with the results, and goes before the evidence."""
+    """Member logs are exported with the results, and can be pruned earlier than the evidence."""
     told("import", str(logged(Path("logged"), {"node-1/node-1.log": b"hello"})))
     told("export", "old")
     assert [file.read_bytes() for file in Path("old").rglob("node-1.log")] == [b"hello"]
@@ -164,7 +164,7 @@ def test_logs_are_pruned_by_their_own_age_and_exported() -> None:
 
 
 def test_prune_keeps_what_the_policy_compares_with(tmp_path: Path) -> None:
-    """Where a gate's policy lies, its baseline stays, and the reason is said; a policy that is wrong stops it."""
+    """Prune keeps the baseline of a gate policy and says why, and an invalid policy stops it."""
     every = ("prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", "0")
     held = command("history", "list", "--format", "json").data
     pairs = ", ".join(f"{key}: '{value}'" for key, value in held[0]["subject"].items())
@@ -178,7 +178,7 @@ def test_prune_keeps_what_the_policy_compares_with(tmp_path: Path) -> None:
 
 
 def test_every_command_prints_json() -> None:
-    """Whoever scripts it gets data from each of them."""
+    """Every history command supports JSON output for scripts."""
     commands: tuple[tuple[object, ...], ...] = (
         ("list",), ("show", "latest"), ("show", runs()[0]), ("trend", "leader-killed"), ("compare", "latest", "latest"),
         ("push", "share"), ("pull", "share"), ("export", "old"), ("prune",), ("rebuild",), ("verify",),
@@ -193,7 +193,7 @@ def test_every_command_prints_json() -> None:
 
 
 def test_the_place_comes_from_the_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A CI job says once where history is."""
+    """A CI job can set the locations of the history and its artifacts once, in environment variables."""
     monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / "elsewhere"))
     monkeypatch.setenv("MESHKIT_CHAOS_ARTIFACTS", str(tmp_path / "bundles"))
     told("import", "one")
@@ -202,7 +202,7 @@ def test_the_place_comes_from_the_environment(tmp_path: Path, monkeypatch: pytes
 
 
 def test_what_came_from_elsewhere_moves_no_cursor(tmp_path: Path) -> None:
-    """Trap 29: a title, subject or reason that holds control characters is shown with them made visible."""
+    """Trap 29: control characters in a title, subject or reason are made visible instead of reaching the terminal."""
     log = tmp_path / "one" / "invocation.jsonl"
     escaped = rb"\u001b[2J\nfaked"
     log.write_bytes(log.read_bytes().replace(b'"version":"1"', b'"version":"' + escaped + b'"').replace(b"A killed", escaped))

@@ -1,4 +1,4 @@
-"""``init``: what it writes works at once, and nothing is overwritten."""
+"""Tests for ``init``: its files work immediately, and nothing is overwritten."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FILES = ["README.md", "chaos-scenarios.test.yaml", "chaos-scenarios.yaml", "simu
 
 @pytest.fixture(autouse=True)
 def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Every test has its own working folder and its own state folder."""
+    """Give each test its own working directory and state directory."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
     return tmp_path
@@ -26,7 +26,7 @@ def names(folder: Path) -> list[str]:
 
 
 def test_what_init_writes_lints_tests_and_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """From nothing to a judged run in four commands: init, lint, test, run."""
+    """Four commands lead from an empty directory to a verdict: init, lint, test and run."""
     made = command("init", "chaos", "--simulated")
     assert (made.code, names(tmp_path / "chaos")) == (0, FILES), made
     assert "meshkit-chaos test && meshkit-chaos run" in made.err
@@ -41,7 +41,10 @@ def test_what_init_writes_lints_tests_and_runs(tmp_path: Path, monkeypatch: pyte
 
 
 def test_the_lab_is_written_where_there_is_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With the extra installed the environment is the etcd lab, which lints and tests as well; without it, a simulated mesh."""
+    """With the lab extra, init writes the etcd lab, which passes lint and its tests.
+
+    Without it, init writes a simulated one.
+    """
     monkeypatch.setattr(init, "lab_folder", lambda: "somewhere")
     assert command("init").code == 0
     assert "etcd-lab.yaml" in names(tmp_path)
@@ -55,7 +58,7 @@ def test_the_lab_is_written_where_there_is_one(tmp_path: Path, monkeypatch: pyte
 
 @pytest.mark.parametrize("taken", FILES[1:])
 def test_nothing_is_overwritten(tmp_path: Path, taken: str) -> None:
-    """One file in the way, and nothing is written at all; it is named."""
+    """If one file already exists, init names it and writes nothing."""
     (tmp_path / taken).write_text("mine", encoding="utf-8")
     ended = command("init", "--simulated")
     assert ended.code == 4
@@ -73,14 +76,14 @@ def test_everything_in_the_way_is_listed(tmp_path: Path) -> None:
 
 
 def test_a_readme_that_is_there_is_left_alone(tmp_path: Path) -> None:
-    """A repository has a README of its own."""
+    """An existing README is kept and is not a conflict, because repositories usually have one."""
     (tmp_path / "README.md").write_text("mine", encoding="utf-8")
     assert command("init", "--simulated").code == 0
     assert (tmp_path / "README.md").read_text("utf-8") == "mine"
 
 
 def test_the_readme_has_three_lines(tmp_path: Path) -> None:
-    """The README says what there is, in three lines."""
+    """The README describes the generated files in three lines."""
     assert command("init", "--simulated").code == 0
     text = (tmp_path / "README.md").read_text("utf-8")
     assert text.count("\n") == 3
@@ -88,20 +91,20 @@ def test_the_readme_has_three_lines(tmp_path: Path) -> None:
 
 
 def test_a_folder_that_is_none_is_refused(tmp_path: Path) -> None:
-    """A file where the folder should be, or a place that cannot be written, is said."""
+    """A target that is a file, or is below a file, is a usage error."""
     (tmp_path / "file").write_text("", encoding="utf-8")
     assert command("init", "file").code == 4
     assert command("init", "file/below").code == 4
 
 
 def test_init_as_json(tmp_path: Path) -> None:
-    """As JSON it gives the paths that it wrote."""
+    """The JSON output lists the written paths."""
     ended = command("init", "--simulated", "--format", "json")
     assert sorted(ended.data) == FILES
 
 
 def test_meshes_are_listed_with_a_line_each(tmp_path: Path) -> None:
-    """``--mesh`` without a name says for which meshes there is something, and writes nothing."""
+    """``--mesh`` without a name lists the available packs and writes nothing."""
     listed = command("init", "--mesh")
     assert listed.code == 0
     assert re.search(r"^meshkit +\w", listed.out, re.MULTILINE)
@@ -110,7 +113,7 @@ def test_meshes_are_listed_with_a_line_each(tmp_path: Path) -> None:
 
 
 def test_a_mesh_that_nobody_knows_is_refused_with_those_that_are_known(tmp_path: Path, golden) -> None:
-    """A wrong name ends with 4, the list, and the name that was meant."""
+    """An unknown name exits with code 4, lists the packs and suggests the closest one."""
     ended = command("init", "--mesh", "meshkitt")
     assert ended.code == 4
     assert ended.err == golden
@@ -120,7 +123,7 @@ def test_a_mesh_that_nobody_knows_is_refused_with_those_that_are_known(tmp_path:
 
 
 def test_a_pack_overwrites_nothing(tmp_path: Path) -> None:
-    """One file in the way, and nothing of the pack is written."""
+    """If one file already exists, no file of the pack is written."""
     (tmp_path / "chaos-gate.yaml").write_text("mine", encoding="utf-8")
     ended = command("init", "--mesh", "meshkit")
     assert ended.code == 4
@@ -132,7 +135,7 @@ def test_a_pack_overwrites_nothing(tmp_path: Path) -> None:
 def test_the_starter_scenario_fails_a_slow_election(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hold: str, code: int
 ) -> None:
-    """With a hold shorter than the limit, the restart ends the outage. That run passes, but says why."""
+    """With a hold shorter than the limit, the restart ends the outage. That run passes, with a note about the revert."""
     monkeypatch.chdir(tmp_path)
     assert command("init", "--simulated").code == 0
     mesh, scenarios = Path("simulated-mesh.yaml"), Path("chaos-scenarios.yaml")

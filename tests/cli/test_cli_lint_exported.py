@@ -1,4 +1,4 @@
-"""``lint`` against what a target exports: a saved page, or an address that is asked."""
+"""Tests for ``lint`` against the metrics that a target exports, from a saved page or a live URL."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ PAGE = 'etcd_server_is_leader 1\nmesh_shards{state="ok",zone="a"} 3\nmesh_shards
 
 @pytest.fixture
 def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A scenario document that reads what the page exports, and a query that does not fit it."""
+    """A scenario file whose queries match the saved metrics page."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "metrics.txt").write_text(PAGE, encoding="utf-8")
     return write_documents(tmp_path / "docs")
 
 
 class Target(http.server.BaseHTTPRequestHandler):
-    """Answers with the page."""
+    """Serves the metrics page at /metrics."""
 
     def do_GET(self) -> None:
         self.send_response(200 if self.path == "/metrics" else 404)
@@ -38,12 +38,12 @@ class Target(http.server.BaseHTTPRequestHandler):
         self.wfile.write(PAGE.encode())
 
     def log_message(self, *_: object) -> None:
-        """Nobody reads it."""
+        """Suppress request logging."""
 
 
 @pytest.fixture
 def address() -> Iterator[str]:
-    """Where the page is answered."""
+    """The base URL of a server with the metrics page."""
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Target) as server:
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()
@@ -58,7 +58,7 @@ def with_query(tmp_path: Path, query: str) -> Path:
 
 
 def test_what_the_page_exports_is_fine(file: Path) -> None:
-    """Queries that fit the page have no problem."""
+    """Queries that use only exported metrics pass lint."""
     assert command("lint", file, "--exposition", "metrics.txt").code == 0
 
 
@@ -77,7 +77,7 @@ def test_what_the_page_exports_is_fine(file: Path) -> None:
     ],
 )
 def test_names_and_labels_are_compared(tmp_path: Path, file: Path, query: str, code: int, said: str) -> None:
-    """An unknown metric or label is an error, a value that is not there now a warning, each with the nearest one."""
+    """An unknown metric or label is an error, and an unseen label value is a warning. Each suggests the closest match."""
     del file
     ended = command("lint", with_query(tmp_path, query), "--env", tmp_path / "docs" / "lab.yaml", "--exposition", "metrics.txt")
     told = "\n".join(line for line in ended.out.splitlines() if "MC114" not in line)
@@ -87,7 +87,7 @@ def test_names_and_labels_are_compared(tmp_path: Path, file: Path, query: str, c
 
 
 def test_an_address_is_asked_only_when_it_is_given(tmp_path: Path, file: Path, address: str) -> None:
-    """With --live the page is fetched once."""
+    """With --live, queries are checked against the page at that URL."""
     del file
     ended = command("lint", with_query(tmp_path, "sum(mesh_shard)"), "--live", f"{address}/metrics")
     assert ended.code == 4
@@ -106,7 +106,7 @@ def test_an_address_is_asked_only_when_it_is_given(tmp_path: Path, file: Path, a
     ],
 )
 def test_a_page_that_cannot_be_used_is_4(tmp_path: Path, file: Path, more: tuple[str, ...]) -> None:
-    """No page, no metrics, no address: lint does not go on as if nothing had been asked."""
+    """A missing, empty or unreachable page is an error, so lint does not silently skip the check."""
     (tmp_path / "empty.txt").write_text("", encoding="utf-8")
     ended = command("lint", file, *more)
     assert ended.code == 4
@@ -115,7 +115,7 @@ def test_a_page_that_cannot_be_used_is_4(tmp_path: Path, file: Path, more: tuple
 
 @pytest.mark.parametrize(("failures", "instrument", "code"), [(1, True, 0), (2, True, 0), (3, True, 4), (1, False, 4)])
 def test_a_request_is_retried_only_if_lint_itself_was_stalled(file, address, monkeypatch, failures, instrument, code):
-    """The first requests fail, and later ones reach the real server."""
+    """Lint retries twice if the failure was on its own side, and not at all otherwise."""
     failed, real = [ScrapeFailure("too slow", instrument=instrument)] * failures, exported_metrics.fetch_page
 
     async def fetch(*arguments, **options):
@@ -126,7 +126,7 @@ def test_a_request_is_retried_only_if_lint_itself_was_stalled(file, address, mon
 
 
 def test_an_address_that_has_no_page_is_4(file: Path, address: str) -> None:
-    """A page that is not found is said with its status."""
+    """The error for a missing page includes the HTTP status."""
     ended = command("lint", file, "--live", f"{address}/other")
     assert ended.code == 4
     assert "404" in ended.err
@@ -151,14 +151,14 @@ metrics: {url: "http://${member.host}:${member.port.http}/metrics"}
 
 @pytest.fixture
 def attached(tmp_path: Path, address: str) -> Path:
-    """The document of a mesh that runs elsewhere, whose one member answers with the page; its commands must never be run."""
+    """An attached environment file whose one member serves the metrics page. Its commands must never be run."""
     path = tmp_path / "attached.yaml"
     path.write_text(ATTACHED.replace("PORT", address.rpartition(":")[2]), encoding="utf-8")
     return path
 
 
 def test_the_page_that_an_environment_names_is_used(tmp_path: Path, file: Path, golden) -> None:
-    """``metrics: {exposition: …}`` is beside the document, and lint compares with it wherever that environment counts."""
+    """``metrics: {exposition: …}`` is relative to the environment file, and applies whenever lint uses that environment."""
     del file
     scenarios = with_query(tmp_path, "sum(mesh_shard)")
     lab = tmp_path / "docs" / "lab.yaml"
@@ -175,7 +175,7 @@ def test_the_page_that_an_environment_names_is_used(tmp_path: Path, file: Path, 
 
 
 def test_a_page_behind_a_link_is_refused(tmp_path: Path, file: Path) -> None:
-    """A document cannot make lint read, and quote, what lies elsewhere."""
+    """An environment file cannot use a symlink to make lint read and quote another file."""
     (tmp_path / "elsewhere.txt").write_text("secret", encoding="utf-8")
     (tmp_path / "docs" / "page.txt").symlink_to(tmp_path / "elsewhere.txt")
     lab = tmp_path / "docs" / "lab.yaml"
@@ -198,7 +198,7 @@ def test_the_members_of_an_attached_mesh_are_asked(tmp_path: Path, file: Path, a
 def test_an_environment_that_is_up_is_asked_by_its_id(
     tmp_path: Path, file: Path, attached: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
-    """Its state says where its members are; the document that it was made from is what scenarios are checked against."""
+    """The environment's state gives the member addresses, and scenarios are checked against its original description."""
     del file
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     described = load_environment(attached.read_bytes(), path=str(attached)).value
@@ -219,7 +219,7 @@ def test_an_environment_that_is_up_is_asked_by_its_id(
     ],
 )
 def test_a_target_that_cannot_be_asked_is_4(file: Path, more: tuple[str, ...], said: str) -> None:
-    """Without members that answer there is nothing to compare with, and lint says so."""
+    """Without members that respond, there is nothing to compare with, and lint explains why."""
     ended = command("lint", file, *more)
     assert ended.code == 4
     assert said in ended.err

@@ -1,4 +1,4 @@
-"""What people look at before and after a run: status, plans, waits. Each was a stumbling block once."""
+"""Regression tests for `env status`, `plan` and `--wait`, which users consult before and after a run."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LAB = "listeners"
 
 @pytest.fixture
 def registered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An environment that was registered and of which nothing runs; gives the scenario file."""
+    """Register an environment without running members, and return the scenario file."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     file = write_documents(tmp_path / "docs", one_killed(), environment=LISTENERS)
     described = load_environment((file.parent / "lab.yaml").read_bytes(), path="lab.yaml").value
@@ -44,7 +44,7 @@ def registered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_a_crashed_run_shows_in_the_status(registered: Path) -> None:
-    """A run that is open while nobody holds the environment has crashed: exit 3, and ``recover`` is named."""
+    """An open run without a lease holder has crashed, so status exits with code 3 and suggests ``recover``."""
     (environment_folder(LAB) / OPEN_RUN).write_text("somewhere", encoding="utf-8")
     crashed = command("env", "status")
     assert crashed.code == 3
@@ -57,7 +57,7 @@ def test_a_crashed_run_shows_in_the_status(registered: Path) -> None:
 
 
 def test_one_unreadable_environment_does_not_hide_the_others(registered: Path, golden) -> None:
-    """What cannot be read is told beside what can."""
+    """An unreadable environment is reported alongside the readable ones."""
     damaged = environment_folder("damaged")
     damaged.mkdir()
     (damaged / "environment.json").write_text("{", encoding="utf-8")
@@ -69,7 +69,7 @@ def test_one_unreadable_environment_does_not_hide_the_others(registered: Path, g
 
 
 def test_the_status_of_what_is_not_there(registered: Path) -> None:
-    """An unknown id is a mistake of the command line, and the known ones are listed."""
+    """An unknown id is a usage error that lists the known ids."""
     ended = command("env", "status", "lister")
     assert ended.code == 4
     assert LAB in ended.err
@@ -83,7 +83,7 @@ def test_a_plan_for_an_environment_that_is_up(registered: Path) -> None:
 
 
 def test_who_waits_is_told_so(registered: Path) -> None:
-    """``--wait`` says once what it waits for, and for how long."""
+    """``--wait`` prints once what it is waiting for, and for how long."""
     held = take_lease(environment_folder(LAB), holder="run 01J of jo")
     try:
         ended = command("run", "--file", registered, "--env", LAB, "--wait", "300ms")
@@ -94,7 +94,7 @@ def test_who_waits_is_told_so(registered: Path) -> None:
 
 
 def test_a_plan_for_a_mesh_that_runs_deploys_nothing(tmp_path: Path) -> None:
-    """Of an attached mesh the plan says that it is taken as it runs."""
+    """The plan for an attached environment says that it uses the running system."""
     (tmp_path / "env.yaml").write_text(ENVIRONMENT.format(start="", observe="", ready="up", more=""), encoding="utf-8")
     (tmp_path / "chaos-scenarios.yaml").write_text(SCENARIOS, encoding="utf-8")
     ended = command("plan", "--file", tmp_path / "chaos-scenarios.yaml")
@@ -104,7 +104,7 @@ def test_a_plan_for_a_mesh_that_runs_deploys_nothing(tmp_path: Path) -> None:
 
 
 def test_a_plan_says_whether_links_can_be_shaped_as_chosen(tmp_path: Path) -> None:
-    """The kernel's netem is missing in many kernels: a run would be refused then, and the plan says so."""
+    """Many kernels lack netem. A run would then be rejected, and the plan says so."""
     file = write_documents(tmp_path, one_killed(), environment=LISTENERS + "network: {backend: netem}\n")
     try:
         require_network_support(NetworkSettings(backend="netem"))
@@ -118,7 +118,7 @@ def test_a_plan_says_whether_links_can_be_shaped_as_chosen(tmp_path: Path) -> No
 
 @pytest.mark.parametrize("fault", ["cpu-pressure, with: {share: 5%}", "memory-pressure, with: {left: 1mb}"])
 def test_a_plan_says_what_this_machine_cannot_put_members_under(tmp_path: Path, fault: str) -> None:
-    """Each fault by its name, with the reason, as a run would refuse it."""
+    """The plan names each fault that this machine cannot inject, with the reason for which a run would reject it."""
     text = one_killed().replace("fault: kill", f"fault: {fault}")
     file = write_documents(tmp_path, text, environment=LISTENERS)
     reason = condition_unavailable_reason("limit-cpu" if "cpu" in fault else "limit-memory")
@@ -129,6 +129,6 @@ def test_a_plan_says_what_this_machine_cannot_put_members_under(tmp_path: Path, 
 
 
 def test_runs_that_begin_in_one_second_have_a_folder_each(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody names one, and neither run is refused for the other's results."""
+    """Runs that start in the same second without --out get different results directories."""
     monkeypatch.chdir(tmp_path)
     assert len({choose_results_directory(None) for _ in range(5)}) == 5

@@ -1,4 +1,4 @@
-"""``mutate``: stored runs, distorted."""
+"""Tests for ``mutate``, which distorts stored runs to check that objectives notice."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ OPTIONAL = "[{converge: one-leader, within: 5s, disturbance: optional}]"
 
 @pytest.fixture(autouse=True)
 def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every test has its own working folder."""
+    """Give each test its own working directory."""
     monkeypatch.chdir(tmp_path)
 
 
 def test_a_sound_scenario_ends_with_0(tmp_path: Path) -> None:
-    """Of a run that passed, every distortion is noticed; a single run can be named as well."""
+    """Every distortion of a passing run is detected. The argument can also be a single run."""
     out = invoke(tmp_path / "out").out
     ended = command("mutate", out)
     assert ended.code == 0, ended
@@ -30,7 +30,7 @@ def test_a_sound_scenario_ends_with_0(tmp_path: Path) -> None:
 
 
 def test_a_blind_objective_ends_with_1(tmp_path: Path) -> None:
-    """A query that makes up a good value, and is told to skip what is missing, stays green when its metric vanishes."""
+    """A query that invents a good value and skips missing data still passes when its metric disappears."""
     text = document(scenario_text(objectives=OPTIONAL), indicators=BLIND)
     ended = command("mutate", invoke(tmp_path / "out", text).out)
     assert ended.code == 1, ended
@@ -38,7 +38,7 @@ def test_a_blind_objective_ends_with_1(tmp_path: Path) -> None:
 
 
 def test_json_names_every_mutant(tmp_path: Path) -> None:
-    """Each distortion is told with its verdict and whether it survives."""
+    """The JSON lists each distortion with its scenario and whether it survived."""
     data = command("mutate", invoke(tmp_path / "out").out, "--format", "json").data["mutants"]
     assert [one["mutation"] for one in data][:2] == ["never recovers", "recovers late"]
     assert {one["scenario"] for one in data} == {"leader-killed"}
@@ -46,7 +46,7 @@ def test_json_names_every_mutant(tmp_path: Path) -> None:
 
 
 def test_nothing_that_passed_ends_with_2(tmp_path: Path, golden) -> None:
-    """A run in which no key objective passed cannot be tried: that is no pass."""
+    """A run in which no key objective passed cannot be mutated, which does not count as a pass."""
     text = document(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))
     ended = command("mutate", invoke(tmp_path / "out", text).out)
     assert ended.code == 2
@@ -54,7 +54,7 @@ def test_nothing_that_passed_ends_with_2(tmp_path: Path, golden) -> None:
 
 
 def test_todays_objectives_can_be_tried(tmp_path: Path) -> None:
-    """With --file the objectives of that file are tried; it must hold the scenario."""
+    """With --file, that file's objectives are used, and it must contain the scenario."""
     out = invoke(tmp_path / "out").out
     changed = write_documents(
         tmp_path / "docs", document(scenario_text(objectives="[{converge: one-leader, id: x, within: 4s}]"))
@@ -66,5 +66,5 @@ def test_todays_objectives_can_be_tried(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("named", ["nothing", "."])
 def test_what_is_no_run_is_4(named: str) -> None:
-    """A folder without runs is a mistake of the command line."""
+    """A directory without runs is a usage error."""
     assert command("mutate", named).code == 4

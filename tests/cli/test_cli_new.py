@@ -1,4 +1,4 @@
-"""``new``: a scenario and its tests are added as text, were tried, and what stood there stays."""
+"""Tests for ``new``, which appends a scenario and verified tests while preserving the existing text."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def new(name: str, *more: str) -> Ended:
 
 
 def test_a_new_scenario_is_green(tmp_path: Path, golden) -> None:
-    """The files lint clean afterwards, all tests come out, and the new objective was seen failing."""
+    """Afterwards the files pass lint, all scenario tests pass, and one of them makes the new objective fail."""
     before, tests_before = text("chaos-scenarios.yaml"), text("chaos-scenarios.test.yaml")
     ended = new("leader-kill", *LEADER, "--slo", ONE, "--hold", "4s")
     assert ended.code == 0, ended.err
@@ -82,7 +82,7 @@ def test_a_new_scenario_is_green(tmp_path: Path, golden) -> None:
     ],
 )
 def test_all_kinds_of_scenarios_are_tried(more: tuple[str, ...]) -> None:
-    """Whatever the fault and the objective, there is a world that passes and one that fails, and all tests come out."""
+    """For any fault and objective, a passing and a failing simulated behaviour are generated, and all tests pass."""
     ended = new("another", *more)
     assert ended.code == 0, ended.err
     assert "could not generate a test" not in ended.err
@@ -106,7 +106,7 @@ def test_all_kinds_of_scenarios_are_tried(more: tuple[str, ...]) -> None:
     ],
 )
 def test_metrics_that_no_world_exports_are_told(slo: str) -> None:
-    """For metrics of the user's own mesh, the tests bring the series; both verdicts were seen."""
+    """For metrics that the simulation does not export, the generated tests define the series and cover both verdicts."""
     environment = Path("simulated-mesh.yaml")
     environment.write_text(
         "\n".join(line for line in environment.read_text("utf-8").splitlines() if "names:" not in line) + "\n", encoding="utf-8"
@@ -120,7 +120,7 @@ def test_metrics_that_no_world_exports_are_told(slo: str) -> None:
 
 
 def test_comments_and_order_stay(tmp_path: Path) -> None:
-    """Comments, blank lines and keys behind the scenarios stay where they are."""
+    """Comments, blank lines and keys after the scenarios stay in place."""
     file = Path("chaos-scenarios.yaml")
     written = text("chaos-scenarios.yaml")
     head, _, rest = written.partition("defaults:")
@@ -138,7 +138,7 @@ def test_comments_and_order_stay(tmp_path: Path) -> None:
 
 
 def test_a_document_without_tests_and_defaults_gets_them(tmp_path: Path) -> None:
-    """Without a default the scenario says itself what normal is; without a test document, one is written."""
+    """Without a default, the scenario gets its own steady state. Without a test file, one is created."""
     Path("only.yaml").write_text(
         "version: 1\nenvironment: simulated-mesh.yaml\n"
         "indicators:\n  writes: {promql: max(etcd_server_has_leader), good: '== 1'}\n"
@@ -172,7 +172,7 @@ def test_a_document_without_tests_and_defaults_gets_them(tmp_path: Path) -> None
     ],
 )
 def test_what_cannot_be_added_changes_nothing(arguments: tuple[str, ...], said: str) -> None:
-    """A wrong word ends with 4 and a hint; both files stay as they were."""
+    """An invalid argument exits with code 4 and a hint, and both files stay unchanged."""
     before = text("chaos-scenarios.yaml"), text("chaos-scenarios.test.yaml")
     ended = new(*arguments)
     assert ended.code == 4, ended
@@ -181,7 +181,7 @@ def test_what_cannot_be_added_changes_nothing(arguments: tuple[str, ...], said: 
 
 
 def test_a_list_in_brackets_grows_in_them() -> None:
-    """A document in brackets stays one: the scenario stands behind the others, in the same line."""
+    """In a flow-style list, the new scenario is appended on the same line."""
     file = Path("flow.yaml")
     file.write_text(
         "version: 1\nenvironment: simulated-mesh.yaml\nindicators: {a: {promql: max(up), good: '== 1'}}\nscenarios: [{id: one, "
@@ -196,7 +196,7 @@ def test_a_list_in_brackets_grows_in_them() -> None:
 
 @pytest.mark.slow
 def test_an_objective_that_no_world_makes_fail_is_said() -> None:
-    """The scenario is added, and it is said which objective still lacks a test that makes it fail."""
+    """The scenario is added, with a note that one objective still lacks a test that makes it fail."""
     ended = new("guarded", *LEADER, "--slo", "one-leader during baseline", "--slo", "one-leader within 5s")
     assert ended.code == 0, ended
     assert "could not generate a test" in ended.err
@@ -205,7 +205,7 @@ def test_an_objective_that_no_world_makes_fail_is_said() -> None:
 
 
 def test_a_demand_that_looks_at_the_baseline_only_is_refused(golden) -> None:
-    """Whatever the fault did, such a scenario would pass; nothing is written."""
+    """Such a scenario would pass whatever the fault did, so nothing is written."""
     before = Path("chaos-scenarios.yaml").read_bytes()
     ended = new("guarded", *LEADER, "--slo", "one-leader during baseline")
     assert ended.code == 4, ended

@@ -1,4 +1,4 @@
-"""``rule``: every rule is explained."""
+"""Tests for ``rule``, which explains lint rules."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ def test_every_rule_is_explained(name: str) -> None:
 
 
 def test_without_a_rule_all_are_listed() -> None:
-    """The list has one line a rule."""
+    """Without an argument, the command prints one line per rule."""
     assert command("rule").out.count("\n") == len(RULES)
     assert [rule["id"] for rule in command("rule", "--format", "json").data] == list(RULES)
 
 
 def test_a_rule_has_two_names() -> None:
-    """Its id in any case, and its name."""
+    """A rule can be looked up by its id, in any case, or by its name."""
     assert command("rule", "mc105").out == command("rule", "cannot-fail").out
     assert command("rule", "MC105", "--format", "json").data["name"] == "cannot-fail"
 
 
 @pytest.mark.parametrize(("written", "near"), [("MC1055", "MC105"), ("cannot-fial", "cannot-fail"), ("xyz", "lists all")])
 def test_an_unknown_rule_is_4_with_the_nearest(written: str, near: str) -> None:
-    """A misspelt rule is refused with the nearest one."""
+    """A misspelt rule is rejected, and the closest one is suggested."""
     ended = command("rule", written)
     assert ended.code == 4
     assert near in ended.err

@@ -1,4 +1,4 @@
-"""``shrink`` from the command line, on a simulated mesh with planted weaknesses: runs in virtual time, all of them recorded."""
+"""Tests for the ``shrink`` command, on a simulated system with planted weaknesses, in virtual time."""
 
 from __future__ import annotations
 
@@ -63,9 +63,9 @@ scenarios:
 
 @pytest.fixture
 def failed(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """The folder of a run that failed: with two of three members dead there is no leader.
+    """The directory of a run that failed, because two of three members were dead and there was no leader.
 
-    In memory, where that can be: a search makes dozens of runs, and most of their time is the disk's.
+    It is on a RAM disk if possible, because a search makes dozens of runs whose time is mostly disk I/O.
     """
     with tempfile.TemporaryDirectory(dir=find_ram_disk()) as place:
         monkeypatch.chdir(place)
@@ -88,8 +88,9 @@ def shrunk(capsys: pytest.CaptureFixture[str], *words: str, code: int = 0) -> tu
 
 
 def test_only_what_the_failure_needs_is_left(failed: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Both kills are needed and stay; the rest is gone; what is printed lints clean and fails when it is run. Each try is an
-    invocation of its own that can be judged again, and the log says what each was made for.
+    """Both kills stay and the other faults are removed. The printed scenario passes lint and fails when run.
+
+    Each attempt is a separate invocation that can be evaluated again, and the log records its purpose.
     """
     text, said = shrunk(capsys, str(failed), "--out", "small", "--confirm", "4")
     described = load_environment(MESH.encode(), path="mesh.yaml").value
@@ -120,7 +121,7 @@ def test_only_what_the_failure_needs_is_left(failed: Path, capsys: pytest.Captur
 
 @pytest.mark.slow
 def test_a_spent_budget_is_not_the_end_of_it(failed: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Cut short, it prints the best so far and ends with 2; resumed, it makes only the runs that are missing."""
+    """A search that stops early prints the best result and exits with code 2. Resuming makes only the missing runs."""
     text, said = shrunk(capsys, str(failed), "--out", "small", "--runs", "7", "--confirm", "2", code=2)
     assert "the search stopped early: the budget of 7 runs is used up" in said
     assert "# The search stopped early" in text
@@ -133,7 +134,7 @@ def test_a_spent_budget_is_not_the_end_of_it(failed: Path, capsys: pytest.Captur
 
 
 def test_a_failure_that_does_not_come_again_is_no_success(failed: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
-    """Where the mesh was repaired, nothing is printed, and the exit code is 2."""
+    """If the system was fixed, no scenario is printed and the exit code is 2."""
     Path("mesh.yaml").write_text(MESH.replace("count: 3", "count: 5"), encoding="utf-8")
     text, said = shrunk(capsys, str(failed), "--out", "small", "--first", "4", code=2)
     assert text == ""
@@ -151,14 +152,14 @@ def test_a_failure_that_does_not_come_again_is_no_success(failed: Path, capsys: 
     ],
 )
 def test_what_cannot_be_shrunk_is_told(failed: Path, words: tuple[str, ...], said: str) -> None:
-    """A pass, another objective, a folder in use: a usage error that says what was found, before any run."""
+    """A passing run, a wrong objective or a non-empty output directory is rejected before any run."""
     code = run(["shrink", "--out", "small", *words])
     assert code in {2, 4}
     assert not Path("small", TRIES).exists()
 
 
 def test_another_search_is_not_mixed_in(failed: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
-    """--resume goes on with the same search only."""
+    """--resume continues only a search with the same settings."""
     shrunk(capsys, str(failed), "--out", "small", "--runs", "4", "--confirm", "2", code=2)
     _, said = shrunk(capsys, str(failed), "--out", "small", "--resume", "--error", "0.1", code=4)
     assert said == golden
@@ -168,7 +169,7 @@ def test_another_search_is_not_mixed_in(failed: Path, capsys: pytest.CaptureFixt
     "number", [pytest.param(signal.SIGINT, marks=pytest.mark.slow), signal.SIGTERM], ids=lambda number: number.name
 )
 def test_a_signal_ends_the_search_and_not_what_was_found(failed: Path, number: signal.Signals) -> None:
-    """The best form so far is printed, the exit code is 2, and the search can be taken up again."""
+    """After a signal, the best scenario so far is printed, the exit code is 2, and the search can be resumed."""
     words = [sys.executable, "-P", "-m", "meshkit_chaos", "shrink", str(failed), "--out", "small"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as search:
         for _ in range(3000):

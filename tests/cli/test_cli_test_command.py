@@ -1,4 +1,4 @@
-"""``test``: exit codes, text, JSON and JUnit of scenario tests."""
+"""Tests for the ``test`` command: its exit codes and its text, JSON and JUnit output."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def write(text: str, *, expected: str = "fail") -> None:
 
 
 def test_all_as_expected_is_0(golden) -> None:
-    """Tests that come out end with 0, and each has its line."""
+    """If every test has its expected result, the exit code is 0 and each test has a line."""
     write(TESTS)
     ended = command("test")
     assert ended.code == 0, ended
@@ -41,7 +41,7 @@ def test_all_as_expected_is_0(golden) -> None:
 
 
 def test_one_not_as_expected_is_1_with_the_reason() -> None:
-    """A test that does not come out names its line, what was expected and what the judge said."""
+    """A failing test shows its line, the expected result and the actual one."""
     write(TESTS, expected="{verdict: pass, environment: dirty}")
     ended = command("test")
     assert ended.code == 1
@@ -51,7 +51,7 @@ def test_one_not_as_expected_is_1_with_the_reason() -> None:
 
 
 def test_objectives_that_no_test_makes_fail_are_reported(golden) -> None:
-    """An objective that nobody has seen failing is listed, and with --strict it is a failure."""
+    """An objective that fails in no test is listed, and with --strict that is a failure."""
     write(TESTS.replace("  - {scenario: leader-killed, name", "  - {scenario: leader-killed, world: {}, expect: pass}\n#"))
     ended = command("test")
     assert ended.code == 0
@@ -63,7 +63,7 @@ def test_objectives_that_no_test_makes_fail_are_reported(golden) -> None:
 
 
 def test_json_holds_everything() -> None:
-    """The JSON says of each test what was expected and what was seen."""
+    """The JSON has the expected and the actual result of each test."""
     write(TESTS, expected="pass")
     ended = command("test", "--format", "json")
     data = ended.data
@@ -78,7 +78,7 @@ def test_json_holds_everything() -> None:
 
 
 def test_junit_has_a_case_for_each_test(tmp_path: Path) -> None:
-    """CI reads one case a test, a failure with its reason, and the objectives that no test makes fail."""
+    """The JUnit file has a case per test, the reason for each failure, and the objectives that no test makes fail."""
     write(TESTS, expected="pass")
     assert command("test", "--strict", "--junit", "results.xml").code == 1
     root = ET.parse("results.xml").getroot()
@@ -93,7 +93,7 @@ def test_junit_has_a_case_for_each_test(tmp_path: Path) -> None:
 
 
 def test_several_documents_are_tested_one_after_the_other() -> None:
-    """Two files give two results, and the worse decides."""
+    """Two files give two results, and the worse one determines the exit code."""
     write(TESTS)
     Path("b.test.yaml").write_text(TESTS.replace("EXPECTED", "pass"), encoding="utf-8")
     ended = command("test", "chaos-scenarios.test.yaml", "b.test.yaml", "--format", "json")
@@ -102,7 +102,7 @@ def test_several_documents_are_tested_one_after_the_other() -> None:
 
 
 def test_a_wrong_document_is_4_with_every_problem(golden) -> None:
-    """All mistakes are told at once, each with its place; nothing is run."""
+    """All errors are reported at once with their positions, and nothing is run."""
     write(TESTS.replace("leader back after: 3s", "leader bak after: 3s").replace("name: too", "nam: too"))
     ended = command("test")
     assert ended.code == 4
@@ -112,7 +112,7 @@ def test_a_wrong_document_is_4_with_every_problem(golden) -> None:
 
 
 def test_wrong_references_are_4(golden) -> None:
-    """A scenario or an objective that is not there is a mistake of the document, with the nearest name."""
+    """An unknown scenario or objective is an error in the file, with a suggestion for the closest name."""
     write(TESTS.replace("scenario: leader-killed, name", "scenario: leader-kiled, name"), expected="{objectives: {x: fail}}")
     ended = command("test")
     assert ended.code == 4
@@ -120,7 +120,7 @@ def test_wrong_references_are_4(golden) -> None:
 
 
 def test_problems_of_the_scenarios_are_told_too() -> None:
-    """Where the scenario document itself is wrong, its problems are told with their lines."""
+    """Errors in the scenario file itself are reported with their lines."""
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text("utf-8").replace("rollback:", "roolback:"), encoding="utf-8")
     ended = command("test")
@@ -130,12 +130,12 @@ def test_problems_of_the_scenarios_are_told_too() -> None:
 
 @pytest.mark.parametrize("named", ["none.test.yaml", "chaos-scenarios.yaml", "."])
 def test_no_test_document_is_4(named: str) -> None:
-    """A file that is not there, or is no test document, is a mistake of the command line."""
+    """A path that does not exist or is not a test file is a usage error."""
     assert command("test", named).code == 4
 
 
 def test_a_recorded_run_is_a_test(tmp_path: Path, golden) -> None:
-    """A stored run is judged with the thresholds of today; one of another scenario, or none, is a mistake."""
+    """A stored run is evaluated with the current thresholds. A path that is not a run of a known scenario is an error."""
     assert command("run", "--out", "night").code == 0
     record = "version: 1\nscenarios: chaos-scenarios.yaml\ntests:\n  - {record: RECORD, expect: pass}\n"
     write(record.replace("RECORD", "night/runs/leader-killed/001"))
@@ -153,7 +153,7 @@ def test_a_recorded_run_is_a_test(tmp_path: Path, golden) -> None:
 
 
 def test_no_command_is_ever_run(tmp_path: Path) -> None:
-    """A probe or a role that is a command is staged, not run."""
+    """A probe or role check that uses a command is simulated, not executed."""
     environment = Path("simulated-mesh.yaml")
     text = environment.read_text("utf-8")
     roles = text.index("roles:")
@@ -171,7 +171,7 @@ def test_no_command_is_ever_run(tmp_path: Path) -> None:
 
 
 def test_lint_knows_test_documents() -> None:
-    """Lint checks a test document against its scenarios, and takes the one beside the scenarios without being asked."""
+    """Lint checks a test file against its scenarios, and by default includes the one next to them."""
     write(TESTS.replace("leader-killed, name", "leader-kiled, name"))
     assert command("lint", "chaos-scenarios.test.yaml").code == 4
     ended = command("lint")
@@ -180,7 +180,7 @@ def test_lint_knows_test_documents() -> None:
 
 
 def test_the_schema_of_test_documents_is_printed() -> None:
-    """Editors can have the schema of test documents."""
+    """`schema tests` prints the schema of test files, for use in editors."""
     ended = command("schema", "tests")
     assert ended.code == 0
     assert ended.data["title"] == "meshkit-chaos tests"
@@ -188,7 +188,7 @@ def test_the_schema_of_test_documents_is_printed() -> None:
 
 
 def test_ctrl_c_ends_all_tests_and_blames_none(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is meant for the command, and not for the one run that happens to hear it."""
+    """Ctrl-C stops the whole command, and is not reported as a failure of the test that was running."""
     deploy = ScriptedEnvironment.deploy
 
     async def interrupted(environment: ScriptedEnvironment) -> object:
@@ -197,7 +197,7 @@ def test_ctrl_c_ends_all_tests_and_blames_none(monkeypatch: pytest.MonkeyPatch) 
 
     monkeypatch.setattr(ScriptedEnvironment, "deploy", interrupted)
     write(TESTS)
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a suite in the background ignores it
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a test suite in the background ignores SIGINT
     try:
         ended = command("test")
     finally:

@@ -1,4 +1,4 @@
-"""``test`` sweeps the moment of the strike where the mesh leads by a lease: what one lucky moment hides is told."""
+"""Tests that ``test`` sweeps the injection offset if leadership uses a lease, and reports what one lucky offset hides."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ def first_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def tried(world: str, expected: str, *options: str) -> Ended:
-    """One test of the scenario that gives a new leader five seconds."""
+    """Run one test of the scenario that allows five seconds for a new leader."""
     test = f"  - {{scenario: leader-killed, world: {world}, expect: {expected}}}\n"
     Path("lease.test.yaml").write_text(f"version: 1\nscenarios: chaos-scenarios.yaml\ntests:\n{test}", encoding="utf-8")
     return command("test", "lease.test.yaml", *options)
 
 
 LUCKY = "{lease: {for: 8s, renewed: 5s}}"
-"""3 to 8 seconds without a leader: over five at 60 % of all moments, and not at the tested one."""
+"""A lease that gives 3 to 8 seconds without a leader: over five at 60 % of offsets, but not at the tested one."""
 
 
 def test_a_pass_at_a_lucky_moment_is_told() -> None:
-    """A scenario that passes at the tested moment and fails at others is not as expected, with the share of moments."""
+    """A test fails if its scenario passes at the tested offset but fails at others, and reports their share."""
     ended = tried(LUCKY, "pass")
     assert ended.code == 1
     assert "line 4: passes at the tested injection offset, fails at others" in ended.out
@@ -37,7 +37,7 @@ def test_a_pass_at_a_lucky_moment_is_told() -> None:
 
 @pytest.mark.slow
 def test_some_moments_are_enough_where_the_test_says_so() -> None:
-    """A test may ask that a scenario fails at some moments; the objectives that fail there were seen failing."""
+    """With `moments: some`, a failure at some offsets is expected, and those objectives count as seen failing."""
     ended = tried(LUCKY, "{verdict: fail, moments: some}", "--format", "json")
     assert ended.code == 0, ended
     (test,) = ended.data["tests"]
@@ -48,7 +48,7 @@ def test_some_moments_are_enough_where_the_test_says_so() -> None:
 
 
 def test_a_mesh_that_is_in_time_at_every_moment_passes() -> None:
-    """The whole lease is shorter than the limit, so no moment fails; the environment may say the lease, too."""
+    """No offset fails if the whole lease is shorter than the limit. The environment file can also define the lease."""
     file = Path("simulated-mesh.yaml")
     text = file.read_text("utf-8").replace("election: 1500ms", "lease: {for: 4s, renewed: 3s}")
     file.write_text(text, encoding="utf-8")
@@ -59,7 +59,7 @@ def test_a_mesh_that_is_in_time_at_every_moment_passes() -> None:
 
 
 def test_worlds_without_a_cycle_are_run_once() -> None:
-    """Where nothing depends on the moment, results are as they were."""
+    """There is no sweep if nothing depends on the injection offset."""
     ended = tried("{leader back after: 3s}", "pass", "--format", "json")
     assert ended.code == 0
     assert "moments" not in ended.data["tests"][0]

@@ -1,4 +1,4 @@
-"""A mesh that several machines share demands a lease, and a run that leaves it broken tells the next machine by it."""
+"""Tests for a shared environment that requires a lease, which also carries its dirty state to other machines."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ALL = ["a", "b", "c"]
 
 @pytest.fixture
 def mesh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FileMesh:
-    """As machine one sees it; the history is the one that both machines share."""
+    """The system as the first machine sees it. Both machines share the history."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "machine-1"))
     monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / "history"))
     monkeypatch.setenv("MESHKIT_CHAOS_ALLOW_COMMANDS", "1")
@@ -30,7 +30,7 @@ def run(mesh: FileMesh, name: str, *more: str) -> Ended:
 
 
 def test_nobody_forgets_the_lease_that_a_mesh_demands(mesh: FileMesh) -> None:
-    """While somebody has it a run is refused, although no lease was asked for; another one instead of it is an error."""
+    """A run is rejected while the lease is held, even without --lease. Naming a different lease is a usage error."""
     assert command("history", "lease", "take", "staging", "--holder", "jo").code == 0
     refused = run(mesh, "out")
     assert (refused.code, "held by jo" in refused.err) == (2, True), refused
@@ -40,7 +40,7 @@ def test_nobody_forgets_the_lease_that_a_mesh_demands(mesh: FileMesh) -> None:
 
 
 def test_a_mesh_stays_marked_until_it_is_whole(mesh: FileMesh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a machine that knows nothing but the document: the mark says that a run broke it, so the levers are pulled."""
+    """On a machine that has only the environment file, the dirty mark makes `recover` run the actions until they work."""
     broken = "test -e works || { echo connection refused >&2; exit 1; }; "
     mesh.write(start=broken, more="lease: staging")
     (mesh.folder / "up-a").unlink()
@@ -61,7 +61,7 @@ def test_a_mesh_stays_marked_until_it_is_whole(mesh: FileMesh, tmp_path: Path, m
 def test_the_next_machine_knows_that_the_mesh_was_left_broken(
     mesh: FileMesh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A dirty end is marked in the shared history: refused with 3 everywhere, until it was recovered anywhere."""
+    """The shared history marks a dirty environment, so runs on every machine exit with code 3 until it is recovered."""
     mesh.write(start="test -e works || { echo connection refused >&2; exit 1; }; ", more="lease: staging")
     assert run(mesh, "first").code == 3
     assert "a is down" in command("history", "lease", "list").out

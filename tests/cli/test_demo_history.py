@@ -1,4 +1,4 @@
-"""`demo --history` on its newest nights: what it leaves, how it is shown, what it refuses. All ninety are in `tests/docs`."""
+"""Tests for `demo --history` with only its newest nightly runs. `tests/docs` covers all ninety."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ NEWEST = NIGHT_COUNT - OVERRIDE_NIGHT
 
 @pytest.mark.slow
 def test_the_newest_nights_are_run_told_and_decided_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Two branches, a gate that an override opened after it was closed, messages that arrived, commands that show it."""
+    """The demo leaves two branches, a blocked gate that an override opened, delivered messages and working commands."""
     out = tmp_path / "made by a demo"
     assert (
         run(["demo", "--history", "--nights", str(NEWEST), "--today", "2026-11-25", "--out", str(out), "--format", "json"]) == 0
@@ -71,13 +71,13 @@ def test_the_newest_nights_are_run_told_and_decided_on(tmp_path: Path, capsys: p
 
 @pytest.mark.parametrize("words", [("--nights", "3"), ("--today", "2026-11-25"), ("--history", "--nights", "91")])
 def test_what_means_nothing_is_refused(words: tuple[str, ...], tmp_path: Path) -> None:
-    """Options of the history without it, and more nights than there are."""
+    """History options without --history, and more nights than exist, are usage errors."""
     assert run(["demo", *words, "--out", str(tmp_path / "out")]) == 4
     assert list(tmp_path.iterdir()) == []
 
 
 def test_a_machine_on_which_nobody_may_listen_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The demo ends with a sentence, and does not wait for receivers that never came."""
+    """The demo fails with a message instead of waiting for receivers that never started."""
 
     def refused(*_: object, **__: object) -> None:
         raise PermissionError(1, "not permitted")

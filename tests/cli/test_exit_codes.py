@@ -1,4 +1,4 @@
-"""Every command and every exit code that it can give: 0 pass, 1 fail, 2 undecided, 3 dirty, 4 usage or document, 5 ours."""
+"""Tests every command's exit codes: 0 pass, 1 fail, 2 undecided, 3 dirty, 4 usage or file error, 5 internal error."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ UP_LISTED = 'prerequisites: [{role: leader, members: ">= 2"}]'
 
 @pytest.fixture(autouse=True)
 def own_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Every test has its own working folder and its own state folder."""
+    """Give each test its own working directory and state directory."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
     return tmp_path
@@ -68,7 +68,7 @@ def quarantined_lab(tmp_path: Path) -> str:
 
 
 def kept(tmp_path: Path) -> tuple[object, ...]:
-    """A history with one invocation in it."""
+    """Create a history with one invocation, and return the options that select it."""
     made = tmp_path.parent / "kept-for-exit-codes"
     if not made.exists():
         assert command("history", "import", out_of(made), "--history", made / "kept").code == 0
@@ -77,7 +77,7 @@ def kept(tmp_path: Path) -> tuple[object, ...]:
 
 
 def altered(tmp_path: Path) -> tuple[object, ...]:
-    """A history of which one bundle was altered."""
+    """Create a history with one altered bundle, and return the options that select it."""
     options = kept(tmp_path)
     bundle = next((tmp_path / "kept").rglob("*.tar.gz"))
     bundle.write_bytes(bundle.read_bytes()[:-1])
@@ -85,7 +85,7 @@ def altered(tmp_path: Path) -> tuple[object, ...]:
 
 
 def routes(tmp_path: Path) -> Path:
-    """Routes to a tracker that nobody reaches: nothing listens at the port of a service that was given up long ago."""
+    """Write routes to an unreachable tracker, on the port of the obsolete discard service."""
     tracker = "github: {repository: a/b, token: {file: token}, api: 'http://127.0.0.1:9'}"
     told = "{id: all, to: [tickets], occasions: [first-failure]}"
     (tmp_path / "token").write_text("no-secret-at-all", encoding="utf-8")
@@ -95,7 +95,7 @@ def routes(tmp_path: Path) -> Path:
 
 
 def undelivered(tmp_path: Path) -> tuple[object, ...]:
-    """Tell of a failure where nobody listens."""
+    """Return the arguments that send a failure notification to the unreachable tracker."""
     out = tmp_path / "out"
     if not out.exists():
         out_of(tmp_path, text=document(scenario_text(objectives=FAST)))
@@ -103,6 +103,7 @@ def undelivered(tmp_path: Path) -> tuple[object, ...]:
 
 
 def after(first: tuple[object, ...], then: tuple[object, ...]) -> tuple[object, ...]:
+    """Run the command ``first``, and return the arguments ``then``."""
     command(*first)
     return then
 
@@ -267,7 +268,7 @@ TABLE: dict[str, tuple[int, Arguments]] = {
 
 @pytest.mark.parametrize("case", TABLE)
 def test_every_command_gives_its_exit_code(tmp_path: Path, case: str) -> None:
-    """Each command line ends with the code that the table says, and never with a traceback."""
+    """Each command line exits with the code in the table, and never with a traceback."""
     code, arguments = TABLE[case]
     ended = command(*arguments(tmp_path))
     assert ended.code == code, ended
@@ -276,7 +277,7 @@ def test_every_command_gives_its_exit_code(tmp_path: Path, case: str) -> None:
 
 
 def test_the_demo_comes_out_as_expected(tmp_path: Path) -> None:
-    """The simulated demo ends with 0 although one of its scenarios fails: that one is meant to."""
+    """The simulated demo exits with code 0 although one of its scenarios fails, because that failure is intended."""
     ended = command("demo", "--simulated", "--out", tmp_path / "results")
     assert ended.code == 0, ended.err
     assert "SIMULATED" in ended.err
@@ -287,7 +288,7 @@ def test_the_demo_comes_out_as_expected(tmp_path: Path) -> None:
 
 
 def test_an_error_of_ours_is_5(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """Whatever escapes is ours: exit 5, one line, and how to see more; a traceback only where it is asked for."""
+    """An uncaught exception gives exit code 5 and a short message with a hint. A traceback is printed only on request."""
 
     def broken(*_: object, **__: object) -> None:
         raise ZeroDivisionError("by design")
@@ -302,7 +303,7 @@ def test_an_error_of_ours_is_5(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, 
 
 
 def test_a_traceback_tells_no_secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Trap 19: an error of ours may quote a value; it is hidden in the traceback as in the message."""
+    """Trap 19: an internal error may quote a secret, so the traceback is redacted like the message."""
 
     def broken(*_: object, **__: object) -> None:
         add_redactor(lambda text: text.replace("hunter2-hunter2", "[secret TOKEN]"))
@@ -317,7 +318,7 @@ def test_a_traceback_tells_no_secret(tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 
 def test_ctrl_c_outside_of_a_run_is_2(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An interrupt where nothing is under way ends the command, and is no pass."""
+    """An interrupt while no run is in progress ends the command and does not count as a pass."""
 
     def interrupted(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
@@ -327,7 +328,7 @@ def test_ctrl_c_outside_of_a_run_is_2(tmp_path: Path, monkeypatch: pytest.Monkey
 
 
 def test_the_process_ends_with_the_code(tmp_path: Path) -> None:
-    """What the function gives is what the process ends with."""
+    """The process exits with the code that the command returns."""
     words = ("run", "--file", missing_objective(tmp_path), "--out", tmp_path / "results", "--format", "json")
     process = subprocess.run([sys.executable, "-m", "meshkit_chaos", *words], capture_output=True, check=False, timeout=300)
     assert process.returncode == 1, process.stderr
@@ -335,7 +336,7 @@ def test_the_process_ends_with_the_code(tmp_path: Path) -> None:
 
 
 def test_every_command_is_in_the_table() -> None:
-    """A new command gets its row here."""
+    """Each of the core commands exists and has a row in the exit code table."""
     known = set(app._COMMANDS)
     tested = {case.partition(",")[0].partition(" ")[0] for case in TABLE}
     mine = {"demo", "doctor", "lint", "schema", "plan", "run", "judge", "report", "recover", "env", "history"}
@@ -344,7 +345,7 @@ def test_every_command_is_in_the_table() -> None:
 
 
 def test_a_pipe_that_closes_is_no_crash(tmp_path: Path) -> None:
-    """``meshkit-chaos schema | head -1`` says nothing of a traceback."""
+    """``meshkit-chaos schema | head -1`` prints no traceback."""
     process = subprocess.run(
         ["sh", "-c", f"{sys.executable} -m meshkit_chaos schema scenarios | head -c 1"],
         capture_output=True,
@@ -356,7 +357,7 @@ def test_a_pipe_that_closes_is_no_crash(tmp_path: Path) -> None:
 
 
 def test_a_lease_that_is_held_is_2(tmp_path: Path, own_state: Path, golden) -> None:
-    """An environment that somebody holds is refused with 2 by every command that would touch it."""
+    """`env up` rejects an environment whose lease is held, with exit code 2."""
     folder = environment_folder("lab")
     take_lease(folder, holder="run 7")
     lab = write_documents(tmp_path / "docs", environment=PROCESS).parent / "lab.yaml"
@@ -371,7 +372,7 @@ PROCESS = ENVIRONMENT.replace("kind: simulated", "kind: process\ncommand: [sleep
 
 
 def break_down(*_: object, **__: object) -> None:
-    """What a bug of ours does, wherever it is planted."""
+    """Simulate a bug in the function that this replaces."""
     raise ZeroDivisionError("by design")
 
 
@@ -380,7 +381,7 @@ def interrupt(*_: object, **__: object) -> None:
 
 
 class StuckMesh(SimulatedEnvironment):
-    """Members that were killed do not come back: every run leaves it dirty."""
+    """A simulated environment whose killed members cannot be restarted, so every run leaves it dirty."""
 
     def __init__(self, *given: Any, **named: Any) -> None:
         super().__init__(*given, **named, misbehaviour={"start": "raises"})
@@ -407,7 +408,7 @@ AFTER_THE_RUNS = [
 def test_a_dirty_environment_comes_before_an_error_of_ours(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, where: str, bug: Callable[..., None]
 ) -> None:
-    """Whatever breaks after the runs: that they left something broken is what the command ends with, and says."""
+    """Whatever breaks after the runs, the command reports the dirty environment and exits with code 3."""
     monkeypatch.setattr("meshkit_chaos.environments.kinds.simulated.driver.SimulatedEnvironment", StuckMesh)
     monkeypatch.setattr(f"meshkit_chaos.{where}", bug)
     ended = command("run", "--file", passing(tmp_path), "--out", tmp_path / "results")
@@ -423,7 +424,7 @@ def test_a_dirty_environment_comes_before_an_error_of_ours(
 def test_an_error_of_ours_comes_before_any_verdict(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, where: str, bug: Callable[..., None], documents: Callable[[Path], Path]
 ) -> None:
-    """With a clean environment a bug is 5 and an interrupt 2, whether the scenario passed or failed."""
+    """With a clean environment, a bug exits with 5 and an interrupt with 2, whether the scenario passed or failed."""
     monkeypatch.setattr(f"meshkit_chaos.{where}", bug)
     ended = command("run", "--file", documents(tmp_path), "--out", tmp_path / "results")
     assert ended.code == (5 if bug is break_down else 2), ended
@@ -433,7 +434,7 @@ def test_an_error_of_ours_comes_before_any_verdict(
 def test_records_of_a_dirty_environment_are_3_whatever_breaks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, again: str
 ) -> None:
-    """Judged again, or written again, by a tool that is broken: 3 all the same, and 5 for a clean one."""
+    """If `judge` or `report` hits a bug, it still exits with 3 for dirty results, and with 5 for clean ones."""
     broken, clean = dirty(tmp_path / "broken"), out_of(tmp_path / "clean")
     run_of_it = broken / "runs" / "leader-killed" / "001"
     monkeypatch.setattr("meshkit_chaos.cli.judge_and_report.read_results", break_down)
@@ -446,7 +447,7 @@ def test_records_of_a_dirty_environment_are_3_whatever_breaks(
 
 
 def test_one_document_that_breaks_takes_no_other_with_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The verdict is printed and the other documents are there; the command still ends with 5."""
+    """The verdict is printed and the other reports are written, but the command exits with code 5."""
     monkeypatch.setattr("meshkit_chaos.report.html_report.render_html_report", break_down)
     ended = command("run", "--file", passing(tmp_path), "--out", tmp_path / "results", "--format", "json")
     assert ended.code == 5
@@ -458,6 +459,6 @@ def test_one_document_that_breaks_takes_no_other_with_it(tmp_path: Path, monkeyp
 
 
 def test_the_demo_with_a_broken_report_is_no_success(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """That every scenario came out as expected makes up for no bug."""
+    """Expected scenario results do not make up for an internal error."""
     monkeypatch.setattr("meshkit_chaos.report.html_report.render_html_report", break_down)
     assert command("demo", "--simulated", "--out", tmp_path / "results").code == 5

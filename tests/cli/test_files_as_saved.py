@@ -1,4 +1,4 @@
-"""Files as people save, paste and type them: they work, or the message names the real cause and its hint fixes it."""
+"""Tests for files as people save, paste and type them: they work, or the error names the real cause and a working fix."""
 
 from __future__ import annotations
 
@@ -24,13 +24,14 @@ def project(tmp_path, monkeypatch):
 
 
 def problems(text, name="other.yaml"):
+    """Write a file, lint it and return its errors."""
     Path(name).write_text(text, encoding="utf-8")
     return [one for one in command("lint", name, "--format", "json").data if one["severity"] == "error"]
 
 
 @pytest.mark.parametrize("encoding", ENCODINGS)
 def test_every_encoding_gives_the_same_plan(encoding):
-    """Also with Windows line endings and without the final newline, and `new` can add to such files."""
+    """Every encoding works with Windows line endings and no final newline, and `new` can add to such files."""
     before = command("plan", "--seed", "1").out
     for file in Path().glob("*.yaml"):
         file.write_bytes(file.read_text().rstrip().replace("\n", "\r\n").encode(encoding))
@@ -79,7 +80,7 @@ def test_a_syntax_error_names_what_is_really_there(text, place, named):
 @pytest.mark.parametrize("written", ["1.10", "0123456", "12e4567", "0x1F", "1e3", "+7", "True", "9" * 30])
 @pytest.mark.parametrize("line", ["command: [sleep, {}]", "command: [sleep, '1']\nenv: {{A: {}}}"])
 def test_a_hint_repeats_the_value_as_written_and_fixes_the_file(written, line):
-    """1.10 and 1.1 are different versions."""
+    """The hint quotes the value exactly as written, because 1.10 and 1.1 are different versions."""
     text = "version: 1\nname: m\nkind: process\nmembers: [a]\n" + line + "\n"
     [problem] = problems(text.format(written))
     suggested = re.search(r'quote it: (".*")', problem["hint"])[1]
@@ -103,7 +104,7 @@ def test_an_ipv6_host_gets_brackets_where_an_address_needs_them(template, render
 
 
 def test_the_cause_before_a_usage_text_is_quoted(golden):
-    """The last line alone would hide it. Long output is cut from the start."""
+    """The output tail keeps an error that precedes a usage line, and long output is cut from the start."""
     tail = output_tail(b"noise\n" * 500 + b"permission denied\n\nusage: x [-h]\n")
     assert tail == golden
     assert tail.count("noise") == 8
@@ -121,7 +122,7 @@ def test_new_writes_the_first_scenario(start):
 
 
 def test_new_writes_nothing_that_the_environment_cannot_run():
-    """A partition needs an isolated network."""
+    """`new` rejects a partition in an environment without an isolated network, and writes no file."""
     Path("own.yaml").write_text("version: 1\nname: m\nkind: process\nmembers: [a, b, c]\ncommand: [sleep, '9']\nports: [p]\n"
                                 "metrics: {url: 'http://${member.host}:${member.port.p}/'}\n")  # fmt: skip
     words = ("--fault", "partition", "--target", "count=1", "--slo", "min(up) == 1 within 5s of the revert")

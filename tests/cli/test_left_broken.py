@@ -1,4 +1,4 @@
-"""A run that could not put the mesh right says so in every document, and with the lever's last words."""
+"""Tests that every report of a run that could not restore the system says so, with the action's last output."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ DOCUMENTS = ("verdict.json", "summary.md", "report.html", "junit.xml")
 def test_all_documents_tell_one_truth(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, start: str, ready: str, told: str
 ) -> None:
-    """Dirty with the reason, wherever people look; nowhere is it said that everything was rolled back."""
+    """Every report and the console give the reason, and none claims that everything was rolled back."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     mesh = FileMesh(tmp_path / "mesh")
     mesh.write(start=start, ready=ready)
@@ -39,7 +39,7 @@ def test_all_documents_tell_one_truth(
     out = tmp_path / "out"
     ended = command("run", "--file", mesh.folder / "scenarios.yaml", "--out", out, "--allow-commands")
     (journal,) = out.glob("runs/*/*/journal.jsonl")
-    with contextlib.suppress(ProcessLookupError):  # it would go on trying to mend the mesh
+    with contextlib.suppress(ProcessLookupError):  # the watchdog would keep trying to restore the system
         os.kill(read_record(journal.parent).first(WatchdogStarted)[1].pid, signal.SIGKILL)
     assert ended.code == 3, ended
     texts = {name: (out / name).read_text(encoding="utf-8") for name in DOCUMENTS} | {"console": ended.out}

@@ -1,4 +1,4 @@
-"""What people wait for at a prompt imports only what it needs: imports are nearly all of its time."""
+"""Tests that interactive commands import only what they need, because imports dominate their run time."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ def imported_by(*words: str) -> set[str]:
 
 
 def test_lint_loads_nothing_that_runs_or_stores() -> None:
-    """No client, template, judge or database."""
+    """Lint imports no HTTP client, template engine, evaluator or database library."""
     assert not imported_by("lint") & {*_FOR_RUNS, "sqlalchemy", "pydantic"}
 
 
 def test_the_gate_loads_no_grammar_of_scenarios() -> None:
-    """It reads a policy and verdicts, and neither judges nor migrates."""
+    """The gate only reads a policy and verdicts, so it imports no scenario grammar, evaluator or migration code."""
     policy = "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ['*']}]\n"
     Path("chaos-gate.yaml").write_text(policy, encoding="utf-8")
     assert command("run", "--subject=commit=9fceb02d", "--out", "night").code == 0

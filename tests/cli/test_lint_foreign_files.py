@@ -1,4 +1,4 @@
-"""``lint *.yaml`` also finds the files of other tools."""
+"""Tests for ``lint *.yaml`` when the glob also matches the files of other tools."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ ETCD = Path(__file__).parents[2] / "examples" / "etcd"
 
 @pytest.mark.parametrize("foreign", ["compose.yaml", "kubernetes/k8s/etcd.yaml"])
 def test_they_are_skipped_unless_nothing_else_is_given(foreign: str) -> None:
-    """A lint that checked nothing is not green."""
+    """Files of other tools are skipped, but a lint that checked nothing fails."""
     beside = command("lint", str(ETCD / foreign), str(ETCD / "etcd-compose.yaml"))
     assert (beside.code, "skipped" in beside.err) == (0, True)
     assert command("lint", str(ETCD / foreign)).code == 4

@@ -1,4 +1,4 @@
-"""``recover`` on a mesh that others keep: with whatever is left of record, state and levers it undoes, or says what to do."""
+"""Tests that ``recover`` restores an attached environment from whatever state is left, or explains what to do."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def mesh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FileMesh:
 
 
 def test_the_record_is_enough_where_the_state_is_gone(mesh: FileMesh, tmp_path: Path) -> None:
-    """A fresh machine has the results only: the mesh is registered from them, where its commands are allowed, and undone."""
+    """A fresh machine registers the environment from the results and reverts the fault, once commands are allowed."""
     mesh.crash()
     shutil.rmtree(tmp_path / "state")
     refused = command("recover", mesh.out)
@@ -40,7 +40,7 @@ def test_the_record_is_enough_where_the_state_is_gone(mesh: FileMesh, tmp_path: 
 
 
 def test_a_mesh_that_was_registered_anew_is_looked_at(mesh: FileMesh, tmp_path: Path) -> None:
-    """Somebody registered it again and knows of no run; the record does, and the member is still down."""
+    """A newly registered environment knows of no run, but the record does, so the member is restarted."""
     mesh.crash()
     shutil.rmtree(tmp_path / "state")
     assert command("env", "up", mesh.document, "--allow-commands").code == 0
@@ -49,7 +49,7 @@ def test_a_mesh_that_was_registered_anew_is_looked_at(mesh: FileMesh, tmp_path: 
 
 
 def test_a_document_that_lies_elsewhere_now_can_be_given(mesh: FileMesh, tmp_path: Path) -> None:
-    """Another checkout, another folder: ``recover`` says what is missing, and with the document it works."""
+    """If the environment file moved, ``recover`` reports that it is missing and works with --env."""
     mesh.crash()
     shutil.rmtree(tmp_path / "state")
     moved = mesh.folder.rename(tmp_path / "elsewhere")
@@ -62,7 +62,7 @@ def test_a_document_that_lies_elsewhere_now_can_be_given(mesh: FileMesh, tmp_pat
 
 
 def test_the_lever_is_pulled_each_time_until_the_member_is_as_before(mesh: FileMesh) -> None:
-    """It says 0 and does nothing: 3, and what is wrong; as soon as it works, the same command mends the mesh."""
+    """If the action succeeds without effect, recover exits with 3 and names the problem. Once it works, recover succeeds."""
     mesh.write(start="test -e works || exit 0; ")
     mesh.crash()
     for _ in range(2):
@@ -74,7 +74,7 @@ def test_the_lever_is_pulled_each_time_until_the_member_is_as_before(mesh: FileM
 
 
 def test_a_lever_s_last_words_are_told(mesh: FileMesh) -> None:
-    """Whoever has to mend it by hand reads why it could not be done, now and in ``env status``."""
+    """The action's last output appears in ``recover`` and in ``env status``, for whoever must fix it manually."""
     mesh.write(start="echo connection refused >&2; exit 1; ")
     mesh.crash()
     assert "connection refused" in command("recover", "files").out
@@ -85,7 +85,7 @@ def test_a_lever_s_last_words_are_told(mesh: FileMesh) -> None:
 
 
 def test_a_member_that_is_up_and_not_ready_is_not_called_clean(mesh: FileMesh, golden) -> None:
-    """It was deployed with another address: 3 until the document says so, too; then the same command ends with 0."""
+    """If a member moved to another address, recover exits with 3 until the environment file is updated."""
     mesh.write(ready="ready")
     mesh.crash()
     told = command("recover", "files")
@@ -97,7 +97,7 @@ def test_a_member_that_is_up_and_not_ready_is_not_called_clean(mesh: FileMesh, g
 
 
 def test_a_run_s_leftovers_are_undone_without_its_record(mesh: FileMesh) -> None:
-    """Its results are lost, and the environment is known to be open: whoever is down is started by the lever for that."""
+    """If the results are lost but the environment has an open run, members that are down are started."""
     shutil.rmtree(mesh.crash())
     undone = command("recover", "files")
     assert (undone.code, mesh.up, mesh.pulled) == (0, ALL, ["start a"]), undone
@@ -105,7 +105,7 @@ def test_a_run_s_leftovers_are_undone_without_its_record(mesh: FileMesh) -> None
 
 
 def test_a_mesh_is_recovered_by_its_document_alone(mesh: FileMesh, golden) -> None:
-    """As a scheduled job does on a fresh machine: 0 where all run; who is down by nobody's run is only told."""
+    """On a fresh machine, recover exits with 0 if all members are up. A member that no run stopped is only reported."""
     assert command("recover", mesh.document, "--allow-commands").code == 0
     (mesh.folder / "up-b").unlink()
     told = command("recover", mesh.document, "--allow-commands")
@@ -114,7 +114,7 @@ def test_a_mesh_is_recovered_by_its_document_alone(mesh: FileMesh, golden) -> No
 
 
 def test_an_environment_that_ends_with_its_run_needs_no_recovery(mesh: FileMesh, tmp_path: Path, golden) -> None:
-    """Its document names nothing that could be left: 0, and nothing is begun."""
+    """An environment that is torn down with its run leaves nothing behind, so recover starts nothing and exits with 0."""
     document = tmp_path / "lab.yaml"
     document.write_text("version: 1\nname: lab\nkind: simulated\nmembers: [a]\n")
     ended = command("recover", document)
@@ -123,7 +123,7 @@ def test_an_environment_that_ends_with_its_run_needs_no_recovery(mesh: FileMesh,
 
 
 def test_another_build_is_accepted_by_whoever_deployed_it(mesh: FileMesh, golden) -> None:
-    """All are up, and run what they did not run before: 3, and how to say that it is right."""
+    """If all members are up but run a different binary, recover exits with 3 and suggests --accept."""
     mesh.write(observe=", binary: {command: [echo, build-2]}")
     mesh.crash()
     told = command("recover", "files")
@@ -134,7 +134,7 @@ def test_another_build_is_accepted_by_whoever_deployed_it(mesh: FileMesh, golden
 
 
 def test_it_waits_for_the_watchdog_that_undoes(mesh: FileMesh, tmp_path: Path, golden) -> None:
-    """Also where the state is gone, by which the watchdog would hold the environment: it still writes the record."""
+    """Recover does not interfere with a watchdog that is still writing the record, even if the state directory is gone."""
     run = mesh.crash()
     shutil.rmtree(tmp_path / "state")
     journal = Journal.take_over(run, SystemClock(), writer="watchdog", reason="the runner died")
@@ -147,7 +147,7 @@ def test_it_waits_for_the_watchdog_that_undoes(mesh: FileMesh, tmp_path: Path, g
 
 
 def test_a_fault_that_another_machine_holds_is_left_alone(mesh: FileMesh, golden) -> None:
-    """The mesh demands a lease, and a run somewhere else has it: nothing is pulled, and it is said who has it."""
+    """If a run on another machine holds the required lease, recover runs no action and names the holder."""
     mesh.write(more="lease: staging")
     mesh.crash()
     assert command("history", "lease", "take", "staging", "--holder", "a run on host-b").code == 0

@@ -1,4 +1,4 @@
-"""A lever of the operator that a dead run left in force on a mesh that others keep: the record names it, and it is undone."""
+"""Tests that ``recover`` reverts a named action that a crashed run left active in an attached environment."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def mesh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FileMesh:
 
 
 def test_a_lever_is_undone_where_only_the_record_tells_of_it(mesh: FileMesh, tmp_path: Path) -> None:
-    """On a fresh machine too, once its commands are allowed there."""
+    """A fresh machine reverts the action from the record, once commands are allowed."""
     mesh.crash("drained")
     shutil.rmtree(tmp_path / "state")
     refused = command("recover", mesh.out)
@@ -43,7 +43,7 @@ def test_a_lever_is_undone_where_only_the_record_tells_of_it(mesh: FileMesh, tmp
 
 
 def test_a_lever_that_cannot_be_undone_is_not_called_clean(mesh: FileMesh, golden) -> None:
-    """3, and which lever it is, until its undo works."""
+    """Recover exits with code 3 and names the action until its undo command works."""
     mesh.write(more=LEVERS.format(undo="test -e works || exit 0; "))
     mesh.crash("drained")
     for _ in range(2):
@@ -56,7 +56,7 @@ def test_a_lever_that_cannot_be_undone_is_not_called_clean(mesh: FileMesh, golde
 
 
 def test_levers_run_only_where_the_operator_allows_them(mesh: FileMesh) -> None:
-    """Each command is shown, the undo and the check as well."""
+    """Without permission, the rejection lists every command of the action, including its undo and its check."""
     refused = command("env", "up", mesh.document)
     assert refused.code != 0
     for what in ("action drained, do", "action drained, undo", "action drained, check"):

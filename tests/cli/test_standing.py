@@ -1,4 +1,4 @@
-"""An environment that outlives its runs: leases, quarantine, recovery. Members are real processes of the simplest kind."""
+"""Tests for persistent environments: leases, quarantine and recovery. The members are minimal real processes."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ from meshkit_chaos.errors import EnvironmentBusy
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.run.recovery import read_events, touched_nothing
 
-pytestmark = [pytest.mark.slow, pytest.mark.lab]  # real meshes that stand and are left behind
+pytestmark = [pytest.mark.slow, pytest.mark.lab]  # starts real processes that outlive their runs
 
 LAB = "listeners"
 
 
 @pytest.fixture
 def docs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A standing environment of listeners, ended after the test whatever became of it; gives its scenario file."""
+    """Start a persistent environment of listeners, yield its scenario file, and always stop it afterwards."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
     file = write_documents(tmp_path / "docs", one_killed(), environment=LISTENERS)
@@ -72,7 +72,7 @@ def run(docs: Path, name: str, *more: object) -> Ended:
 
 
 def test_a_run_leaves_a_standing_environment_as_it_was(docs: Path) -> None:
-    """The fault is undone, the members that it did not hit are untouched, and the next run may come."""
+    """After a run, the fault is reverted, the other members are untouched and the environment is ready for the next run."""
     before = pids()
     ended = run(docs, "first")
     assert ended.code == 0, ended
@@ -86,7 +86,7 @@ def test_a_run_leaves_a_standing_environment_as_it_was(docs: Path) -> None:
 
 
 def test_trap_20_two_runs_on_one_environment(docs: Path) -> None:
-    """While one run holds an environment, a second one is refused with 2 and says how to wait; nothing of it begins."""
+    """While one run holds the environment, a second one exits with code 2 before it starts, and suggests --wait."""
     held = take_lease(environment_folder(LAB), holder="run 01J of jo")
     try:
         ended = run(docs, "second")
@@ -101,7 +101,7 @@ def test_trap_20_two_runs_on_one_environment(docs: Path) -> None:
 
 
 def test_trap_20_the_second_run_can_wait(docs: Path) -> None:
-    """With ``--wait`` the second run begins as soon as the first one lets go."""
+    """With ``--wait``, the second run starts as soon as the first releases the lease."""
     held = take_lease(environment_folder(LAB), holder="another run")
     letting_go = threading.Timer(0.3, os.close, (held,))
     letting_go.start()
@@ -111,7 +111,7 @@ def test_trap_20_the_second_run_can_wait(docs: Path) -> None:
 
 
 def test_trap_03_the_next_run_refuses_a_dirty_environment(docs: Path) -> None:
-    """A dirty environment ends the next run with 3 before it begins, names what is left and ``recover``."""
+    """A run on a dirty environment exits with code 3 before it starts, names the differences and suggests ``recover``."""
     save_quarantine(environment_folder(LAB), Quarantine(run=str(docs.parent / "gone"), differences=("node-2 is down",)))
     for _ in range(2):
         ended = run(docs, "next")
@@ -126,7 +126,7 @@ def test_trap_03_the_next_run_refuses_a_dirty_environment(docs: Path) -> None:
 
 
 def test_doctor_tells_a_run_at_work_from_one_that_crashed(docs: Path) -> None:
-    """An open run that somebody holds is at work, and nothing is missing; one that nobody holds has crashed."""
+    """An open run with a lease holder is active and no problem. One without a holder has crashed."""
     (environment_folder(LAB) / OPEN_RUN).write_text(str(docs.parent / "somewhere"), encoding="utf-8")
     held = take_lease(environment_folder(LAB), holder="a run")
     at_work = command("doctor")
@@ -137,7 +137,7 @@ def test_doctor_tells_a_run_at_work_from_one_that_crashed(docs: Path) -> None:
 
 
 def test_recover_undoes_what_a_crashed_run_left(docs: Path) -> None:
-    """After a crash between injection and undo ``recover`` undoes, verifies, and lets the next run come."""
+    """After a crash between injection and revert, ``recover`` reverts the fault and clears the open run."""
     assert run(docs, "crashed").code == 0
     folder = docs.parent / "crashed" / "runs" / "one-killed" / "001"
     lines = (folder / "journal.jsonl").read_bytes().splitlines(keepends=True)
@@ -159,7 +159,7 @@ def test_recover_undoes_what_a_crashed_run_left(docs: Path) -> None:
 
 
 def test_a_runner_that_died_before_it_did_anything_keeps_nobody_out(docs: Path) -> None:
-    """Whether it had made its folder only, was writing its first line, or had not started its watchdog yet."""
+    """A runner touched nothing if it died after creating its directory, during its first line or before its watchdog."""
     assert run(docs, "whole").code == 0
     folder = docs.parent / "whole" / "runs" / "one-killed" / "001"
     first = (folder / "journal.jsonl").read_bytes().splitlines(keepends=True)[0]
@@ -175,7 +175,7 @@ def test_a_runner_that_died_before_it_did_anything_keeps_nobody_out(docs: Path) 
 
 
 def test_a_watchdog_whose_runner_died_meanwhile_begins(tmp_path: Path) -> None:
-    """Nobody hears any more that it watches: it looks what there is to be undone, and says nothing."""
+    """A watchdog whose readiness pipe is closed still checks for something to roll back, and prints nothing."""
     reads, writes = os.pipe()
     os.close(reads)
     words = [sys.executable, "-m", "meshkit_chaos.run.watchdog_main", str(tmp_path), str(2**22), "1", "--"]
@@ -185,7 +185,7 @@ def test_a_watchdog_whose_runner_died_meanwhile_begins(tmp_path: Path) -> None:
 
 
 def test_recover_says_what_is_still_wrong(docs: Path) -> None:
-    """Where the mesh cannot be brought back, ``recover`` ends with 3, names the difference, and quarantine stays."""
+    """If the system cannot be restored, ``recover`` exits with code 3, names the difference and keeps the quarantine."""
     assert run(docs, "crashed").code == 0
     folder = docs.parent / "crashed" / "runs" / "one-killed" / "001"
     lines = (folder / "journal.jsonl").read_bytes().splitlines(keepends=True)
@@ -206,21 +206,21 @@ def test_recover_says_what_is_still_wrong(docs: Path) -> None:
 
 @contextmanager
 def taken_port(member: str) -> Iterator[None]:
-    """Meanwhile it cannot be started again: something else has its port."""
+    """Occupy a member's port, so that the member cannot be restarted."""
     state = load_state(environment_folder(LAB))
     assert state is not None
     port = next(int(spec.argv[-1]) for spec in state.members if spec.name == member)
     with socket.socket() as taken:
         until = time.monotonic() + 10
         while taken.getsockname()[1] != port:
-            with suppress(OSError):  # its process has not ended yet
+            with suppress(OSError):  # the member's process has not exited yet
                 taken.bind(("127.0.0.1", port))
             assert time.monotonic() < until
         yield
 
 
 def crashed_run(docs: Path) -> Path:
-    """Results of a run that crashed while node-2 was down, as it would have left them and the environment."""
+    """Put the results and the environment in the state of a crash while node-2 was down, and return the results directory."""
     assert run(docs, "crashed").code == 0
     folder = docs.parent / "crashed" / "runs" / "one-killed" / "001"
     lines = (folder / "journal.jsonl").read_bytes().splitlines(keepends=True)
@@ -236,7 +236,7 @@ def crashed_run(docs: Path) -> Path:
 
 
 def test_results_that_were_moved_are_still_those_of_their_environment(docs: Path) -> None:
-    """`recover ID` says that the record is not there and what to do; that done, everything is undone and let in again."""
+    """`recover ID` reports the missing record and what to do. Recovering the new directory then restores the environment."""
     moved = crashed_run(docs).rename(docs.parent / "moved")
     told = command("recover", LAB)
     assert told.code == 3, told
@@ -251,7 +251,7 @@ def test_results_that_were_moved_are_still_those_of_their_environment(docs: Path
 
 
 def test_members_that_nobody_can_start_again_are_named(docs: Path) -> None:
-    """The state is gone, by which local processes are started: never "nothing is left", but who is down and what to end."""
+    """Local processes cannot be started without the state, so recover lists what is down and which processes to end."""
     crashed = crashed_run(docs)
     shutil.rmtree(environment_folder(LAB))
     told = command("recover", crashed)
@@ -260,7 +260,7 @@ def test_members_that_nobody_can_start_again_are_named(docs: Path) -> None:
 
 
 def test_a_quarantine_is_lifted_from_where_the_results_were_moved_to(docs: Path) -> None:
-    """A run that ended dirty is known by its id, wherever its results lie now."""
+    """A run that ended dirty is identified by its id, wherever its results are now."""
     crashed_run(docs)
     left = load_open_run(environment_folder(LAB))
     assert left is not None
@@ -272,7 +272,7 @@ def test_a_quarantine_is_lifted_from_where_the_results_were_moved_to(docs: Path)
 
 
 def test_another_run_in_the_place_of_the_moved_one_is_not_undone(docs: Path) -> None:
-    """What counts is which run it is: an older record at the same path says nothing of what is to be undone now."""
+    """Runs are matched by id, so another record at the same path does not determine what to revert."""
     out = crashed_run(docs)
     left = load_open_run(environment_folder(LAB))
     assert left is not None
@@ -285,7 +285,7 @@ def test_another_run_in_the_place_of_the_moved_one_is_not_undone(docs: Path) -> 
 
 
 def test_an_environment_that_is_up_is_not_started_again(docs: Path) -> None:
-    """``env up`` of what is up is refused and leaves it alone."""
+    """``env up`` is rejected for an environment that is already up, and leaves it alone."""
     before = pids()
     ended = command("env", "up", docs.parent / "lab.yaml")
     assert ended.code == 2
@@ -294,7 +294,7 @@ def test_an_environment_that_is_up_is_not_started_again(docs: Path) -> None:
 
 
 def test_down_leaves_nothing(docs: Path) -> None:
-    """After ``env down`` no process, no data and no state is left, and going down twice is an error of usage."""
+    """``env down`` removes all processes, data and state, and a second call is a usage error."""
     state = load_state(environment_folder(LAB))
     assert state is not None
     assert command("env", "down", LAB).code == 0
@@ -305,7 +305,7 @@ def test_down_leaves_nothing(docs: Path) -> None:
 
 
 def test_an_out_folder_that_cannot_be_written_blocks_nothing(docs: Path) -> None:
-    """Where not even the record can be begun, nothing is touched and the environment stays usable."""
+    """If the record cannot be created, nothing is touched and the environment stays usable."""
     (docs.parent / "file").touch()
     before = pids()
     ended = command("run", "--file", docs, "--env", LAB, "--out", docs.parent / "file" / "results")
@@ -316,14 +316,14 @@ def test_an_out_folder_that_cannot_be_written_blocks_nothing(docs: Path) -> None
 
 
 def cut_out(journal: Path, kind: str) -> None:
-    """Damage the first line of a kind, so that neither it nor what stands behind it can be read."""
+    """Corrupt the first journal line of this kind, which makes it and all later lines unreadable."""
     lines = journal.read_bytes().splitlines(keepends=True)
     at = next(number for number, line in enumerate(lines) if f'"{kind}"'.encode() in line)
     journal.write_bytes(b"".join([*lines[:at], b"\0" * 40 + b"\n", *lines[at + 1 :]]))
 
 
 def test_a_damaged_record_is_no_evidence_that_nothing_was_injected(docs: Path) -> None:
-    """Where the lines about the fault cannot be read, ``recover`` looks: what is down stays dirty, ask as often as you like."""
+    """If the fault's lines are unreadable, ``recover`` checks the members, and one that is down keeps the environment dirty."""
     assert run(docs, "crashed").code == 0
     folder = docs.parent / "crashed" / "runs" / "one-killed" / "001"
     cut_out(folder / "journal.jsonl", "fingerprint.taken")
@@ -338,7 +338,7 @@ def test_a_damaged_record_is_no_evidence_that_nothing_was_injected(docs: Path) -
 
 
 def test_a_damaged_record_of_a_mesh_that_is_up_is_recovered(docs: Path) -> None:
-    """Where all members are seen to run, nothing more can be known, and the next run may come."""
+    """If all members are up, nothing more can be determined, so the next run is allowed."""
     assert run(docs, "crashed").code == 0
     folder = docs.parent / "crashed" / "runs" / "one-killed" / "001"
     cut_out(folder / "journal.jsonl", "fingerprint.taken")
@@ -349,7 +349,7 @@ def test_a_damaged_record_of_a_mesh_that_is_up_is_recovered(docs: Path) -> None:
 
 
 def test_recover_does_not_close_the_books_of_a_run_that_is_just_beginning(docs: Path) -> None:
-    """Between the note that a run is open and its journal's first line, the lease says that it lives."""
+    """Between marking a run as open and its first journal line, the lease shows that the run is alive."""
     folder = environment_folder(LAB)
     held = take_lease(folder, holder="a run that is beginning")
     try:
@@ -364,7 +364,7 @@ def test_recover_does_not_close_the_books_of_a_run_that_is_just_beginning(docs: 
 
 
 def test_a_lease_that_was_removed_before_it_was_locked_is_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """``env down`` removes the folder with the lease in it: a lock on the removed file would keep nobody out."""
+    """``env down`` removes the directory with the lease file, and a lock on the removed file would exclude nobody."""
     real, folder = fcntl.flock, tmp_path / "lab"
 
     def removed_first(descriptor: int, operation: int) -> None:
@@ -382,7 +382,7 @@ def test_a_lease_that_was_removed_before_it_was_locked_is_none(tmp_path: Path, m
 
 
 def test_an_environment_that_went_down_while_a_run_waited_for_it_is_said(docs: Path) -> None:
-    """The run looks at the environment once it holds it: what it knew of it before may be gone."""
+    """A run reloads the environment after it gets the lease, because the environment may be gone by then."""
     folder = environment_folder(LAB)
     held = take_lease(folder, holder="`env down`")
 
@@ -433,7 +433,7 @@ scenarios:
 
 
 def test_a_member_that_is_never_ready_again_is_started_anew(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It runs, but took harm from what it was under: the watchdog ends it and starts it, and the mesh may be used again."""
+    """A member that runs but was damaged by the fault is restarted, after which the environment is usable again."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     url = "http://${member.host}:${member.port.web}/"
     lab = f"""

@@ -1,4 +1,4 @@
-"""What the operating system refuses is the operator's to mend: told with the place and what to do, not as an error of ours."""
+"""Tests that operating system errors are reported with the path and a hint, and not as internal errors."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def refusal(number: int, place: str | None = None) -> OSError:
 def test_refusals_of_the_system_name_the_place_and_the_way_out(
     monkeypatch: pytest.MonkeyPatch, error: OSError, said: str, hint: str
 ) -> None:
-    """A folder, a disk, a limit or a certificate: which one, why, and which setting names another."""
+    """An error about a directory, disk, limit or certificate names it, the reason, and the setting that can fix it."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", "/state")
     monkeypatch.setattr("tempfile.tempdir", "/scratch")
     told = convert_os_error(error)
@@ -43,7 +43,7 @@ def test_refusals_of_the_system_name_the_place_and_the_way_out(
 
 
 def test_what_says_nothing_of_the_machine_is_ours() -> None:
-    """A wrong descriptor is a bug, and stays one."""
+    """A bad file descriptor is a bug, so it is not converted."""
     assert convert_os_error(refusal(errno.EBADF)) is None
 
 
@@ -59,7 +59,7 @@ def test_what_says_nothing_of_the_machine_is_ours() -> None:
 def test_a_folder_that_cannot_be_made_is_no_error_of_ours(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, asked: tuple[str, ...]
 ) -> None:
-    """A home that nobody may write to, as pods with a random user have, ends a command with 2 or 4 and a hint."""
+    """An unwritable home directory, as in pods with a random user, gives exit code 2 or 4 and a hint."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "file").touch()
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "file"))

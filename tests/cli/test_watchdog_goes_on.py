@@ -1,4 +1,4 @@
-"""A watchdog whose undo fails goes on trying, and says so where people look."""
+"""Tests that a watchdog retries a failed rollback, and that `env status` shows this."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshkit_chaos.run.watchdog_rollback import WatchdogRollback
 
 
 def test_env_status_says_where_the_watchdog_stands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The lever's last words, how often it was tried and when the next try comes; once the lever works, the mesh is whole."""
+    """Status shows the action's output, the attempts and the next retry. Once the action works, the system is restored."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     mesh = FileMesh(tmp_path / "mesh")
     mesh.write(start="test -e works || { echo connection refused >&2; exit 1; }; ")

@@ -1,4 +1,4 @@
-"""`plan` and `doctor` say how many members a machine like this one carries, before a run shows it the hard way."""
+"""Tests that `plan` and `doctor` report how many members this machine can handle, before a run overloads it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshkit_chaos.measure.machine_capacity import detect_capacity
 
 @pytest.mark.parametrize("more", [False, True])
 def test_a_plan_says_whether_the_machine_is_large_enough(tmp_path: Path, *, more: bool) -> None:
-    """The number stands in every plan on local processes; where there are more members, so does what comes of it."""
+    """Every plan for local processes shows the capacity, and warns about the consequences if it is exceeded."""
     members = detect_capacity().members + 1 if more else 3
     file = write_documents(tmp_path, one_killed(), environment=LISTENERS.replace("count: 3", f"count: {members}"))
     told = command("plan", "--file", file)
@@ -23,6 +23,6 @@ def test_a_plan_says_whether_the_machine_is_large_enough(tmp_path: Path, *, more
 
 
 def test_the_doctor_says_how_many_members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without any document."""
+    """`doctor` reports the capacity without any YAML file."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path))
     assert "this machine can handle about" in command("doctor").out

@@ -1,4 +1,4 @@
-"""A member that wants some of everything a fault can limit, and survives being refused: busy_member.py HOST PORT PEER..."""
+"""A member that uses every resource that a fault can limit, and survives errors: busy_member.py HOST PORT PEER..."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def sync() -> None:
 
 
 def fill() -> None:
-    """Needs 2 MB for a moment, and never writes them out."""
+    """Allocate 2 MB of disk briefly, without writing to it."""
     try:
         os.posix_fallocate(JOURNAL, 0, 2 * MEGABYTE)
     finally:
@@ -46,7 +46,7 @@ def fill() -> None:
 
 
 def cache() -> None:
-    """Uses CPU time, and memory that the kernel can take back."""
+    """Use CPU time and reclaimable page cache."""
     os.posix_fadvise(SPARSE, 0, 0, os.POSIX_FADV_DONTNEED)
     for offset in range(0, 24 * MEGABYTE, MEGABYTE // 8):
         os.pread(SPARSE, 1, offset)
@@ -81,6 +81,6 @@ def forever(work: Callable[[], None], pause: float) -> None:
 
 
 for job, every in ((sync, 0.05), (fill, 0.2), (cache, 0.15), (open_files, 0.2), (gossip, 0.05), (keep_child, 0.1)):
-    if job is gossip or PEERS[0] == HOST:  # only the first member is hit
+    if job is gossip or PEERS[0] == HOST:  # only the first member is a target
         threading.Thread(target=forever, args=(job, every), daemon=True).start()
 forever(serve, 0.001)

@@ -1,4 +1,4 @@
-"""Documents and meshes of other rooms' tests serve here too."""
+"""Put the helpers of the run and environment tests on the import path."""
 
 from __future__ import annotations
 

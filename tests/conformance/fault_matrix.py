@@ -1,6 +1,7 @@
-"""Every fault of the catalogue, alone and in pairs on one member, injected by the real ``Actor`` into any environment.
+"""Helpers to inject every fault, alone and in pairs on one member, into any environment with the real executor.
 
-A new fault is covered through its ``example``. ``PARAMETERS`` replaces examples that these members could not meet or survive.
+A new fault is covered through its ``example``. ``PARAMETERS`` replaces examples whose limits these members would not reach or
+survive.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ PARAMETERS: dict[str, dict[str, ParameterValue]] = {
 }
 _LOOK_EVERY_S = 0.25
 _PATIENCE = 80
-"""How many more looks a wait may take until a toll is seen, so that a slow machine only makes the test slower."""
+"""How many extra polls a hold may take to see an effect, so that a slow machine only slows the test down."""
 _SCENARIO = """
 version: 1
 environment: lab.yaml
@@ -70,7 +71,7 @@ class Variant:
 
     @property
     def lasts(self) -> bool:
-        """Whether it can be left in force while other steps run."""
+        """Whether the fault can stay active while other steps run."""
         return not self.fault.momentary and not self.fault.in_turn
 
     def step(self, name: str, **more: object) -> Step:
@@ -81,7 +82,7 @@ class Variant:
 
 
 def variants() -> Iterator[Variant]:
-    """Each kind, and what it becomes when it hits one process."""
+    """Yield each kind of fault, and its variant that targets a single process."""
     for kind, fault in CATALOGUE.items():
         yield Variant(kind, PARAMETERS.get(kind, yaml.safe_load(fault.example)[0].get("with", {})))
         if fault.instead:
@@ -91,7 +92,7 @@ def variants() -> Iterator[Variant]:
 
 @dataclass(frozen=True)
 class Sequence:
-    """Steps, and the ids of those that must stay unproved because their member never runs under them."""
+    """Steps, and the ids of those that must show no effect because their member never runs while they are active."""
 
     name: str
     steps: tuple[Step, ...]
@@ -102,7 +103,7 @@ class Sequence:
 
 
 def alone(among: Iterable[Variant]) -> Iterator[Sequence]:
-    """Each fault by itself, and with a ramp of its first parameter that has degrees."""
+    """Yield each fault by itself, and with a ramp of its first gradable parameter."""
     for one in among:
         yield Sequence(str(one), (one.brief("a"),))
         graded = [parameter for parameter in one.fault.parameters if parameter.has_degrees and parameter.name in one.parameters]
@@ -114,7 +115,7 @@ def alone(among: Iterable[Variant]) -> Iterator[Sequence]:
 
 
 def pairs(among: Iterable[Variant]) -> Iterator[Sequence]:
-    """``b`` inside ``a``, and ``b`` outlasting ``a``, for all that may hold one member together."""
+    """Yield ``b`` inside ``a``, and ``b`` outlasting ``a``, for all faults that can be active on one member together."""
     everything = list(among)
     for a, b in ((a, b) for a in everything for b in everything if a.lasts and not a.fault.excludes(b.fault)):
         if a.fault.silences and (b.fault.momentary or b.parameters.get("restart") or "named-lever" in b.fault.pulls):
@@ -135,7 +136,7 @@ def planned(sequence: Sequence, environment: str) -> Plan:
 
 @dataclass
 class Outcome:
-    """By node: what was not proved, and what could not be injected or undone. ``left``: how the fingerprint differs."""
+    """The nodes without evidence of an effect, the nodes that failed to inject or revert, and what was left changed."""
 
     unproved: dict[str, str] = field(default_factory=dict)
     failed: dict[str, str] = field(default_factory=dict)
@@ -154,7 +155,7 @@ class Outcome:
 
 
 async def play(plan: Plan, environment: Environment, clock: Clock, *, hopeless: frozenset[str] = frozenset()) -> Outcome:
-    """Deploy, carry out the plan's nodes in order, and tear down. ``hopeless``: nodes whose proof is not waited for."""
+    """Deploy, run the plan's nodes in order, and tear down. Do not wait for evidence of the nodes in ``hopeless``."""
     outcome = Outcome()
     actor = FaultExecutor(plan, environment, clock, emit=outcome.record, notify=lambda _: None)
     try:

@@ -55,12 +55,12 @@ members: [node-1, node-2]
 command: [{sys.executable}, -IS, -c, "import select, time\\nwhile time.time(): select.select([], [], [], 0.05)"]
 """
 UNFELT = {"bandwidth", "dns-failure"}
-"""What the simulated mesh cannot feel: its packets have no size and no names to resolve."""
+"""Faults that cannot affect the simulated mesh, whose packets have no size and which resolves no names."""
 
 
 @asynccontextmanager
 async def simulated() -> AsyncIterator[Environment]:
-    """A simulated mesh in the running loop's virtual time."""
+    """Deploy a simulated mesh in the running loop's virtual time."""
     loop = asyncio.get_running_loop()
     assert isinstance(loop, VirtualTimeLoop)
     environment = SimulatedEnvironment(described(ENVIRONMENT), VirtualClock(loop), marker="it")
@@ -86,7 +86,7 @@ def on_simulated(kind: str) -> kit.Case:
 
 @pytest.mark.parametrize("check", kit.checks(SIMULATED), ids=str)
 def test_the_simulated_mesh_keeps_the_rules(check: kit.Check) -> None:
-    """The public fake is an environment like every other."""
+    """The public simulated environment meets the same contract as every other environment."""
     kit.hold(check, SIMULATED)
 
 
@@ -100,13 +100,13 @@ def test_the_simulated_mesh_keeps_the_rules(check: kit.Check) -> None:
     ],
 )
 def test_every_kind_keeps_the_rules(kind: str, check: kit.Check) -> None:
-    """Each fault kind does what it declares, bites, and is undone from wherever it was left."""
+    """Each kind of fault does what it declares, takes effect, and can be reverted from any state."""
     kit.hold(check, on_simulated(kind))
 
 
 @pytest.fixture
 def processes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> kit.Case:
-    """Two trivial processes, undone by another process too."""
+    """A conformance case with two trivial processes, whose faults another process can revert."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     folder = tmp_path / "environment"
 
@@ -135,7 +135,7 @@ OF_A_FAULT = kit.checks(kit.Case(open=simulated, fault=CATALOGUE["kill"], elsewh
 
 @pytest.mark.parametrize("check", ANYWHERE, ids=str)
 def test_local_processes_keep_the_rules(processes: kit.Case, check: kit.Check) -> None:
-    """Real processes are killed, stopped and frozen, each alone, and whoever comes later undoes it."""
+    """Real processes are killed, stopped and paused individually, and another process can revert that."""
     kit.hold(check, processes)
 
 
@@ -143,7 +143,7 @@ ON_REAL_ONES = ("kill", "stop", "pause", "restart", "rolling-restart", "clock-ju
 
 
 def on_real_ones(check: kit.Check, kind: str) -> object:
-    """One rule for each kind in every run of the tests; all of them take their time, for each begins with a deployment."""
+    """Return a test parameter. All but one check per fault are marked slow, since each starts with a deployment."""
     quick = str(check) == "it is seen to bite" or (kind == "rolling-restart" and str(check) == "half of it is undone too")
     return pytest.param(kind, check, id=f"{kind}: {check}", marks=[] if quick else pytest.mark.slow)
 
@@ -153,7 +153,7 @@ def on_real_ones(check: kit.Check, kind: str) -> object:
     [on_real_ones(check, kind) for kind in ON_REAL_ONES for check in OF_A_FAULT],
 )
 def test_faults_of_processes_keep_the_rules_on_real_ones(processes: kit.Case, kind: str, check: kit.Check) -> None:
-    """What is proved on a fake is proved on processes too."""
+    """The faults that pass on the simulated mesh also pass on real processes."""
     if missing := sorted(CATALOGUE[kind].levers & set(processes.without)):
         pytest.skip(f"this machine lacks {', '.join(missing)}")
     fault, parameters = CATALOGUE[kind], PARAMETERS.get(kind, {})
@@ -162,7 +162,7 @@ def test_faults_of_processes_keep_the_rules_on_real_ones(processes: kit.Case, ki
 
 @pytest.fixture
 def attached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[kit.Case]:
-    """Three processes that ran before anybody attached to them, handled by scripts of their operator."""
+    """A conformance case with three already running processes that are controlled by operator scripts."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     mesh = Mesh(tmp_path / "mesh", "staging-mesh")
     stop = '  stop: {do: [%s, -I, -S, lever.py, stop, "${member.name}", "${member.port.http}"], undo_with: start}\n  pause:'
@@ -193,13 +193,13 @@ def attached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[kit.Ca
 @pytest.mark.slow
 @pytest.mark.parametrize("check", ANYWHERE, ids=str)
 def test_an_attached_mesh_keeps_the_rules(attached: kit.Case, check: kit.Check) -> None:
-    """An operator's own commands are levers like every other: seen, idempotent, undone from elsewhere."""
+    """An operator's commands behave like any other action: observable, idempotent and revertible by another process."""
     kit.hold(check, attached)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["kill", "stop", "pause", "restart", "rolling-restart"])
 def test_faults_bite_an_attached_mesh(attached: kit.Case, kind: str) -> None:
-    """Each kind that its levers allow is seen to bite, and leaves nothing."""
+    """Each fault that the mesh's actions support takes effect and leaves nothing behind."""
     bite = next(check for check in OF_A_FAULT if str(check) == "it is seen to bite")
     kit.hold(bite, kit.Case(open=attached.open, fault=CATALOGUE[kind]))

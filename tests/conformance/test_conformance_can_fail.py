@@ -1,4 +1,4 @@
-"""The conformance kit must be able to fail: environments and faults with one defect each, and the rule that tells it."""
+"""Tests that the conformance kit can fail: each deliberately broken environment or fault fails the expected check."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Defect = Callable[[SimulatedEnvironment], None]
 
 
 def broken_rules(case: kit.Case) -> list[str]:
-    """Which rules a case breaks."""
+    """Return the names of the checks that the case fails."""
     told = []
     for check in kit.checks(case):
         try:
@@ -40,7 +40,7 @@ def with_defect(defect: Defect) -> kit.Case:
 
 
 def pulling(change: Callable[[SimulatedEnvironment, LeverCall], list[LeverCall]]) -> Defect:
-    """What is pulled instead of what was asked for."""
+    """Return a defect that runs the actions returned by ``change`` instead of the requested one."""
 
     def defect(environment: SimulatedEnvironment) -> None:
         true = environment.pull
@@ -92,7 +92,7 @@ def toggles(environment: SimulatedEnvironment, call: LeverCall) -> list[LeverCal
     ],
 )
 def test_an_environment_with_a_defect_breaks_a_rule(defect: Defect, rule: str) -> None:
-    """Each defect that real environments have had is told by the rule that it breaks."""
+    """Each defect that real environments have had is caught by the expected check."""
     assert rule in broken_rules(with_defect(defect))
 
 
@@ -114,7 +114,7 @@ KILL, SLOW = CATALOGUE["kill"], CATALOGUE["latency"]
     ],
 )
 def test_a_fault_with_a_defect_breaks_a_rule(fault: kit.Case, rule: str) -> None:
-    """A fault that cannot fail, is not undone, or touches what it does not say breaks a rule."""
+    """A fault fails a check if its effect test is wrong, it is not reverted, or it does more than it declares."""
     case = replace(on_simulated("latency"), fault=fault, within_s=0.2)
     assert rule in broken_rules(case)
 

@@ -1,4 +1,4 @@
-"""The conformance kit on links that are there: members in a network of their own that never stop talking to each other."""
+"""Conformance checks on real network links, with members in an isolated network that send traffic constantly."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ ports: [gossip]
 joined: {{all: {{item: "${{member.host}}:${{member.port.gossip}}"}}}}
 command: ["{sys.executable}", -I, -S, -c, {CHATTER!r}, "${{joined.all}}"]
 """
-"""Each sends two datagrams to all others two hundred times a second, one of them as if to a name server."""
+"""Each member sends two datagrams to all others 200 times a second, one of them to the DNS port."""
 
 
 @pytest.fixture
@@ -77,14 +77,14 @@ OF_LINKS = [kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls]
 
 @pytest.mark.parametrize("check", ANYWHERE, ids=str)
 def test_members_in_a_network_keep_the_rules(talkers: kit.Case, check: kit.Check) -> None:
-    """With links to shape, the environment's rules are the same, and teardown takes the network too."""
+    """An environment with an isolated network passes the same checks, and teardown removes the network too."""
     kit.hold(check, talkers)
 
 
 @pytest.mark.parametrize("kind", OF_LINKS)
 @pytest.mark.parametrize("check", OF_A_FAULT, ids=str)
 def test_every_fault_of_links_keeps_the_rules_on_real_ones(talkers: kit.Case, kind: str, check: kit.Check) -> None:
-    """Each kind is counted by who handles the packets, and is lifted from wherever it was left, by another process too."""
+    """The switch counts each fault's packets, and each fault can be reverted from any state, even by another process."""
     case = kit.Case(
         open=talkers.open,
         elsewhere=talkers.elsewhere,

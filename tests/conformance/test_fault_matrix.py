@@ -1,4 +1,4 @@
-"""Every fault is proved and undone, alone and together with every other fault on the same member."""
+"""Tests that every fault takes effect and is reverted, alone and together with every other fault on the same member."""
 
 from __future__ import annotations
 
@@ -46,13 +46,13 @@ ready: {{tcp: {{address: "${{member.host}}:${{member.port.client}}"}}, within: 2
 
 ALL = list(variants())
 ON_PROCESSES = [one for one in ALL if "leave" not in one.fault.pulls]
-"""The member keeps no list of members."""
+"""The faults that can run on real processes. The test member has no membership list."""
 ONE_PER_MECHANISM = list(
     {
         (one.fault.pulls, one.fault.momentary, one.fault.instead, one.parameters.get("restart")): one for one in ON_PROCESSES
     }.values()
 )
-"""Faults that pull the same levers overlap with others in the same way."""
+"""One fault per mechanism, since faults that use the same actions overlap with others in the same way."""
 REAL = {str(one): one for one in (*alone(ON_PROCESSES), *pairs(ONE_PER_MECHANISM))}
 SAMPLE = ("kill inside io-pressure", "restart inside descriptors", "cpu-pressure ramp", "memory-pressure outlasts kill")
 
@@ -64,7 +64,7 @@ def check(sequence: Sequence, outcome: Outcome) -> None:
 
 @pytest.mark.parametrize("first", ALL, ids=str)
 def test_on_the_simulated_mesh(first: Variant) -> None:
-    """Alone, under a ramp, and with every other fault that starts while this one is in force."""
+    """Each fault works alone, with a ramp, and with every other fault that starts while it is active."""
     together = (one for one in pairs(ALL) if one.steps[0] == first.step("a"))
     for sequence in (*alone([first]), *together):
         plan, loop = planned(sequence, SIMULATED), VirtualTimeLoop()
@@ -76,7 +76,7 @@ def test_on_the_simulated_mesh(first: Variant) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name if name in SAMPLE else pytest.param(name, marks=pytest.mark.nightly) for name in REAL])
 def test_on_real_processes(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The same with real limits, clocks, certificates and links."""
+    """Faults work alone, with a ramp and in pairs with real limits, clocks, certificates and links."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     sequence, clock = REAL[name], SystemClock()
     plan = planned(sequence, PROCESSES)

@@ -1,4 +1,4 @@
-"""Links between containers under netem. ``.ci/guest`` runs this in a kernel that has it."""
+"""Integration test of netem faults between containers. ``.ci/guest`` runs it on a kernel that has netem."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LATE, HALF = Duration.parse("400ms"), Ratio(0.5)
 
 @pytest.mark.timeout(2400)
 def test_packets_are_delayed_duplicated_reordered_and_corrupted(tmp_path: Path, engine: OwnEngine) -> None:
-    """Each policy is seen at the receiver's socket, delays add up, other links are spared, and no queue is left."""
+    """Each policy is seen at the receiver's socket, delays add up, other links are unaffected, and no qdisc is left."""
 
     async def work() -> None:
         async with deployed(tmp_path, MESH.replace("[compose.yaml]", "[compose.yaml], within: 10m")) as mesh:

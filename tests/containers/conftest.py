@@ -33,7 +33,7 @@ def started_engine() -> Iterator[OwnEngine]:
 
 @pytest.fixture
 def engine(started_engine: OwnEngine, monkeypatch: pytest.MonkeyPatch) -> Iterator[OwnEngine]:
-    """Whatever a test leaves on it is a failure."""
+    """The worker's Docker Engine. The test fails if it leaves anything on the Engine."""
     for name in [name for name in os.environ if name.startswith(("DOCKER_", "COMPOSE_"))]:
         monkeypatch.delenv(name)
     for name, text in started_engine.variables.items():

@@ -1,4 +1,4 @@
-"""A real Docker Engine of the tests' own, in a network namespace of its own, with images made of this machine's programs."""
+"""A real Docker Engine for the tests, in its own network namespace, with images built from local programs."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from meshkit_chaos.environments.kinds.process.member_specs import find_binary
 from meshkit_chaos.network.syscalls import CLONE_NEWNET, OWN_NETWORK, enter_namespace
 from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
 
-# Its own /run hides any Engine and containerd of the machine. `cat` holds the namespaces while the Engine is restarted.
+# A private /run hides the machine's Engine and containerd. `cat` holds the namespaces while the Engine restarts.
 _HOLDER = "ip link set lo up && mount -t tmpfs none /run && mount --make-rshared / && echo ready && exec cat"
 
 
 @contextlib.contextmanager
 def in_network_of(pid: int) -> Iterator[None]:
-    """Sockets and processes that this thread makes meanwhile belong to that process's network."""
+    """Create this thread's sockets and processes in the network namespace of ``pid`` while the context is active."""
     with Path(OWN_NETWORK).open("rb") as home, Path(f"/proc/{pid}/ns/net").open("rb") as there:
         enter_namespace(there.fileno(), CLONE_NEWNET)
         try:
@@ -32,13 +32,14 @@ def in_network_of(pid: int) -> Iterator[None]:
 
 
 def output(*words: object, **options) -> str:
+    """Run a command, assert that it succeeds and return its stdout."""
     done = subprocess.run([*map(str, words)], capture_output=True, text=True, check=False, timeout=300, **options)
     assert done.returncode == 0, f"{words}: {done.stderr}"
     return done.stdout
 
 
 class OwnEngine:
-    """``folder`` must have a short path: sockets lie in it."""
+    """A Docker Engine in its own namespaces. ``folder`` must have a short path, because it holds sockets."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -85,14 +86,14 @@ class OwnEngine:
         return output("docker", *words, env=others | self.variables)
 
     def make_images(self) -> None:
-        """The helper by its own recipe's script; etcd without a shell or anything else."""
+        """Build the helper image with its own build script, and bare busybox and etcd images."""
         output("sh", HELPER_BUILD_CONTEXT / "gather.sh", self.folder / "root")
         self._import(HELPER_IMAGE)
         self.image_of("busybox")
         self.image_of("etcd")
 
     def image_of(self, program: str) -> None:
-        """``local/PROGRAM``, with the libraries that it needs."""
+        """Build the image ``local/PROGRAM`` from the program and its libraries."""
         root, path = self.folder / "root", find_binary(program)
         (root / "bin").mkdir(parents=True)
         shutil.copy(path, root / "bin")
@@ -111,20 +112,20 @@ class OwnEngine:
         return found
 
     def things(self) -> list[str]:
-        """Containers, networks and volumes; and rules. Looked up without the tool."""
+        """List all containers, networks, volumes and network rules, without using the tool under test."""
         found = self.docker("ps", "--all", "--format={{.Names}} {{.State}}").splitlines()
         found += self.docker("network", "ls", "--filter=type=custom", "--format={{.Name}}").split()
         return sorted([*found, *self.docker("volume", "ls", "--quiet").split(), *self.rules()])
 
     def rules(self) -> list[str]:
-        """Queues and nftables tables other than Docker's own, in the Engine's namespace and in those of its containers."""
+        """List the qdiscs and nftables tables other than Docker's own, in the Engine's and its containers' namespaces."""
         each = (
             f"for n in /proc/self/ns/net {self.folder}/exec/netns/*; do nsenter --net=$n sh -c 'tc qdisc; nft list tables inet'"
         )
         return [line for line in output(*self.inside, "sh", "-c", f"{each}; done; true").splitlines() if "noqueue" not in line]
 
     def clear(self) -> None:
-        """So that a test that failed troubles no other."""
+        """Remove all containers, networks and volumes, so that a failed test cannot disturb others."""
         if self._daemon is None:
             self.start()
         if containers := self.docker("ps", "--all", "--quiet").split():

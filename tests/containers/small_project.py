@@ -1,4 +1,4 @@
-"""A project of small web servers, and datagrams between their containers that the tests send and count themselves."""
+"""A Compose project of small web servers, with helpers to send and count datagrams between its containers."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def request_for(document: Path, state: Path) -> EnvironmentRequest:
 
 @contextlib.asynccontextmanager
 async def deployed(folder: Path, mesh: str = MESH, compose: str = COMPOSE) -> AsyncIterator[ComposeEnvironment]:
-    """Its state lies in ``folder/environment``."""
+    """Write and deploy the project, keeping its state in ``folder/environment``, and tear it down afterwards."""
     write_project(folder, mesh, compose)
     environment = await DRIVER.prepare(request_for(folder / "mesh.yaml", folder / "environment"))
     try:
@@ -104,7 +104,7 @@ async def deployed(folder: Path, mesh: str = MESH, compose: str = COMPOSE) -> As
 
 @contextlib.contextmanager
 def staging(folder: Path) -> Iterator[tuple[object, ...]]:
-    """The project as its own team runs it; gives the words that they begin their commands with."""
+    """Start the project as its own team would, and yield the ``docker-compose`` command prefix."""
     write_project(folder, STAGING)
     compose = ("docker-compose", "--project-name=staging", "--file", folder / "compose.yaml")
     output(*compose, "up", "--detach")
@@ -115,12 +115,12 @@ def staging(folder: Path) -> Iterator[tuple[object, ...]]:
 
 
 def shaping(policy: LinkPolicy, *, layer: str = "trial", lasting: str = "10m") -> Shape:
-    """What node-1 sends to node-2."""
+    """Return an action that applies ``policy`` to traffic from node-1 to node-2."""
     return Shape(member="node-1", towards=("node-2",), policy=policy, layer=layer, lasting=Duration.parse(lasting))
 
 
 async def socket_in(environment: ComposeEnvironment, member: str, *, network: int = 0) -> socket.socket:
-    """A datagram socket at one of the member's addresses."""
+    """Return a datagram socket bound to one of the member's addresses."""
     container = await environment.containers.require(member)
     address = container.addresses[network]
     with in_network_of(container.facts["State"]["Pid"]):
@@ -139,7 +139,7 @@ async def arrivals(
     network: int = 0,
     quiet_s: float = 0.3,
 ) -> list[tuple[int, float]]:
-    """Send datagrams of 1,000 bits on the wire; the number of each one that came, and the seconds that it took."""
+    """Send datagrams of 1,000 bits on the wire, and return the number and delay in seconds of each that arrives."""
     loop, sent, came = asyncio.get_running_loop(), [], []
     with (
         await socket_in(environment, sender, network=network) as out,
@@ -160,7 +160,7 @@ async def arrivals(
 
 @contextlib.asynccontextmanager
 async def chattering(environment: ComposeEnvironment) -> AsyncIterator[None]:
-    """All members send datagrams to all, some as if to a name server."""
+    """Make all members send datagrams to each other, including to the DNS port, while the context is active."""
     with contextlib.ExitStack() as stack:
         sockets = [stack.enter_context(await socket_in(environment, name)) for name in environment.capabilities().members]
         places = [(one.getsockname()[0], port) for one in sockets for port in (53, GOSSIP)]

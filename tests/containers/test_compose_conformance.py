@@ -1,4 +1,4 @@
-"""The conformance kit on real containers. ``MESHKIT_CHAOS_COMPOSE=all`` tries every rule on every fault."""
+"""Conformance checks on real containers. ``MESHKIT_CHAOS_COMPOSE=all`` runs every check for every fault."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PARAMETERS = {
 
 
 async def hold_all(folder: Path, faults: Iterable[str | None]) -> None:
-    """On one deployment: each rule leaves the members as they were, and that of teardown comes last."""
+    """Run the checks on one deployment. Each leaves the members unchanged, and the teardown check runs last."""
     async with deployed(folder, TWO, BUSY) as environment, chattering(environment):
         await environment._links.prestart_helpers()
         shared = kit.Case(
@@ -45,11 +45,11 @@ async def hold_all(folder: Path, faults: Iterable[str | None]) -> None:
 
 
 def test_containers_keep_the_rules_of_an_environment(tmp_path: Path) -> None:
-    """Every lever acts on its member alone, twice is once, another process undoes it, and teardown leaves nothing."""
+    """Each action affects only its member, is idempotent and can be undone elsewhere, and teardown leaves nothing."""
     asyncio.run(hold_all(tmp_path, [None]))
 
 
 def test_faults_keep_their_rules_on_containers(tmp_path: Path) -> None:
-    """All that need no netem; those of links first, since the chatter does not outlive a restart."""
+    """This covers the faults that need no netem. Network faults go first, since a restart ends the background traffic."""
     links = ("partition", "packet-loss", "bandwidth", "dns-failure", "udp-blocked", "port-blocked")
     asyncio.run(hold_all(tmp_path, [*links, "cpu-pressure", "pause", "kill", "stop", "restart", "rolling-restart"]))

@@ -1,6 +1,6 @@
-"""Whoever dies, and whenever: nothing is left on the Engine, or the run says what is, and ``recover`` finishes.
+"""Tests that after any crash nothing is left on the Engine, or the run reports what is and ``recover`` removes it.
 
-``MESHKIT_CHAOS_COMPOSE=all`` strikes at 60 seeded moments instead of a dozen.
+``MESHKIT_CHAOS_COMPOSE=all`` kills at 60 seeded times instead of a dozen.
 """
 
 from __future__ import annotations
@@ -28,29 +28,33 @@ DEPLOYMENT = [
     (ev.TeardownIntended, 1, 0.5),
     (ev.DeployIntended, 1, 1.0),
 ]
-"""The n-th event of a kind, and within how many seconds after it the blow comes."""
+"""An event type, which occurrence of it, and the maximum delay in seconds until the kill."""
 
 
 def reach(run: LabRun, kind: type, number: int = 1) -> None:
-    """Wait for the n-th event of a kind as long as the run lasts: on a busy machine, containers take their time."""
+    """Wait for the n-th event of a type for as long as the run lasts, since containers are slow on a busy machine."""
     while sum(isinstance(entry.event, kind) for entry in run.entries()) < number:
         assert run.process.poll() is None, run.said()
         let_pass(0.03)
 
 
 def recovered(run: LabRun) -> tuple[int, str]:
+    """Run ``recover`` and return its exit code and combined output."""
     code, printed, said = run.corner.command("recover", str(run.out), within=180)
     return code, printed + said
 
 
 def be_impatient(corner: Corner) -> None:
-    """For a rollback that cannot succeed. It is node-3 that crashes: Compose makes only the last replica anew as it was."""
+    """Prepare for a rollback that cannot succeed.
+
+    The target is node-3, as Compose recreates only the last replica as it was.
+    """
     scenarios = SCENARIOS.replace("node-1", "node-3").replace("{within: 20s}", "{within: 2s}")
     (corner.folder / "chaos-scenarios.yaml").write_text(scenarios)
 
 
 def kill(*pids: int) -> None:
-    """All at once: none gets to notice the end of another."""
+    """Stop and then kill all the processes, so that none notices the death of another."""
     for act in (stop_command, lambda pid: os.kill(pid, signal.SIGKILL)):
         for pid in pids:
             with contextlib.suppress(ProcessLookupError, FileNotFoundError):
@@ -58,7 +62,7 @@ def kill(*pids: int) -> None:
 
 
 def strike(corner: Corner, seed: int, moments: list[tuple[type, int, float]]) -> None:
-    """Kill the runner, the watchdog or both. Only after both does anybody have to run ``recover``."""
+    """Start a run and kill its runner, its watchdog or both. Run ``recover`` only if both were killed."""
     kind, number, within = moments[seed % len(moments)]
     run = corner.run("everything", out=f"out-{seed}")
     reach(run, kind, number)
@@ -74,14 +78,14 @@ def strike(corner: Corner, seed: int, moments: list[tuple[type, int, float]]) ->
 
 @pytest.mark.parametrize("seed", range(BLOWS))
 def test_a_deployed_project_is_removed_after_any_blow(corner: Corner, engine: OwnEngine, seed: int) -> None:
-    """No container, network, volume, queue or table is left."""
+    """No container, network, volume, qdisc or nftables table is left."""
     write_project(corner.folder)
     strike(corner, seed, DEPLOYMENT + FAULTS[::-1])
     assert engine.things() == []
 
 
 def test_a_running_project_is_as_before_after_any_blow(corner: Corner, engine: OwnEngine) -> None:
-    """The same containers run, without a rule, a limit or a helper."""
+    """The same containers are running afterwards, with no network rule, limit or helper left."""
     with staging(corner.folder):
         before, containers = engine.things(), engine.docker("ps", "--quiet").split()
         for seed in range(BLOWS):
@@ -91,7 +95,7 @@ def test_a_running_project_is_as_before_after_any_blow(corner: Corner, engine: O
 
 
 def test_an_engine_that_restarts_in_mid_run_leaves_no_pass_and_nothing_else(corner: Corner, engine: OwnEngine) -> None:
-    """Members that the Engine took with it are no evidence, and their containers are removed."""
+    """Members that died with the Engine are not evidence for a pass, and their containers are removed."""
     write_project(corner.folder)
     be_impatient(corner)
     run = corner.run("crash")
@@ -104,13 +108,13 @@ def test_an_engine_that_restarts_in_mid_run_leaves_no_pass_and_nothing_else(corn
 
 
 def test_recover_cleans_up_after_a_reboot_on_the_engine_of_the_run(corner: Corner, engine: OwnEngine) -> None:
-    """While the Engine is down it says what may be left; afterwards it removes that, whatever ``DOCKER_HOST`` is by then."""
+    """While the Engine is down, ``recover`` reports what may be left. Later it removes that, whatever ``DOCKER_HOST`` is."""
     write_project(corner.folder)
     run = corner.run("crash")
     reach(run, ev.FaultInjected)
     kill(run.process.pid, run.watchdog)
     run.ended()
-    engine.docker("rm", engine.container("node"))  # which leaves its anonymous volume
+    engine.docker("rm", engine.container("node"))  # leaves its anonymous volume behind
     engine.stop()
     for file in (run.folder / "journal.jsonl", run.folder / "environment/environment.json"):
         file.write_text(file.read_text().replace(boot_id(), "an-earlier-boot"))
@@ -124,7 +128,7 @@ def test_recover_cleans_up_after_a_reboot_on_the_engine_of_the_run(corner: Corne
 
 
 def test_a_container_that_somebody_removes_is_told_exactly(corner: Corner, engine: OwnEngine) -> None:
-    """The run is dirty, and names it; once the team has made it anew, ``recover`` finishes."""
+    """The run is dirty and names the container. ``recover`` succeeds once the team has recreated it."""
     with staging(corner.folder) as compose:
         be_impatient(corner)
         run = corner.run("crash")

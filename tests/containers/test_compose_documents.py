@@ -1,4 +1,4 @@
-"""What is decided about a compose project without any Engine: its document, the run's own project, which Compose will do."""
+"""Tests for Compose environments that need no Engine: lint, the per-run project, and the choice of Compose binary."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from meshkit_chaos.faults import CATALOGUE
     ids=lambda text: "" if "\n" in text else text,
 )
 def test_lint_tells_what_does_not_fit(tmp_path: Path, capsys: pytest.CaptureFixture[str], mesh: str, said: str) -> None:
-    """Each mistake is an error, in words."""
+    """Each mistake in the environment file is an error with a clear message."""
     write_project(tmp_path, mesh)
     assert run(["lint", str(tmp_path / "mesh.yaml")]) != 0
     assert said in "".join(capsys.readouterr())
@@ -56,7 +56,7 @@ def test_lint_tells_what_does_not_fit(tmp_path: Path, capsys: pytest.CaptureFixt
 def test_what_containers_cannot_do_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], old: str, new: str, said: str
 ) -> None:
-    """From the documents alone."""
+    """Unsupported faults and probes are detected from the YAML files alone."""
     write_project(tmp_path, MESH + "clients: [{name: load}]")
     (tmp_path / "chaos-scenarios.yaml").write_text(SCENARIOS.replace(old, new))
     run(["lint", str(tmp_path / "chaos-scenarios.yaml")])
@@ -64,7 +64,7 @@ def test_what_containers_cannot_do_is_refused(
 
 
 def test_replicas_become_services_that_others_wait_for() -> None:
-    """Each answers to its own name and to the service's, whatever scale the file gives."""
+    """Each replica responds to its own name and the service's name, whatever scale the file sets."""
     healthy = {"condition": "service_healthy"}
     node = {"deploy": {"replicas": 5}, "networks": {"default": None}}
     model = {"services": {"node": node, "load": {"depends_on": {"node": healthy}}}}
@@ -77,13 +77,13 @@ def test_replicas_become_services_that_others_wait_for() -> None:
 
 @pytest.mark.parametrize(("member", "said"), [("nod", "no service for nod"), ("node", "has 3 replicas")])
 def test_a_member_is_exactly_one_container(member: str, said: str) -> None:
-    """Neither none nor several."""
+    """A member that matches no container, or several, is an error."""
     with pytest.raises(EnvironmentProblem, match=said):
         map_members_to_services({"services": {"node": {"scale": 3}}}, [member])
 
 
 def test_another_machines_loopback_is_no_route() -> None:
-    """The same port on this machine would be somebody else's."""
+    """A port published on a remote host's loopback is not used, since that port is something else on this machine."""
     network = {"Networks": {}, "Ports": {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "4000"}]}}
     container = Container({"NetworkSettings": network, "HostConfig": {"NetworkMode": "default"}})
     routes = [EngineLocation(host=host, direct=False).route(container, 80) for host in ("127.0.0.1", "engine.example")]
@@ -91,13 +91,13 @@ def test_another_machines_loopback_is_no_route() -> None:
 
 
 def test_every_fault_of_links_is_known_to_drop_or_to_queue() -> None:
-    """A new one must say what it needs of the kernel."""
+    """Each network fault either only drops packets or lists the qdiscs that it needs, so a new fault must declare them."""
     dropping = {"partition", "packet-loss", "dns-failure", "udp-blocked", "port-blocked"}
     assert {kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls} == dropping | QDISCS_BY_FAULT.keys()
 
 
 def test_the_plugin_comes_first_and_version_1_is_refused(tmp_path: Path, golden) -> None:
-    """Programs that only tell their version stand in for them."""
+    """With stub programs that only print a version, ``docker compose`` is preferred and Compose 1 is an error."""
 
     def found_after(program: str, version: str) -> tuple[str, ...]:
         (tmp_path / program).write_text(f"#!/bin/sh\necho {version}\n")
@@ -112,7 +112,7 @@ def test_the_plugin_comes_first_and_version_1_is_refused(tmp_path: Path, golden)
 
 
 def test_an_engine_that_is_not_there_is_named(tmp_path: Path, golden) -> None:
-    """With its address."""
+    """The error for an Engine that cannot be reached includes its address."""
 
     async def ask() -> None:
         async with aclosing(DockerEngine({"DOCKER_HOST": f"unix://{tmp_path}/no.sock"})) as engine:

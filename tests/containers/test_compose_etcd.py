@@ -1,4 +1,7 @@
-"""The etcd pack, unchanged, on the containers of ``examples/etcd``. ``MESHKIT_CHAOS_COMPOSE=all`` runs all without netem."""
+"""Tests for the unchanged etcd pack on the containers of ``examples/etcd``.
+
+``MESHKIT_CHAOS_COMPOSE=all`` runs every scenario that does not need netem.
+"""
 
 from __future__ import annotations
 
@@ -55,12 +58,12 @@ def assert_as_on_processes(corner: Corner, scenario: str, environment: Path) -> 
 
 @pytest.mark.parametrize("scenario", FILES if ALL else ["leader-isolated"])
 def test_the_pack_has_the_verdicts_of_its_page(corner: Corner, scenario: str) -> None:
-    """In an image that has no shell."""
+    """The scenarios get the verdicts in the pack's README, even in an image without a shell."""
     assert_as_on_processes(corner, scenario, EXAMPLE / "etcd-compose.yaml")
 
 
 def test_metrics_come_from_the_projects_own_prometheus(corner: Corner, engine: OwnEngine) -> None:
-    """It is added by a second compose file, and called by its service's name."""
+    """Prometheus is added by a second Compose file and is addressed by its service name."""
     engine.image_of("prometheus")
     mesh = MESH.partition("\nmetrics:")[0].replace("[compose.yaml]", "[compose.yaml, compose.chaos.yaml]") + ASKING
     write_project(corner.folder, mesh, COMPOSE)
@@ -70,7 +73,7 @@ def test_metrics_come_from_the_projects_own_prometheus(corner: Corner, engine: O
 
 
 def test_a_member_leaves_and_joins_as_a_new_one(tmp_path: Path, engine: OwnEngine) -> None:
-    """Its container and its volume are made anew; twice is once."""
+    """The member's container and volume are recreated, and both leaving and joining are idempotent."""
 
     async def work() -> None:
         async with deployed(tmp_path, MESH, COMPOSE) as mesh:

@@ -1,4 +1,4 @@
-"""Compose files as teams have them, and Engines wherever they are: they work, or are refused with the reason."""
+"""Tests that realistic Compose files and remote Engines either work or are rejected with a reason."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ named_levers:
 
 
 def test_a_teams_project_runs_twice_at_once(tmp_path: Path, engine: OwnEngine) -> None:
-    """With fixed names and ports, profiles, extends, a build and conditions: each run has its own, and external things stay."""
+    """Runs stay separate despite fixed names and ports, profiles, extends, builds and conditions. External volumes stay."""
     folders = [tmp_path / "our mesh", tmp_path / "other"]
     for folder in folders:
         folder.mkdir()
@@ -102,7 +102,7 @@ def test_a_teams_project_runs_twice_at_once(tmp_path: Path, engine: OwnEngine) -
 
 @pytest.mark.parametrize("own", ["", "    mem_limit: 200m\n"], ids=["unlimited", "limited"])
 def test_a_limit_of_memory_kills_who_wants_more(tmp_path: Path, engine: OwnEngine, own: str) -> None:
-    """Once it is lifted the same wish is granted, and the fingerprint is as before."""
+    """After the limit is removed, the same allocation succeeds and the fingerprint is unchanged."""
 
     def status_of_a_greedy_program() -> str:
         greedy = "busybox dd if=/dev/zero of=/dev/null bs=64M count=1; echo $?"
@@ -127,7 +127,7 @@ def test_a_limit_of_memory_kills_who_wants_more(tmp_path: Path, engine: OwnEngin
 
 
 def test_the_hosts_network_is_never_shaped(corner: Corner, engine: OwnEngine) -> None:
-    """A member in it can be killed and started; a fault of links is refused before the run, and by the lever itself."""
+    """A host-network member can be killed and started, but both the run and the action reject network faults."""
     compose = f"services:\n  node:{SERVER}    network_mode: host\n"
     write_project(corner.folder, MESH, compose)
     run = corner.run("everything")
@@ -155,21 +155,21 @@ def test_the_hosts_network_is_never_shaped(corner: Corner, engine: OwnEngine) ->
     ids=["misspelt", "no image", "ends"],
 )
 def test_what_cannot_be_deployed_is_told(tmp_path: Path, compose: str, said: str) -> None:
-    """In the words of Compose, or of the member."""
+    """The error quotes the message from Compose or the member's output."""
     with pytest.raises(EnvironmentProblem) as raised:
         asyncio.run(deployed(tmp_path, ONE, compose).__aenter__())
     assert re.search(said, f"{raised.value.message} {raised.value.hint}")
 
 
 def test_a_project_that_does_not_run_is_refused(tmp_path: Path) -> None:
-    """Before anything is registered."""
+    """A project without running containers is rejected before anything is registered."""
     write_project(tmp_path, STAGING)
     with pytest.raises(CannotRun, match="project staging has no container for node-1, node-2, node-3"):
         DRIVER.register(request_for(tmp_path / "mesh.yaml", tmp_path / "state"))
 
 
 def test_plan_says_what_the_kernel_lacks(corner: Corner) -> None:
-    """Latency is refused, naming netem, exactly where the kernel has none."""
+    """The latency fault is rejected with a mention of netem if and only if the kernel lacks netem."""
     write_project(corner.folder)
     trial = ["unshare", "--net", "tc", "qdisc", "add", "dev", "lo", "root", "netem"]
     lacks = subprocess.run(trial, capture_output=True, check=False).returncode != 0
@@ -179,7 +179,7 @@ def test_plan_says_what_the_kernel_lacks(corner: Corner) -> None:
 
 
 def test_a_binary_is_mounted_and_its_digest_is_in_the_verdict(corner: Corner) -> None:
-    """The image has no such program, and the container's user is another one."""
+    """The mounted binary runs although the image lacks it and the container uses another user."""
     program = Path(shutil.copy(shutil.which("busybox"), corner.folder))
     binary = 'binaries: {busybox: {path: busybox}}\ncommand: ["${binary.busybox}"]\n'
     write_project(
@@ -191,7 +191,7 @@ def test_a_binary_is_mounted_and_its_digest_is_in_the_verdict(corner: Corner) ->
 
 
 async def broken_and_mended(folder: Path, compose: str) -> None:
-    """A member is ready again at the port that its restart has published, and a link is cut."""
+    """Restart a member, which must become ready on its newly published port, and check that a link can be cut."""
     async with deployed(folder, TWO, compose) as mesh:
         for call in (Kill("node-1"), Start("node-1"), shaping(LinkPolicy(cut=True))):
             await mesh.pull(call)
@@ -199,7 +199,7 @@ async def broken_and_mended(folder: Path, compose: str) -> None:
 
 
 def test_an_engine_behind_tls_in_a_context(tmp_path: Path, engine: OwnEngine, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Members are reached at ports that are published on loopback for the run, as on Docker Desktop."""
+    """Members are reached through ports that the run publishes on loopback, as on Docker Desktop."""
     key, cert = tmp_path / "key.pem", tmp_path / "cert.pem"
     subject = ("-subj", "/CN=engine", "-addext", "subjectAltName=IP:127.0.0.1")
     output("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, "-out", cert, *subject)

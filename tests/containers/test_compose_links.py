@@ -1,4 +1,4 @@
-"""What really becomes of packets between containers, counted at their sockets."""
+"""Tests for network faults between containers, with packets counted at the containers' sockets."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def helpers(engine: OwnEngine) -> list[str]:
 
 
 def test_a_cut_is_of_one_link_in_all_networks_and_outlives_restarts(tmp_path: Path, engine: OwnEngine) -> None:
-    """On hardened containers in two networks, IPv6 included; the two are started in an order that swaps their addresses."""
+    """Only one link is cut, on hardened containers in two networks with IPv6, even after a restart swaps their addresses."""
 
     async def work() -> None:
         async with deployed(tmp_path, compose=HARDENED) as mesh:
@@ -61,7 +61,7 @@ def test_a_cut_is_of_one_link_in_all_networks_and_outlives_restarts(tmp_path: Pa
 
 
 def test_loss_bursts_rate_and_dns_are_as_asked_for(tmp_path: Path, engine: OwnEngine) -> None:
-    """Shares and times at the receiver are those of the policy, and only the target of a DNS failure resolves no name."""
+    """Loss and timing at the receiver match the policy, and only the target of a DNS failure cannot resolve names."""
 
     def resolves(service: str) -> bool:
         asked = "timeout 1 nslookup -type=a node-1. >/dev/null; echo $?"
@@ -89,7 +89,7 @@ def test_loss_bursts_rate_and_dns_are_as_asked_for(tmp_path: Path, engine: OwnEn
 
 
 def test_rules_end_at_their_deadline_without_anybody(tmp_path: Path, engine: OwnEngine) -> None:
-    """Helpers take their rules back and go; where they were killed, the kernel lets packets pass, and the rest is told."""
+    """Helpers remove their rules and exit. If they are killed, packets pass again and the leftover rules are reported."""
 
     async def work() -> None:
         async with deployed(tmp_path, TWO) as mesh:

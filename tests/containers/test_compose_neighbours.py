@@ -1,4 +1,4 @@
-"""What runs beside the members, in the project or outside it, is neither left broken nor mixed up with them."""
+"""Tests that other containers, inside or outside the project, are neither left broken nor mistaken for members."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ networks: {{default: {{name: team, external: true}}}}
 
 
 def test_a_sidecar_follows_its_member(tmp_path: Path, engine: OwnEngine) -> None:
-    """Into the run's project and into its new network namespace. Its failure is told; a log that nobody keeps is not."""
+    """A sidecar joins the run's project and its member's new network namespace.
+
+    Its failure is reported; a disabled log is not.
+    """
 
     async def problems() -> list[str]:
         async with deployed(tmp_path, ONE + "roles: {slow: {command: [sleep, '1.1']}}", WITH_SIDECAR) as mesh:
@@ -59,7 +62,7 @@ def test_a_sidecar_follows_its_member(tmp_path: Path, engine: OwnEngine) -> None
 def test_the_teams_own_containers_are_not_disturbed_unawares(
     tmp_path: Path, engine: OwnEngine, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A name that is taken in an external network is refused, and a folder that both would write to is told."""
+    """A host name already used in an external network is rejected, and a shared writable directory gives a warning."""
     mounts = (f"-v{tmp_path}/data:/data", f"-v{tmp_path}/compose.yaml:/settings", f"-v{tmp_path}:/source")
     write_project(tmp_path, ONE, SHARING)
     request = request_for(tmp_path / "mesh.yaml", tmp_path / "environment")

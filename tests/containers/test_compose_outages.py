@@ -1,4 +1,4 @@
-"""An Engine that is slow or away is not the mesh's failure, and nothing stays on it."""
+"""Tests that a slow or unavailable Engine is not blamed on the mesh, and that nothing is left on it."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ asyncio.run(needs.find_missing_kernel_features(engine_client.DockerEngine({"DOCK
 
 @contextlib.asynccontextmanager
 async def relayed(engine: OwnEngine, before: Callable[[bytes], Awaitable[None]]) -> AsyncIterator[str]:
-    """Another ``DOCKER_HOST`` for the Engine. ``before`` sees what passes, and may raise OSError to cut the connection."""
+    """Yield a ``DOCKER_HOST`` that proxies to the Engine. ``before`` sees all data and may raise OSError to disconnect."""
 
     async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
@@ -48,12 +48,12 @@ async def relayed(engine: OwnEngine, before: Callable[[bytes], Awaitable[None]])
 
 async def until_clean(engine: OwnEngine) -> None:
     async with asyncio.timeout(90):
-        while await asyncio.to_thread(engine.things):  # noqa: ASYNC110  # another process cleans
+        while await asyncio.to_thread(engine.things):  # noqa: ASYNC110  # another process cleans up
             await asyncio.sleep(0.3)
 
 
 def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: OwnEngine, monkeypatch: pytest.MonkeyPatch) -> None:
-    """That hangs for seconds whenever a container that is short of processor starts its health check."""
+    """Probes avoid ``inspect``, which hangs for seconds when a CPU-starved container starts its health check."""
     passed: list[bytes] = []
 
     async def note(data: bytes) -> None:
@@ -91,7 +91,7 @@ def test_a_slow_engine_does_not_use_up_a_probes_timeout(
 
 
 def test_the_trial_of_the_kernel_leaves_nothing_when_it_is_killed(engine: OwnEngine) -> None:
-    """At the worst moment: its container is made, and not yet started."""
+    """Nothing is left even if the check is killed after creating its container and before starting it."""
 
     async def killed() -> None:
         async def strike(data: bytes) -> None:

@@ -1,7 +1,7 @@
-"""Chromium, driven by Playwright, and what a page must not do in it.
+"""Chromium, driven by Playwright, with checks for page errors, layout and accessibility.
 
-Takes addresses; gives pages that remember every complaint: of the console, of the page, of the content security policy, of the
-network, and every request that leaves the place where the page came from. axe-core comes from the npm registry, at one version.
+A monitored page records console errors, page errors, content security policy violations, network failures and every request
+that leaves the dashboard. A pinned version of axe-core is downloaded from the npm registry.
 """
 
 from __future__ import annotations
@@ -47,13 +47,14 @@ _AXE: Final = """async (tags) => {
 
 @dataclass
 class Watched:
-    """A page, and what it did that it must not do. ``home``: where everything it asks for must be."""
+    """A browser page and the problems recorded on it. Every request must stay under the base URL ``home``."""
 
     page: Any
     home: str
     problems: list[str] = field(default_factory=list)
 
     def begin(self) -> Watched:
+        """Attach the listeners that record problems, and return this page."""
         page, add = self.page, self.problems.append
         page.add_init_script(_WATCH_POLICY)
         page.on("console", lambda said: add(f"console: {said.text}") if said.type in ("error", "warning") else None)
@@ -68,23 +69,23 @@ class Watched:
         return address.startswith((f"{self.home}/", "data:,"))
 
     def go(self, path: str) -> Any:
-        """The page at a path of the dashboard."""
+        """Open a dashboard path and return the Playwright page."""
         self.page.goto(f"{self.home}/{path}")
         return self.page
 
     def too_wide(self) -> list[str]:
-        """What makes the whole page scroll sideways."""
+        """Return the elements that make the whole page scroll horizontally."""
         return list(self.page.evaluate(_TOO_WIDE))
 
     def inaccessible(self, axe: str) -> list[str]:
-        """What axe-core finds, each with where and why."""
+        """Return the violations that axe-core finds, each with its location and reason."""
         self.page.evaluate(axe)
         return list(self.page.evaluate(_AXE, list(RULES)))
 
 
 @contextmanager
 def chromium() -> Iterator[Any]:
-    """A browser without a window."""
+    """Launch headless Chromium, or skip the test if it or Playwright is missing."""
     playwright: Any = pytest.importorskip("playwright.sync_api", reason="playwright is missing: it drives the browser")
     program = shutil.which("chromium")
     if program is None:
@@ -99,7 +100,7 @@ def chromium() -> Iterator[Any]:
 
 @contextmanager
 def watched(browser: Any, home: str, *, size: Mapping[str, int] = LAPTOP, **options: Any) -> Iterator[Watched]:
-    """A page of its own. At the end it has done nothing that it must not do."""
+    """Open a page in a new browser context, and assert on exit that it recorded no problems."""
     context = browser.new_context(viewport=size, **options)
     context.set_default_timeout(30_000)
     try:
@@ -111,7 +112,7 @@ def watched(browser: Any, home: str, *, size: Mapping[str, int] = LAPTOP, **opti
 
 
 def axe_core(folder: Path) -> str:
-    """axe-core's own script."""
+    """Download axe-core with npm, verify its digest and return the script."""
     npm = shutil.which("npm")
     if npm is None:
         pytest.skip("npm is missing")

@@ -1,8 +1,8 @@
-"""A small mesh's dashboard with everything in it that a browser can stumble over, as the parts of a server and as an export.
+"""A small dashboard full of edge cases for browser tests, usable as a server and as an export.
 
-Fourteen nights, two of which did not run; passes, failures, what was not decided, not valid, not run or lost; flakes, a waiver,
-tickets, binaries, a log of the gate; names that are markup, that are very long, and that are in other scripts. The newest
-nights hold real evidence of runs in virtual time, and one run is in progress.
+It covers fourteen nightly runs, two of which were missed. Results are passed, failed, inconclusive, invalid, not run or lost.
+There are flaky scenarios, a waiver, tickets, binaries and a gate log. Some names contain markup, are very long or use non-Latin
+scripts. The newest nightly runs hold real evidence from runs in virtual time, and one run is in progress.
 """
 
 from __future__ import annotations
@@ -55,14 +55,14 @@ LOGS: Final = {
     "node-2/node-2.log": b"2026-01-01T00:16:43Z ERROR " + LONG.encode() + b"\n  at a\n" + b"no stamp\n" * 3,
     "node-3/node-3.log": b"no stamp at all\n" * 60,
 }
-"""What the members of the run in ``too-strict`` said."""
+"""The member logs of the run of the ``too-strict`` scenario."""
 SCENARIOS: Final = 9
-"""So many rows the grid has: those below, the two of the evidence, and one that was announced and never came."""
+"""The number of grid rows: the scenarios below, two with real evidence, and one that was announced but has no result."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrowserWorld:
-    """What the pages are made from; ``runs``: a folder with a run in progress."""
+    """The data behind the dashboard pages. ``runs`` is a directory that holds a run in progress."""
 
     sources: DataSources
     held: History
@@ -84,13 +84,13 @@ class BrowserWorld:
 
     @staticmethod
     def whole_journal() -> bytes:
-        """What the run in progress will have written when it is done."""
+        """Return the journal that the run in progress will have written when it finishes."""
         return evidence_of(TWO)[JOURNAL]
 
     def served(self) -> Any:
-        """The same, as the parts of the server."""
+        """Return the server components for this site."""
         from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # as above
-        from meshkit_chaos.dashboard.server.api import Api  # noqa: PLC0415  # needs what dashboard_server looks for
+        from meshkit_chaos.dashboard.server.api import Api  # noqa: PLC0415  # needs the packages that dashboard_server checks for
         from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # as above
         from meshkit_chaos.dashboard.shared.downloads import load_download  # noqa: PLC0415  # as above
 
@@ -106,7 +106,7 @@ class BrowserWorld:
 
 @contextmanager
 def browser_world(folder: Path) -> Iterator[BrowserWorld]:
-    """All of it, below a folder."""
+    """Build the test site's history and its run in progress under ``folder``."""
     with opened(folder / "history") as held:
         results = [one for number in range(NIGHTS) if number not in MISSED for one in _night(number, held, folder)]
         grouped: dict[str, list[PastScenario]] = {}
@@ -140,7 +140,7 @@ def _subject(number: int) -> dict[str, str]:
 
 
 def _night(number: int, held: History, folder: Path) -> Iterator[PastScenario]:
-    """Everything that one night left; the newest ones are real runs in part."""
+    """Yield the results of one nightly run. The newest nightly runs also include real runs."""
     at = NOW - (24 * number + 6) * HOUR
     name = f"NIGHT{number:02}"
     if number < REAL:
@@ -194,7 +194,7 @@ def _accepted() -> Override:
 
 
 def _log() -> bytes:
-    """Two decisions: one that was closed, and one that was open only because of the override."""
+    """Return a gate log with two decisions: one blocked, and one open only because of the override."""
     told = (
         (1, False, [{"code": "failed", "scenario": "accepted"}], []),
         (0, True, [{"code": "waived", "scenario": "accepted"}], [{"id": "slower-for-now", "refusal": ""}]),
@@ -224,7 +224,7 @@ def _deliveries() -> tuple[Delivery, ...]:
 
 
 def _in_progress(folder: Path) -> Path:
-    """A journal without its end."""
+    """Write a run whose journal stops halfway, and return ``folder``."""
     out = written(evidence_of(TWO), folder / "now")
     journal = out / "runs/leader-killed/001/journal.jsonl"
     whole = journal.read_bytes().splitlines(keepends=True)

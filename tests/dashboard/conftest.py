@@ -21,8 +21,8 @@ for folder in (*HERE.glob("[a-z]*/"), *(HERE.parent / name for name in ("gate", 
 
 @pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.slow)])
 def location(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
-    """Where an empty history is, in either kind of database."""
-    from history_builder import opened  # noqa: PLC0415  # its neighbours are found only by now
+    """The location of an empty history, in SQLite or PostgreSQL."""
+    from history_builder import opened  # noqa: PLC0415  # importable only after sys.path is extended
     from postgres_server import server  # noqa: PLC0415  # as above
 
     if request.param == "postgres":
@@ -36,9 +36,9 @@ def location(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def browser(world: BrowserWorld) -> Iterator[Any]:
-    """After the world, whose runs have an event loop of their own: no other can run while a browser is driven."""
+    """A Chromium browser. It starts after ``world``, whose runs need an event loop that cannot run alongside Playwright's."""
     del world
-    from browser import chromium  # noqa: PLC0415  # found only beside this file
+    from browser import chromium  # noqa: PLC0415  # importable only from this directory
 
     with chromium() as one:
         yield one
@@ -46,14 +46,14 @@ def browser(world: BrowserWorld) -> Iterator[Any]:
 
 @pytest.fixture(scope="module")
 def axe(tmp_path_factory: pytest.TempPathFactory) -> str:
-    from browser import axe_core  # noqa: PLC0415  # found only beside this file
+    from browser import axe_core  # noqa: PLC0415  # importable only from this directory
 
     return axe_core(tmp_path_factory.mktemp("axe"))
 
 
 @pytest.fixture(scope="module")
 def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BrowserWorld]:
-    from browser_world import browser_world  # noqa: PLC0415  # its neighbours are found only by now
+    from browser_world import browser_world  # noqa: PLC0415  # importable only after sys.path is extended
 
     with browser_world(tmp_path_factory.mktemp("world")) as made:
         yield made
@@ -61,7 +61,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BrowserWorld]:
 
 @pytest.fixture(scope="module")
 def exported(world: BrowserWorld, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder of the export."""
+    """The directory of the exported site."""
     folder = tmp_path_factory.mktemp("export") / "site"
     export(world.site(served=False), folder, progress=lambda count: None)
     return folder
@@ -69,8 +69,8 @@ def exported(world: BrowserWorld, tmp_path_factory: pytest.TempPathFactory) -> P
 
 @pytest.fixture(scope="module")
 def homes(world: BrowserWorld, exported: Path) -> Iterator[dict[str, str]]:
-    """Where the pages are: at the server, and in the file system."""
-    from dashboard_server import answering  # noqa: PLC0415  # skips where nothing can be served
+    """The base URLs of the served site and of the exported files."""
+    from dashboard_server import answering  # noqa: PLC0415  # skips if the server's packages are missing
 
     with answering(world.served()) as client:
         yield {"server": f"http://127.0.0.1:{client.port}", "file": exported.as_uri()}

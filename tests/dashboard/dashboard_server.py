@@ -1,4 +1,4 @@
-"""The dashboard of a history, served on loopback by the real server in a thread, and asked as a browser would."""
+"""Runs the real dashboard server in a thread on loopback, and provides an HTTP client for it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Client:
     port: int
 
     def get(self, path: str, *, method: str = "GET", headers: Mapping[str, str] | None = None) -> Answer:
-        """The path goes out as it is: no client tidies it up."""
+        """Send a request with the path exactly as given, without normalising it."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=300)
         try:
             connection.putrequest(method, path, skip_host="Host" in (headers or {}), skip_accept_encoding=True)
@@ -60,8 +60,8 @@ class Client:
 def serving(
     history: History, *, runs: Path | None = None, names: tuple[str, ...] = (), policy: Path | None = None
 ) -> Iterator[Client]:
-    """The same parts as the command puts together; the history is read only from then on."""
-    from meshkit_chaos.dashboard.server.startup import build_server_parts  # noqa: PLC0415  # needs what was looked for above
+    """Serve a history with the same components as the serve command. The history becomes read-only."""
+    from meshkit_chaos.dashboard.server.startup import build_server_parts  # noqa: PLC0415  # needs the packages checked for above
 
     history.database.make_read_only()
     shown: dict[str, Any] = {"policy": policy, "overrides": None, "log": None, "compare": "", "project": "mesh"}
@@ -71,9 +71,9 @@ def serving(
 
 @contextmanager
 def answering(served: Any) -> Iterator[Client]:
-    """A server of these parts, on a port of its own."""
+    """Serve the given server components on a free port, and yield a client."""
     from meshkit_chaos.dashboard.server.app import create_app  # noqa: PLC0415  # as above
-    from meshkit_chaos.dashboard.server.startup import UVICORN_SETTINGS  # noqa: PLC0415  # needs what was looked for above
+    from meshkit_chaos.dashboard.server.startup import UVICORN_SETTINGS  # noqa: PLC0415  # needs the packages checked for above
 
     settings = uvicorn.Config(create_app(served), port=0, **{**UVICORN_SETTINGS, "timeout_graceful_shutdown": 1})
     server = uvicorn.Server(settings)

@@ -1,4 +1,4 @@
-"""Every page in a real browser, from the server and from the file system: what it must not do, at every size and colour."""
+"""Checks every page in a real browser, served and exported, at several sizes and in both colour schemes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 
 MADE_RUN = "NIGHT03longname1"
-"""A run without evidence at hand."""
+"""The id of a run whose evidence is not available."""
 PAGES = (
     *PAGES,
     paths.scenario_page("hostile-title"),
@@ -27,11 +27,11 @@ PAGES = (
 )
 
 ABSENT = {("file", paths.LIVE), ("server", paths.BY_VERSION), ("file", paths.BY_VERSION)}
-"""Files follow no run in progress, and readiness is by version already."""
+"""Pages that do not exist: an export has no live page, and the readiness page is already by version."""
 
 
 def path_of(page: str, world: BrowserWorld) -> str:
-    """``run`` and ``invocation`` stand for the newest one with evidence."""
+    """Return a page's path. ``run`` and ``invocation`` stand for the newest one with evidence."""
     newest = world.sources.reader.newest(1)[0].invocation
     if page == "invocation":
         return paths.invocation_page(newest)
@@ -47,7 +47,7 @@ def path_of(page: str, world: BrowserWorld) -> str:
 def test_every_page_is_whole_in_a_browser(
     mode: str, page: str, world: BrowserWorld, browser: Any, homes: dict[str, str], axe: str
 ) -> None:
-    """No complaint, nothing asked elsewhere, no sideways scrolling of the page, and nothing that axe-core finds."""
+    """No page has errors, external requests, horizontal scrolling or axe-core violations."""
     path = path_of(page, world)
     if world.site(served=mode == "server").page(path) is None:
         assert (mode, page) in ABSENT

@@ -1,4 +1,4 @@
-"""The dashboard used as people use it: by keyboard, without a script, on paper, in other colours and time zones, live."""
+"""Browser tests for keyboard use, disabled JavaScript, printing, forced colours, time zones and live updates."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ _FOCUSED = """() => {
 
 @pytest.mark.parametrize("page", ["index.html", "grid.html", "gate.html", "compare.html", f"scenario/{MARKED}.html", "run"])
 def test_everything_is_reached_by_tab(page: str, world: BrowserWorld, browser: Any, homes: dict[str, str]) -> None:
-    """Each link, button, field and region has its turn, with a ring around it, and nothing before it."""
-    with watched(browser, homes["server"], reduced_motion="reduce") as one:  # what is reached is in view at once
+    """Each link, button, field and region gets the focus, shows a focus ring and is not covered."""
+    with watched(browser, homes["server"], reduced_motion="reduce") as one:  # scrolls the focused element into view immediately
         shown = one.go(path_of(page, world))
         count = shown.evaluate(_REACHABLE)
         assert count > 10
@@ -61,7 +61,7 @@ def test_everything_is_reached_by_tab(page: str, world: BrowserWorld, browser: A
 
 @MODES
 def test_the_arrow_keys_go_from_run_to_run(mode: str, browser: Any, homes: dict[str, str]) -> None:
-    """A drawing is one stop of Tab; arrows go through its runs, each with a ring, and Enter opens the one that they are at."""
+    """A chart is one tab stop. The arrow keys move between its runs with a focus ring, and Enter opens the focused run."""
     with watched(browser, homes[mode], reduced_motion="reduce") as one:
         shown = one.go(paths.scenario_page(MARKED))
         stops = shown.locator(".plot a[tabindex='0']")
@@ -79,7 +79,7 @@ def test_the_arrow_keys_go_from_run_to_run(mode: str, browser: Any, homes: dict[
 
 
 def test_a_cell_is_not_hidden_behind_the_names(browser: Any, homes: dict[str, str]) -> None:
-    """Whoever goes back through a row by keyboard sees where they are, also where the row was scrolled."""
+    """Tabbing backwards through a scrolled row keeps the focused cell visible."""
     with watched(browser, homes["file"], size=PHONE) as one:
         shown = one.go(paths.GRID)
         shown.locator("tbody tr").first.locator("td a").last.focus()
@@ -91,7 +91,7 @@ def test_a_cell_is_not_hidden_behind_the_names(browser: Any, homes: dict[str, st
 
 @MODES
 def test_the_skip_link_leads_past_the_header(mode: str, browser: Any, homes: dict[str, str]) -> None:
-    """The first stop of Tab; it is seen there, and Enter goes to the content."""
+    """The skip link is the first tab stop, is visible when focused, and leads to the content."""
     with watched(browser, homes[mode]) as one:
         shown = one.go(paths.GRID)
         shown.keyboard.press("Tab")
@@ -103,7 +103,7 @@ def test_the_skip_link_leads_past_the_header(mode: str, browser: Any, homes: dic
 
 @MODES
 def test_the_grid_is_filtered_and_entered_by_keyboard(mode: str, browser: Any, homes: dict[str, str]) -> None:
-    """A slash goes to the filter, words leave the rows that hold all of them, Enter on a cell leads to that night's result."""
+    """A slash focuses the filter, only rows with all terms remain, and Enter on a cell opens its result."""
     with watched(browser, homes[mode]) as one:
         shown = one.go(paths.GRID)
         rows = shown.locator("tbody tr:visible")
@@ -122,7 +122,7 @@ def test_the_grid_is_filtered_and_entered_by_keyboard(mode: str, browser: Any, h
 
 @MODES
 def test_details_open_by_enter(mode: str, world: BrowserWorld, browser: Any, homes: dict[str, str]) -> None:
-    """A folded run shows its findings, and folds again."""
+    """Enter expands a collapsed run to show its findings, and collapses it again."""
     with watched(browser, homes[mode]) as one:
         shown = one.go(path_of("invocation", world))
         folded = shown.locator("details.run-line:not([open])").first
@@ -138,7 +138,7 @@ def test_details_open_by_enter(mode: str, world: BrowserWorld, browser: Any, hom
 
 @MODES
 def test_without_a_script_everything_is_there_to_read(mode: str, exported: Path, browser: Any, homes: dict[str, str]) -> None:
-    """What scripts would do is not offered, and nothing else is missing."""
+    """Without JavaScript, the controls that need it are hidden and all content is still there."""
     with watched(browser, homes[mode], java_script_enabled=False) as one:
         shown = one.go(paths.GRID)
         assert shown.locator("tbody tr:visible").count() == SCENARIOS
@@ -151,7 +151,7 @@ def test_without_a_script_everything_is_there_to_read(mode: str, exported: Path,
 
 @MODES
 def test_what_if_answers(mode: str, world: BrowserWorld, browser: Any, homes: dict[str, str]) -> None:
-    """On the page at once, from the stored interval; the server then judges the run again."""
+    """The page shows an immediate estimate from the stored interval, and a server then evaluates the run again."""
     with watched(browser, homes[mode]) as one:
         shown = one.go(path_of("run", world))
         asked = shown.locator("[data-what-if] input").first
@@ -172,7 +172,7 @@ def test_what_if_answers(mode: str, world: BrowserWorld, browser: Any, homes: di
 
 
 def test_the_live_page_follows_a_run(world: BrowserWorld, browser: Any, homes: dict[str, str]) -> None:
-    """What is written to a journal appears on the page; what ended is not in progress any more."""
+    """New journal lines appear on the page, and a finished run is no longer shown as in progress."""
     journal = world.runs / "now/runs/leader-killed/001/journal.jsonl"
     begun = journal.read_bytes()
     with watched(browser, homes["server"]) as one:
@@ -193,7 +193,7 @@ def test_the_live_page_follows_a_run(world: BrowserWorld, browser: Any, homes: d
 
 @pytest.mark.parametrize("page", [paths.GRID, paths.GATE, "invocation", "run"])
 def test_paper_shows_the_content_alone(page: str, world: BrowserWorld, browser: Any, homes: dict[str, str]) -> None:
-    """No navigation, no forms, nothing cut off or folded; and it can be printed."""
+    """The print layout has no navigation or forms, nothing is cut off or collapsed, and it renders as a PDF."""
     with watched(browser, homes["file"]) as one:
         shown = one.go(path_of(page, world))
         shown.emulate_media(media="print")
@@ -212,7 +212,7 @@ def test_paper_shows_the_content_alone(page: str, world: BrowserWorld, browser: 
 def test_forced_colours_and_less_motion_do_no_harm(
     scheme: str, page: str, world: BrowserWorld, browser: Any, homes: dict[str, str], axe: str
 ) -> None:
-    """Where the system chooses the colours, signs and words are there and the current page is told; nothing moves by itself."""
+    """With forced colours, symbols and the current page marker stay visible. With reduced motion, nothing is animated."""
     options = {"color_scheme": scheme, "forced_colors": "active", "reduced_motion": "reduce"}
     with watched(browser, homes["file"], **options) as one:
         shown = one.go(path_of(page, world))
@@ -229,7 +229,7 @@ def test_forced_colours_and_less_motion_do_no_harm(
 
 @MODES
 def test_times_are_utc_and_can_be_local(mode: str, world: BrowserWorld, browser: Any, homes: dict[str, str]) -> None:
-    """UTC is said; a button tells the same instants by the reader's clock, with their distance from UTC, and takes it back."""
+    """Times are labelled as UTC, and a button toggles them to local time with the UTC offset."""
     with watched(browser, homes[mode], timezone_id="Asia/Kolkata") as one:
         shown = one.go(path_of("invocation", world))
         before = shown.locator("body").inner_text()

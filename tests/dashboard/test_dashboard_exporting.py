@@ -1,4 +1,4 @@
-"""Exports that meet each other, or end on the way: nobody finds half a dashboard that looks whole."""
+"""Tests that concurrent or interrupted exports never leave a partial dashboard that looks complete."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from meshkit_chaos.errors import UsageError
 
 
 class Stopped(Exception):
-    """Somebody ended the export."""
+    """Raised by a progress callback to interrupt an export."""
 
 
 def site() -> Site:
@@ -34,7 +34,7 @@ def quietly(count: int) -> None:
 
 
 def test_two_exports_into_one_folder_do_not_take_turns(tmp_path: Path) -> None:
-    """The second is refused and says why; the first is whole, and the folder is free again afterwards."""
+    """The second export is rejected with a reason, the first completes, and the lock is then released."""
     out, said = tmp_path / "out", []
 
     def meddling(count: int) -> None:
@@ -50,7 +50,7 @@ def test_two_exports_into_one_folder_do_not_take_turns(tmp_path: Path) -> None:
 
 
 def test_the_first_page_comes_last(tmp_path: Path) -> None:
-    """An export that is stopped just before its end has no first page; one that has it leads nowhere into the void."""
+    """An export that is interrupted just before its end has no index page, so an index page never has broken links."""
     out = tmp_path / "out"
     pages = export_site(site(), out, progress=quietly)
 
@@ -65,7 +65,7 @@ def test_the_first_page_comes_last(tmp_path: Path) -> None:
 
 
 def test_pages_that_look_over_all_are_written_after_what_they_lead_to() -> None:
-    """Runs and invocations come first, then scenarios, then the pages at the top, and the very first page at the end."""
+    """The order is runs, invocations, scenarios, overview pages and finally the index page."""
     order = [path for path, _ in site().every()]
     kinds = list(dict.fromkeys(path.partition("/")[0] if "/" in path else "top" for path in order))
     assert kinds == ["run", "invocation", "scenario", "top"]
@@ -73,7 +73,7 @@ def test_pages_that_look_over_all_are_written_after_what_they_lead_to() -> None:
 
 
 def test_what_comes_in_while_an_export_is_written_is_led_to_nowhere_or_is_there() -> None:
-    """The pages at the top are made last and know it: its own pages are written before them."""
+    """Overview pages are rendered last and include a late result, so that result's own pages are written before them."""
     held = history(*(result("pass", hours=2 + 24 * night, invocation=f"I{night}") for night in range(3)))
     made = Site(DataSources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
     late = result("fail", hours=1, invocation="LATE", scenario="network-cut", runs=(one_run("fail", prefix="LATE"),))
@@ -92,7 +92,7 @@ def test_what_comes_in_while_an_export_is_written_is_led_to_nowhere_or_is_there(
 
 
 def test_files_beside_the_pages_come_before_the_first_page_too(tmp_path: Path) -> None:
-    """Evidence that a page leads to is there when somebody finds the page."""
+    """Badges and evidence files exist by the time that the index page does."""
     more = (("badge/release.svg", "<svg/>"), ("evidence/I0.tar.gz", b"x"))
 
     def stop(count: int) -> None:
@@ -105,7 +105,7 @@ def test_files_beside_the_pages_come_before_the_first_page_too(tmp_path: Path) -
 
 
 def test_a_folder_that_cannot_be_held_alone_is_refused_by_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """Some file systems know no locks; network file systems grant them only on files that are open for writing."""
+    """Some file systems have no locks, and network file systems lock only files that are open for writing."""
 
     def no_locks(descriptor: int, operation: int) -> None:
         del operation

@@ -1,4 +1,4 @@
-"""What may not look calm: a page, a badge or a table that says good, where nothing or not all shows it."""
+"""Tests that no page, badge or table looks good when the evidence is missing or incomplete."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def sources(*results: PastScenario, rules: Policy | None = None, now: int = NOW)
 
 
 def shown(made: DataSources, path: str) -> str:
-    """What a reader sees, without tags."""
+    """Render a page and return its main text without markup."""
     page = Site(made).page(path)
     assert page is not None
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", page.partition("<main")[2].partition("<footer")[0]))
@@ -43,7 +43,7 @@ def badge(made: DataSources, path: str) -> str:
 
 
 def nights(*verdicts: VerdictName, scenario: str = "leader-killed") -> list[PastScenario]:
-    """A result a night, newest first, each of another build."""
+    """Return one result per night, newest first, each of a different build."""
     return [
         result(one, hours=2 + 24 * number, commit=f"c{number}", scenario=scenario, modules=("m",))
         for number, one in enumerate(verdicts)
@@ -51,7 +51,7 @@ def nights(*verdicts: VerdictName, scenario: str = "leader-killed") -> list[Past
 
 
 def test_a_pass_that_is_still_to_come_is_good_nowhere() -> None:
-    """A runner whose clock is ahead leaves a pass that never grows old: pages and badges call it stale, as the gate does."""
+    """A runner whose clock is ahead leaves a pass that never ages. Pages and badges treat it as stale, as the gate does."""
     made = sources(result("pass", hours=-48, modules=("m",)))
     assert "is in the future; check the clocks" in shown(made, paths.READINESS)
     assert badge(made, "module/m.svg") == "m: ? stale"
@@ -60,32 +60,32 @@ def test_a_pass_that_is_still_to_come_is_good_nowhere() -> None:
 
 
 def test_a_clock_that_is_a_little_ahead_takes_no_pass_away() -> None:
-    """Clocks differ by seconds, and the gate grants some minutes."""
+    """A pass that is a minute in the future still counts, because the gate allows a few minutes of clock skew."""
     made = sources(result("pass", hours=-1 / 60, modules=("m",)))
     assert badge(made, "module/m.svg") == "m: ✓ passes"
     assert "pass" in badge(made, "scenario/leader-killed.svg")
 
 
 def test_a_fault_of_a_run_that_is_still_to_come_proves_nothing() -> None:
-    """The page of coverage takes no proof from tomorrow."""
+    """The coverage page ignores a run with a timestamp in the future."""
     ahead = result("pass", hours=-48, runs=(one_run("pass", faults=("kill",)),), modules=("m",))
     assert f"0 of {len(CATALOGUE)} combinations tested so far" in shown(sources(ahead), paths.COVERAGE)
 
 
 def test_what_passes_now_and_failed_every_other_night_is_unsteady() -> None:
-    """It is no failure, and the first page says beside the pass how often it failed lately."""
+    """The first page shows the pass together with the number of recent failures."""
     page = shown(sources(*nights("pass", "fail", "pass", "fail", "pass")), paths.READINESS)
     assert "flaky: 2 of its last 5 results failed" in page
     assert "1.4.2 is flaky: it passed its last nightly run, but 2 of its last 5 nightly runs failed." in page
 
 
 def test_one_bad_night_is_not_called_unsteady() -> None:
-    """A remark that stands on most pages is read on none."""
+    """One failure is not called flaky, because a warning that appears on most pages gets ignored."""
     assert "unsteady" not in shown(sources(*nights("pass", "fail", "pass", "pass")), paths.READINESS)
 
 
 def test_one_bad_night_of_spread_strikes_is_not_made_up_for_by_a_lucky_one() -> None:
-    """The first page says so until enough strikes passed, as the gate does."""
+    """With an injection window, one failure marks the scenario as flaky until enough injections have passed, as in the gate."""
 
     def spread(strikes: int) -> DataSources:
         held = nights("pass", "fail", "pass", "pass")
@@ -99,14 +99,14 @@ def test_one_bad_night_of_spread_strikes_is_not_made_up_for_by_a_lucky_one() -> 
 
 
 def test_unsteady_ones_of_several_are_counted() -> None:
-    """A module of two scenarios says how many of them, and the list below says how often."""
+    """A module's cell counts its flaky scenarios, and the list below shows how often each failed."""
     made = sources(*nights("pass", "fail", "fail"), *nights("pass", "pass", "pass", scenario="steady"))
     assert "1 flaky" in shown(made, paths.READINESS)
     assert "2 of its last 3 results failed" in shown(made, paths.READINESS)
 
 
 def test_what_came_later_is_not_among_the_last_ten_of_a_release() -> None:
-    """How an old release did is not told by nights of a newer one."""
+    """Results of a newer release do not count among the recent results of an old one."""
     old = [result("pass", hours=200, subject={"version": "1.0", "branch": "main"}, modules=("m",))]
     new = [result("fail", hours=2 + n, subject={"version": "1.1", "branch": "main"}, modules=("m",)) for n in range(5)]
     assert "unsteady" not in shown(sources(*new, *old), paths.READINESS)
@@ -115,7 +115,7 @@ def test_what_came_later_is_not_among_the_last_ten_of_a_release() -> None:
 @pytest.mark.parametrize(("state", "said"), [("dirty", "lab-1 was left dirty"), ("unknown", "in an unknown state")])
 @pytest.mark.parametrize("path", [paths.READINESS, paths.GRID])
 def test_an_environment_that_is_not_clean_is_told_first(state: EnvironmentName, said: str, path: str) -> None:
-    """Whoever opens the dashboard at night reads it above everything else, with the run that left it so and what to do."""
+    """The warning is at the top of the page, with a link to the invocation and the command that fixes it."""
     left = one_run("inconclusive", environment=state)
     made = sources(result("inconclusive", runs=(left,), environment=state, invocation="I9", modules=("m",)))
     assert said in shown(made, path)[:200]
@@ -124,7 +124,7 @@ def test_an_environment_that_is_not_clean_is_told_first(state: EnvironmentName, 
 
 
 def test_an_environment_that_was_put_right_is_not_told() -> None:
-    """A newer run that left it clean is the answer; one that was refused and touched nothing is none."""
+    """A newer run that left the environment clean removes the warning, but a rejected run that touched nothing does not."""
     dirty = result("inconclusive", hours=30, environment="dirty", invocation="I1")
     assert "left dirty" not in shown(sources(result("pass", hours=2, invocation="I2"), dirty), paths.READINESS)
     refused = result("not-run", hours=2, environment="untouched", invocation="I2")
@@ -132,7 +132,7 @@ def test_an_environment_that_was_put_right_is_not_told() -> None:
 
 
 def test_yesterday_is_not_called_today() -> None:
-    """A proof of the evening before is a day old after midnight UTC, whatever the hours between."""
+    """A run from the previous evening is one day old after midnight UTC, however few hours have passed."""
     proof = result("pass", hours=9, runs=(one_run("pass", faults=("kill",)),), modules=("m",))
     assert "today" not in shown(sources(proof), paths.COVERAGE)
     assert "1 d ago" in shown(sources(proof), paths.COVERAGE)
@@ -140,7 +140,7 @@ def test_yesterday_is_not_called_today() -> None:
 
 
 def test_a_comparison_says_of_which_run_a_time_is() -> None:
-    """A flaky pass is no pass that took more than its limit: the slowest run did not pass, and that stands beside its time."""
+    """For a flaky pass, the time shown is that of the slowest run, with a note that this run did not pass."""
     runs = (one_run("fail", 1), one_run("pass", 2), one_run("pass", 3))
     flaky = result("pass", hours=26, runs=runs, flaky=True, commit="c1", invocation="I1")
     page = shown(sources(result("pass", hours=2, commit="c2", invocation="I2"), flaky), paths.COMPARE)
@@ -149,7 +149,7 @@ def test_a_comparison_says_of_which_run_a_time_is() -> None:
 
 
 def test_what_people_set_aside_is_compared_with_nothing() -> None:
-    """Its time is not shown, and its verdict is said not to count."""
+    """The time of an invalidated result is hidden, and its verdict is labelled as ignored."""
     aside = result("pass", hours=26, runs=(one_run("pass", invalidated="wrong build"),), commit="c1", invocation="I1")
     page = shown(sources(result("fail", hours=2, commit="c2", invocation="I2"), aside), paths.COMPARE)
     first = page.partition("The newest build and the previous build")[2].partition("The newest")[0]
@@ -168,25 +168,25 @@ def test_what_people_set_aside_is_compared_with_nothing() -> None:
     ],
 )
 def test_why_nothing_was_decided_is_one_reason(results: list[PastScenario], rules: bool, said: str) -> None:
-    """On the first day the page does not ask for what was given already."""
+    """The page gives the actual reason for having no decision, and does not request something that was already provided."""
     assert said in shown(sources(*results, rules=policy() if rules else None), paths.READINESS)
 
 
 def test_a_median_is_not_told_as_the_time_of_the_pass() -> None:
-    """Where most results of a release failed, the pass beside them did not take longer than its limit allows."""
+    """If most results failed, their median is labelled as such, so that the pass does not seem to exceed its limit."""
     page = shown(sources(*nights("pass", "fail", "fail")), paths.READINESS)
     assert "1 scenario passed; median 7.8–8 s" in page
 
 
 def test_a_cell_that_does_not_count_says_so_in_a_word() -> None:
-    """A pass that people set aside is not only paler than others: colour alone tells nobody anything."""
+    """An invalidated pass is labelled in words, because colour alone must not convey anything."""
     aside = result("pass", runs=(one_run("pass", invalidated="wrong build"),), invocation="I2")
     page = shown(sources(aside, result("pass", hours=26, invocation="I1")), paths.GRID)
     assert page.count(" marked invalid") == 2  # its cell, and the legend
 
 
 def test_an_invocation_leads_to_each_of_its_runs() -> None:
-    """Whoever clicks on a cell of the grid comes to the invocation, and from there to the drawings of what failed."""
+    """The invocation page, which a grid cell opens, links to the page of each run."""
     runs = tuple(one_run("fail", number) for number in (1, 2, 3))
     made = sources(result("fail", runs=runs, invocation="I2"), result("pass", scenario="other", invocation="I2"))
     page = Site(made).page(paths.invocation_page("I2")) or ""
@@ -196,13 +196,13 @@ def test_an_invocation_leads_to_each_of_its_runs() -> None:
 
 
 def test_an_invocation_says_what_was_set_aside(golden) -> None:
-    """Beside the verdict of the scenario, and not only in the small print of a run."""
+    """The invalidation is shown next to the scenario's verdict, not only in the run's details."""
     made = sources(result("pass", runs=(one_run("pass", invalidated="wrong build"),), invocation="I2"))
     assert shown(made, paths.invocation_page("I2")) == golden
 
 
 def test_a_night_that_passed_long_ago_is_named_with_its_day() -> None:
-    """That the newest night passed sounds like last night; it may be the last one that came."""
+    """The date is shown, because "the newest nightly run" suggests last night but may be months old."""
     page = shown(sources(result("pass", hours=24 * 60), result("pass", hours=24 * 61)), paths.COMPARE)
     assert "the newest nightly run, 2026-09-26 08:00 UTC, passed" in page
 
@@ -215,7 +215,7 @@ nightly: {cron: "0 2 * * *", grace: 1h}
 
 
 def test_weeks_without_a_night_are_one_gap() -> None:
-    """Results are not pushed out of sight by what is not there; how many nights are missing is said, and three stay apart."""
+    """A long gap is one column with a count, so that results stay in view. A gap of three nights keeps its columns."""
     rules = policy(NIGHTLY)
     old = [result("pass", hours=6 + 24 * night, invocation=f"I{night}") for night in (40, 44)]
     page = shown(sources(*old, rules=rules), paths.GRID)
@@ -225,14 +225,14 @@ def test_weeks_without_a_night_are_one_gap() -> None:
 
 
 def on(branch: str, verdict: VerdictName, hours: float) -> PastScenario:
-    """A result of version 1.4 on a branch, of a build of its own."""
+    """Return a result of version 1.4 on a branch, with its own build."""
     subject = {"version": "1.4", "branch": branch, "commit": f"{branch}{hours}"}
     return result(verdict, hours=hours, subject=subject, modules=("m",), invocation=f"I{branch}{hours}")
 
 
 @pytest.mark.parametrize(("verdict", "said"), [("fail", "failed on 2026-11-25"), ("inconclusive", "is inconclusive")])
 def test_a_pass_of_one_branch_does_not_make_up_for_another(verdict: VerdictName, said: str) -> None:
-    """A release branch that passes at noon does not hide what the nightly of main said of the same version."""
+    """A later pass on a release branch does not hide main's result for the same version."""
     made = sources(on("release/1.4", "pass", 1), on("main", verdict, 6))
     page = shown(made, paths.READINESS)
     assert "1.4 is not ready" in page
@@ -242,18 +242,18 @@ def test_a_pass_of_one_branch_does_not_make_up_for_another(verdict: VerdictName,
 
 
 def test_a_branch_that_is_quiet_does_not_keep_a_release_back_for_ever() -> None:
-    """What was tried on a branch some days ago, and given up, is no more than history."""
+    """A failure on a branch that has been inactive for days no longer blocks the release."""
     assert "1.4 is ready" in shown(sources(on("main", "pass", 6), on("topic", "fail", 60)), paths.READINESS)
 
 
 def test_a_branch_that_runs_a_part_takes_nothing_from_the_others() -> None:
-    """It has no result of a scenario that it did not announce, and that is not a lost one."""
+    """A scenario that a branch did not announce is not counted as missing."""
     part = result("pass", hours=1, scenario="other", invocation="It", subject={"version": "1.4", "branch": "topic"})
     assert "1.4 is ready" in shown(sources(on("main", "pass", 6), part), paths.READINESS)
 
 
 def test_dirt_is_told_however_much_ran_elsewhere() -> None:
-    """Fifty invocations in another environment clean nothing in this one: page and metrics both tell it still."""
+    """The page and the metrics still report a dirty environment after fifty invocations in another one."""
     dirty = result("inconclusive", hours=90, environment="dirty", scenario="once", invocation="I0", environment_class="lab-2")
     busy = [result("pass", hours=2 + number, invocation=f"B{number}") for number in range(50)]
     made = sources(*busy, dirty)
@@ -262,7 +262,7 @@ def test_dirt_is_told_however_much_ran_elsewhere() -> None:
 
 
 class Thinking(GateDecider):
-    """The gate, which takes its time."""
+    """A gate that has not made a decision yet."""
 
     def answer(self, inputs: object, compute: object) -> DecisionSnapshot:
         del inputs, compute
@@ -270,7 +270,7 @@ class Thinking(GateDecider):
 
 
 def test_a_gate_that_has_not_decided_is_not_open() -> None:
-    """Where there is a policy, the first page is as little green as the badge until the gate has said that it is open."""
+    """With a policy, neither the first page nor the badge is green until the gate has decided that it is open."""
     fine = result("pass", modules=("m",))
     made = dataclasses.replace(sources(fine, rules=policy()), gate=Thinking())
     assert "but the gate is still being evaluated" in shown(made, paths.READINESS)
@@ -284,7 +284,7 @@ def test_a_gate_that_has_not_decided_is_not_open() -> None:
 
 
 class Remembering(GateDecider):
-    """The gate, which decides anew and says meanwhile what it said before."""
+    """A gate that returns its previous decision while it computes a new one."""
 
     def answer(self, inputs: object, compute: Callable[[], Decision | None]) -> DecisionSnapshot:
         del inputs
@@ -292,7 +292,7 @@ class Remembering(GateDecider):
 
 
 def test_what_the_gate_said_before_has_no_green_sign() -> None:
-    """It opened for what was there then; about the newest results it has said nothing yet."""
+    """An outdated open decision is not green, because it does not cover the newest results."""
     made = dataclasses.replace(sources(result("pass", modules=("m",)), rules=policy()), gate=Remembering())
     top = (Site(made).page(paths.GATE) or "").partition("<h1>")[2].partition("</h1>")[0]
     assert "#sign-inconclusive" in top
@@ -301,12 +301,12 @@ def test_what_the_gate_said_before_has_no_green_sign() -> None:
 
 
 def head_of(made: DataSources, name: str) -> str:
-    """The heading and the first words of the page of a scenario."""
+    """Return the heading and the opening text of a scenario's page."""
     return shown(made, paths.scenario_page(name)).partition(" converge-one-leader")[0]
 
 
 def test_the_page_of_a_scenario_is_headed_by_what_counts(golden) -> None:
-    """A pass that people set aside is not what stands in large letters; where nothing counts, nothing passed."""
+    """The heading shows the newest valid result, and shows no pass if all results are invalidated."""
     aside = result("pass", runs=(one_run("pass", invalidated="wrong build"),), hours=2, invocation="I2")
     made = sources(aside, result("fail", hours=26, invocation="I1"))
     assert "Fail About leader-killed" in head_of(made, "leader-killed")
@@ -317,7 +317,7 @@ def test_the_page_of_a_scenario_is_headed_by_what_counts(golden) -> None:
 
 @pytest.mark.parametrize(("hours", "heading"), [(2, "Pass"), (100, "Stale"), (-48, "Stale")])
 def test_the_page_of_a_scenario_calls_an_old_pass_stale(hours: int, heading: str) -> None:
-    """As its badge and the first page do; the day of the newest result stands beside it."""
+    """The heading agrees with the badge about a stale pass, and shows the date of the newest result."""
     made = sources(result("pass", hours=hours))
     assert f" {heading} About leader-killed" in head_of(made, "leader-killed")
     assert ("stale" in badge(made, "scenario/leader-killed.svg")) == (heading == "Stale")
@@ -325,7 +325,7 @@ def test_the_page_of_a_scenario_calls_an_old_pass_stale(hours: int, heading: str
 
 
 def test_dirt_is_not_forgotten_because_others_run_often() -> None:
-    """Many runs in other environments make no environment clean; the metric, which alerts are made of, says the same."""
+    """Many runs in other environments clear neither the warning nor the metric that alerts use."""
     dirty = result("inconclusive", hours=200, environment="dirty", environment_class="staging", invocation="I0", scenario="cut")
     often = [result("pass", hours=2 + n, invocation=f"I9{n}") for n in range(70)]
     made = sources(dirty, *often)
@@ -335,7 +335,7 @@ def test_dirt_is_not_forgotten_because_others_run_often() -> None:
 
 @pytest.mark.parametrize("last", ["eu", "us"])
 def test_only_its_own_clean_run_clears_a_dirty_cluster(last: str) -> None:
-    """A hundred clean clusters of its class do not."""
+    """Clean runs in a hundred other clusters of the same class do not clear a dirty cluster."""
     dirty = result("inconclusive", hours=9, environment="dirty", subject={"cluster": "eu"})
     names = (last, *(f"ap-{number}" for number in range(100)))
     held = history(*(result("pass", invocation=name, subject={"cluster": name}) for name in names))
@@ -347,7 +347,7 @@ def test_only_its_own_clean_run_clears_a_dirty_cluster(last: str) -> None:
 
 @pytest.mark.parametrize("module", ["Согласование журнала и восстановление состояния", "日本語" * 20, "a b" * 60])
 def test_a_long_module_name_has_a_badge_of_its_own(module: str) -> None:
-    """The file name fits a file system, and the server finds the same badge under it."""
+    """The badge's file name fits the file system's limit, and the server returns the same badge at that path."""
     made = sources(result("fail", modules=(module + "1",)), result("pass", scenario="other", modules=(module + "2",)))
     badges = {path: text for path, text in StatusFeeds(made).render_all_badges() if path.startswith("badge/module/")}
     assert len(set(badges.values())) == 2

@@ -1,4 +1,4 @@
-"""Where the links of an exported dashboard lead."""
+"""Tests for the links in an exported dashboard."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from urllib.parse import unquote
 
 
 def test_every_link_of_the_export_leads_somewhere(exported: Path) -> None:
-    """To a file that is there, and to a place in it that is there; or to the forge that the settings name."""
+    """Every link leads to an existing file and anchor in the export, or to the configured forge."""
     ids: dict[Path, set[str]] = {}
     seen = 0
     for file in exported.rglob("*.html"):

@@ -1,4 +1,4 @@
-"""Pages of small histories: what they say, in which order, and what nothing can make them say."""
+"""Tests for the pages of small histories: content, order, escaping and export."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ def site(held: MemoryHistory, *, nightly: bool = False) -> Site:
 
 
 def text_of(page: str | None) -> str:
-    """What a reader sees, without tags."""
+    """Return a page's main text without markup."""
     assert page is not None
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", page.partition("<main")[2].partition("<footer")[0]))
 
 
 def test_what_fails_stands_first() -> None:
-    """A row that fails now stands above one that failed earlier, and that one above one that never did."""
+    """The grid lists scenarios that fail now, then those that failed earlier, then those that never failed."""
     held = history(
         result("pass", scenario="always-good", invocation="I2", hours=2),
         result("fail", scenario="fails-now", invocation="I2", hours=2),
@@ -61,14 +61,14 @@ def test_what_fails_stands_first() -> None:
 
 
 def test_a_night_that_did_not_run_is_a_gap() -> None:
-    """Between two nights there is a column for the one that was due and did not come."""
+    """The grid has a column for a scheduled nightly run that did not happen."""
     held = history(result("pass", hours=6, invocation="I3"), result("pass", hours=54, invocation="I1"))
     assert text_of(site(held, nightly=True).page(paths.GRID)).count("did not run") == 1
     assert text_of(site(held).page(paths.GRID)).count("did not run") == 0  # without a schedule nothing was due
 
 
 def test_shards_are_one_night_and_repeated_runs_are_two() -> None:
-    """Invocations of one build that share its scenarios out stand in one column; the same scenario twice in two."""
+    """Invocations that split one build's scenarios share a column. Running the same scenario twice gives two."""
     shards = history(
         result("pass", scenario="one", invocation="A", hours=2), result("fail", scenario="two", invocation="B", hours=3)
     )
@@ -78,7 +78,7 @@ def test_shards_are_one_night_and_repeated_runs_are_two() -> None:
 
 
 def test_an_announced_scenario_without_a_result_is_lost_and_no_pass() -> None:
-    """It has a row and says so, on the grid and on the page of its invocation."""
+    """The missing result is shown in the grid and on the invocation's page."""
     held = history(result("pass", invocation="I1"))
     from gate_worlds import invocation  # noqa: PLC0415  # only here
 
@@ -88,7 +88,7 @@ def test_an_announced_scenario_without_a_result_is_lost_and_no_pass() -> None:
 
 
 def test_readiness_tells_a_regression_with_both_commits() -> None:
-    """What passed in the last release and fails in this one is regressed, since its first failure, with a link to compare."""
+    """A scenario that passed in the previous release and fails now is shown as regressed, with a compare link."""
     old = {"version": "1.0", "commit": "aaaaaaa1"}
     new = {"version": "1.1", "commit": "bbbbbbb2"}
     held = history(
@@ -111,7 +111,7 @@ def test_readiness_tells_a_regression_with_both_commits() -> None:
     ],
 )
 def test_only_a_fresh_pass_is_ready(verdict: str, hours: int, said: str) -> None:
-    """Nothing else makes a release ready: the page says what it is instead."""
+    """Without a fresh pass, the release is not ready and the page shows the actual status."""
     held = history(result(verdict, hours=hours, modules=("m",)))  # type: ignore[arg-type]  # one of the verdicts
     shown = text_of(site(held).page(paths.READINESS))
     assert "is not ready" in shown
@@ -119,19 +119,19 @@ def test_only_a_fresh_pass_is_ready(verdict: str, hours: int, said: str) -> None
 
 
 def test_a_result_that_people_set_aside_makes_nothing_ready() -> None:
-    """An invalidated pass is no result that counts."""
+    """An invalidated pass does not count as a valid result."""
     held = history(result("pass", runs=(one_run("pass", invalidated="wrong build"),), modules=("m",)))
     assert "no valid result" in text_of(site(held).page(paths.READINESS))
 
 
 def test_an_empty_history_is_not_ready(golden) -> None:
-    """No page takes the want of results for a good sign."""
+    """No page treats the absence of results as a good sign."""
     assert text_of(site(MemoryHistory()).page(paths.READINESS)) == golden
     assert text_of(site(MemoryHistory()).page(paths.GRID)) == golden
 
 
 def test_hostile_names_are_shown_and_nothing_more() -> None:
-    """No text of a scenario, a sentence or a subject becomes markup on any page."""
+    """No text from a scenario or a build becomes markup on any page."""
     bad = result(
         "fail",
         scenario=HOSTILE,
@@ -152,7 +152,7 @@ def test_hostile_names_are_shown_and_nothing_more() -> None:
 
 @pytest.mark.parametrize("name", ["leader-killed", "..", ".", "a/b", "a~2fb", "ü ", "", "a" * 50, "~", "x.html"])
 def test_names_come_back_from_their_files(name: str) -> None:
-    """A file's name tells which scenario it is of, and stays in its folder."""
+    """An encoded name decodes to the original and cannot leave its directory."""
     told = encode_name(name)
     assert decode_name(told) == name
     assert "/" not in told
@@ -160,7 +160,7 @@ def test_names_come_back_from_their_files(name: str) -> None:
 
 
 def test_every_link_leads_somewhere(tmp_path: Path) -> None:
-    """In an export each relative link names a file that was written, and each anchor stands in it."""
+    """In an export, each relative link points to a written file and to an anchor that exists."""
     held = history(
         result("pass", scenario="one", invocation="A", hours=2, modules=("m",)),
         result("fail", scenario="two", invocation="A", hours=2, modules=("m",)),
@@ -179,7 +179,7 @@ def test_every_link_leads_somewhere(tmp_path: Path) -> None:
 
 
 def test_an_export_refuses_a_folder_that_is_not_its_own(tmp_path: Path, golden) -> None:
-    """Somebody else's files are not mixed with pages; an earlier export is replaced, and what is gone is taken away."""
+    """A directory with unrelated files is rejected. An earlier export is replaced, and its obsolete pages are removed."""
     (tmp_path / "mine.txt").write_text("mine", encoding="utf-8")
     with pytest.raises(UsageError) as raised:
         export_site(site(history(result("pass"))), tmp_path, progress=lambda count: None)
@@ -192,7 +192,7 @@ def test_an_export_refuses_a_folder_that_is_not_its_own(tmp_path: Path, golden) 
 
 
 def test_cells_are_the_same_from_a_database_and_from_memory(tmp_path: Path) -> None:
-    """The one query gives what the whole results would."""
+    """The single query for grid cells returns the same cells as summarising the full results."""
     with opened(tmp_path / "history") as held:
         for number in range(3):
             held.add(written(variant(evidence_of(TWO), number * 90_000), tmp_path / f"out{number}"))
@@ -210,12 +210,12 @@ def test_cells_are_the_same_from_a_database_and_from_memory(tmp_path: Path) -> N
     [(0, 10, 0.0, 0.3085), (1, 9, 0.0028, 0.4825), (10, 10, 0.6915, 1.0), (1000, 9000, 0.1047, 0.1178)],
 )
 def test_shares_have_exact_intervals(hits: int, trials: int, low: float, high: float) -> None:
-    """The interval is the one of Clopper and Pearson, as statistics tables have it."""
+    """The confidence interval is Clopper-Pearson, and matches published tables."""
     assert confidence_interval(hits, trials) == pytest.approx((low, high), abs=1e-4)
 
 
 def test_how_long_ago_is_counted_from_now() -> None:
-    """A release's pass is stale once it is older than the policy's longest freshness."""
+    """A release's pass becomes stale once it exceeds the maximum age."""
     held = history(result("pass", hours=35, modules=("m",)))
     fresh = site(held)
     assert "is ready" in text_of(fresh.page(paths.READINESS))
@@ -227,14 +227,14 @@ def test_how_long_ago_is_counted_from_now() -> None:
 
 @pytest.mark.parametrize("path", [paths.READINESS, paths.GRID, paths.COVERAGE, paths.COMPARE, paths.GATE, paths.BINARIES])
 def test_every_page_of_an_empty_history_says_so(path: str) -> None:
-    """Nothing is there, and no page breaks or looks good for it."""
+    """Every page renders for an empty history, and none shows a pass."""
     shown = text_of(site(MemoryHistory()).page(path))
     assert "✓" not in shown
     assert "Passes" not in shown.partition("Regressed:")[0]
 
 
 def test_what_was_never_exercised_is_shown() -> None:
-    """A kind of fault that never bit in a module has a cell that says never; one that bit says when and how it went."""
+    """The coverage page shows when a fault took effect, and lists the fault types that were never tested."""
     held = history(result("fail", runs=(one_run("fail", faults=("kill",)),), modules=("leadership",)))
     shown = text_of(site(held).page(paths.COVERAGE))
     assert "1 of " in shown
@@ -243,13 +243,13 @@ def test_what_was_never_exercised_is_shown() -> None:
 
 
 def test_a_run_that_says_nothing_proves_nothing() -> None:
-    """An inconclusive run is no proof, though its fault bit."""
+    """An inconclusive run does not count as coverage, even though its fault took effect."""
     held = history(result("inconclusive", runs=(one_run("inconclusive", faults=("kill",)),), modules=("leadership",)))
     assert "0 of " in text_of(site(held).page(paths.COVERAGE))
 
 
 def test_the_gate_page_decides_as_the_gate_does() -> None:
-    """With a policy it tells what blocks the newest build; without one nothing is open."""
+    """With a policy, the page shows what blocks the newest build. Without one, it shows no decision."""
     held = history(result("fail"))
     shown = text_of(site(held, nightly=True).page(paths.GATE))
     assert "BLOCKED" in shown
@@ -258,7 +258,7 @@ def test_the_gate_page_decides_as_the_gate_does() -> None:
 
 
 def test_a_changed_log_is_told() -> None:
-    """The page of the gate verifies the log that it shows."""
+    """The gate page verifies the log that it shows."""
     broken = b'{"seq":0}\n'
     held = Site(
         DataSources(
@@ -272,7 +272,7 @@ def test_a_changed_log_is_told() -> None:
 
 
 def test_two_builds_are_compared_where_their_times_differ() -> None:
-    """The newest build stands beside the one before it, with the least difference between their intervals."""
+    """The newest build is compared with the previous one, using the smallest difference between their intervals."""
     slow = one_run("pass", time=(4_000_000_000, 4_200_000_000))
     held = history(
         result("pass", invocation="I2", hours=2, commit="bbb", runs=(slow,)),
@@ -282,7 +282,7 @@ def test_two_builds_are_compared_where_their_times_differ() -> None:
 
 
 def test_a_run_is_shown_from_its_evidence(tmp_path: Path) -> None:
-    """The page of a run draws its record; where the evidence is gone it says so and still tells what the index knows."""
+    """The run page draws the record. If the evidence is gone, it says so and still renders from the index."""
     with opened(tmp_path / "history") as held:
         held.add(written(variant(evidence_of(TWO), 0), tmp_path / "out"))
         run = held.results(ResultQuery())[0].runs[0].run
@@ -302,12 +302,12 @@ def test_a_run_is_shown_from_its_evidence(tmp_path: Path) -> None:
     "path", ["nothing.html", "scenario/nobody.html", "run/.html", "../secret.html", "grid", "grid/x.html", ""]
 )
 def test_what_is_not_there_is_no_page(path: str) -> None:
-    """No page is made up for a path that nothing is at."""
+    """No page is rendered for an unknown path."""
     assert site(history(result("pass"))).page(path) is None
 
 
 def test_what_was_sent_is_shown_with_what_needs_somebody_first() -> None:
-    """A dead delivery stands above one that arrived; a link is one only where it is http; the scenario tells of its own."""
+    """Dead deliveries come first, only HTTP URLs become links, and a scenario's page lists only its own deliveries."""
 
     def one(key: str, state: DeliveryState, url: str, scenario: str) -> Delivery:
         message = Message(title=f"about {scenario}", lead="", tone="bad")
@@ -341,14 +341,14 @@ def test_what_was_sent_is_shown_with_what_needs_somebody_first() -> None:
 
 
 def test_a_cell_shows_the_time_that_decided() -> None:
-    """A pass with a failed run in it shows what the passing runs took."""
+    """The cell of a flaky pass shows the time of the passing runs, and a failed cell that of the failing run."""
     runs = (one_run("fail", 1), one_run("pass", 2))
     assert summarise_as_cell(result("pass", runs=runs, flaky=True)).hi == 1_200_000_000
     assert summarise_as_cell(result("fail", runs=runs)).hi == 8_000_000_000
 
 
 def test_an_export_says_what_it_cannot_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """A file, a folder that cannot be made and a full disk are the operator's to mend, named with the place."""
+    """A file in the way, a directory that cannot be created and a full disk are usage errors that name the path."""
     made = site(history(result("pass")))
     (tmp_path / "file").write_text("mine", encoding="utf-8")
     for place in (tmp_path / "file", tmp_path / "file" / "below"):
@@ -367,7 +367,7 @@ def test_an_export_says_what_it_cannot_write(tmp_path: Path, monkeypatch: pytest
 
 
 def test_an_export_writes_through_no_link(tmp_path: Path) -> None:
-    """A page that was made a link to somebody else's file is replaced by a page; a folder that was made a link is refused."""
+    """A page that is a symlink is replaced without touching its target, and a symlinked page directory is rejected."""
     made = site(history(result("pass")))
     out, mine = tmp_path / "site", tmp_path / "mine.txt"
     mine.write_text("mine", encoding="utf-8")
@@ -399,7 +399,7 @@ def test_a_scenario_that_the_policy_does_not_require_is_not_called_blocking() ->
 
 
 def test_nothing_is_ready_while_the_gate_is_closed() -> None:
-    """All that was tested passed, but a night that was due did not come: no green sign stands over a closed gate."""
+    """If all scenarios passed but a scheduled nightly run is missing, the gate is closed and the headline is not green."""
     shown = site(history(result("pass", hours=20, modules=("m",))), nightly=True).page(paths.READINESS) or ""
     assert "BLOCKED" in text_of(shown)
     heading = shown.partition("<h1>")[2].partition("</h1>")[0]

@@ -1,4 +1,4 @@
-"""The page's own policy allows its own style and script, and no others."""
+"""Tests that a page's content security policy allows its own style and script by digest."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ from meshkit_chaos.history.summary_reader import DatabaseOverview
 
 
 def test_each_page_allows_its_own_script_by_its_digest(tmp_path: Path) -> None:
-    """Also a page on which a run is drawn, which has more of it; a page without one does not carry that."""
+    """Each page's policy has the digests of its style and script.
+
+    Only the run page carries the larger script for its charts.
+    """
     with opened(tmp_path / "history") as held:
         held.add(written(evidence_of(TWO), tmp_path / "out"))
         made = Site(

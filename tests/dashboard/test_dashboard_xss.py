@@ -1,4 +1,6 @@
-"""A corpus of attacks through every text that documents, members, people or servers control: none becomes markup."""
+"""Puts XSS payloads into every text that YAML files, members, people or servers control, and checks that none
+becomes markup.
+"""
 
 from __future__ import annotations
 
@@ -43,11 +45,11 @@ overrides:
 """
 NO_ICON = "data:,"
 WORDS = {*get_args(VerdictName), *get_args(EnvironmentName), *get_args(OutcomeName), *get_args(BinaryClass)}
-"""What the history itself says: no field of others."""
+"""The fixed values that the history itself defines. They are not user-controlled, so they get no payload."""
 
 
 class Shape(HTMLParser):
-    """Which elements with which attributes a page has, where its links lead, and what its scripts and styles are."""
+    """The elements, attributes, link targets, script count and visible text of an HTML page."""
 
     def __init__(self, text: str) -> None:
         super().__init__()
@@ -69,7 +71,7 @@ class Shape(HTMLParser):
 
 
 def poisoned(value: Any, attacks: Iterator[str]) -> Any:
-    """The same value with the next attack in every text that is not a word of ours, keys of mappings included."""
+    """Return the value with every free-text string, including mapping keys, replaced by the next payload."""
     match value:
         case str():
             return value if value in WORDS else next(attacks)
@@ -85,7 +87,7 @@ def poisoned(value: Any, attacks: Iterator[str]) -> Any:
 
 
 def world(attacks: Iterator[str] | None) -> Iterator[tuple[str, str]]:
-    """Every page of a history with everything in it; where there are attacks, one stands in every text."""
+    """Render every page of a history that uses all features. If ``attacks`` is given, every text holds a payload."""
 
     def put(value: Any) -> Any:
         return value if attacks is None else poisoned(value, attacks)
@@ -132,9 +134,9 @@ def world(attacks: Iterator[str] | None) -> Iterator[tuple[str, str]]:
 
 
 def changed(put: Any) -> list[PastScenario]:
-    """Many nights of one scenario, whose times doubled and which began to fail: so that its page says all that it can.
+    """Return results of one scenario whose times doubled and which began to fail, so that its page shows every section.
 
-    Before those came ten of eight other branches.
+    The ten oldest results belong to eight other branches.
     """
     names = {name: put(name) for name in ("changed", "title", "objective", "1", "2")}
     found = []
@@ -165,12 +167,12 @@ def about(put: Any, one: PastScenario) -> PastInvocation:
 
 
 def logged(body: dict[str, Any], *, kind: str = "decision") -> bytes:
-    """A log of one line, whole in itself."""
+    """Return a valid gate log with a single entry."""
     return encode(seal_entry(LogEntry(seq=0, at=NOW, kind=kind, body=body, before=GENESIS_HASH))) + b"\n"
 
 
 def test_the_harmless_world_shows_every_part_of_a_scenario() -> None:
-    """What is compared with has changes, suspects, releases and a time line: else nothing of them would be attacked."""
+    """The baseline page has changes, suspects, releases and a timeline. Otherwise those sections would go untested."""
     page = next(text for path, text in world(None) if path == "scenario/changed.html")
     for part in (
         "suspect: the changes in ",
@@ -189,24 +191,24 @@ def test_the_harmless_world_shows_every_part_of_a_scenario() -> None:
 
 @cache
 def elements() -> frozenset[tuple[str, str]]:
-    """Those of pages with harmless texts."""
+    """Return the elements and attributes of the pages without payloads."""
     return frozenset().union(*(Shape(text).elements for _, text in world(None)))
 
 
 @pytest.mark.parametrize("turn", some(range(0, len(CORPUS), 5)))
 def test_no_text_of_a_history_becomes_markup(turn: int) -> None:
-    """Pages have the elements, attributes and scripts that they have for harmless texts, and no link leads elsewhere."""
+    """With payloads, pages have no elements, attributes or scripts beyond the baseline, and no link leads elsewhere."""
     told = one_line(" ".join(harmless(text, path) for path, text in world(turned(turn))))
     assert sum(one_line(attack) in told for attack in CORPUS) >= 20
 
 
 def turned(turn: int) -> Iterator[str]:
-    """Every attack, again and again, from one of them on: so that each meets other fields in another turn."""
+    """Cycle through the payloads from an offset, so that each offset pairs them with different fields."""
     return itertools.cycle(CORPUS[turn:] + CORPUS[:turn])
 
 
 def harmless(text: str, path: str) -> str:
-    """What people read on it."""
+    """Assert that no payload became markup, and return the page's visible text."""
     shape = Shape(text)
     assert shape.elements <= elements(), (path, shape.elements - elements())
     assert shape.scripts == 1, path
@@ -220,7 +222,7 @@ def harmless(text: str, path: str) -> str:
 
 @pytest.mark.parametrize("turn", range(0, len(CORPUS), 12))
 def test_no_text_of_a_record_becomes_markup(turn: int, tmp_path: Path) -> None:
-    """A journal's sentences, names and details are text on the page of its run, and data in the stream of it."""
+    """A journal's messages, names and details stay text on the run page, and stay data in the event stream."""
     evidence = evidence_of(TWO)
     with opened(tmp_path / "history") as held:
         held.add(written(variant(attacked(evidence, turned(turn)), 0), tmp_path / "out"))
@@ -248,7 +250,7 @@ def test_no_text_of_a_record_becomes_markup(turn: int, tmp_path: Path) -> None:
 
 
 def attacked(evidence: Mapping[str, bytes], attacks: Iterator[str]) -> dict[str, bytes]:
-    """The same evidence with an attack in whatever its journal tells in words."""
+    """Return the evidence with a payload in every free-text field of its journal."""
 
     def told(found: re.Match[bytes]) -> bytes:
         return b'"%b":%b' % (found[1], json.dumps(next(attacks), ensure_ascii=False).encode())
@@ -259,7 +261,7 @@ def attacked(evidence: Mapping[str, bytes], attacks: Iterator[str]) -> dict[str,
 
 @pytest.mark.parametrize("turn", range(0, len(CORPUS), 4))
 def test_no_text_of_a_waiver_becomes_markup(turn: int) -> None:
-    """Who accepted a failure, why and by which ticket is text on the page of readiness and on the gate's."""
+    """An override's author, approver, reason and ticket stay text on the readiness and gate pages."""
     attacks = turned(turn)
     [entry] = overrides(OVERRIDES).entries
     names = ("reason", "ticket", "author", "approver", "id")

@@ -1,4 +1,4 @@
-"""One cluster fails since the second night, and the others pass after it: gate, pages and bisect all say so."""
+"""Tests that the gate, the pages and bisect all report one failing cluster, even if other clusters pass after it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,11 @@ POLICY = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [leader
 
 
 def nights(signs: str, *, clusters: int = 3, strikes: int = 1, name: str = "eu-{cluster}") -> MemoryHistory:
-    """``signs``: the three nights of the first cluster, which strikes so often in each."""
+    """Return three nightly runs across several clusters.
+
+    ``signs`` has one character per night for the first cluster, where x is a failure. That cluster has ``strikes`` injections
+    per night.
+    """
 
     def one(night: int, cluster: int) -> PastScenario:
         verdict: VerdictName = "fail" if signs[night] == "x" and not cluster else "pass"
@@ -41,7 +45,7 @@ def text_of(path: str, reader: MemoryHistory) -> str:
 
 
 def test_strikes_elsewhere_do_not_show_that_it_was_mended(golden) -> None:
-    """With a dozen clusters, one lucky night would do. The printed command names the cluster."""
+    """Otherwise one lucky night would be enough with a dozen clusters. The suggested command names the failing cluster."""
     decision = decided(nights(".x.", clusters=REQUIRED_PASSES + 1), policy(POLICY))
     assert not decision.open
     assert decision.items[0].sentence == golden
@@ -51,7 +55,7 @@ def test_strikes_elsewhere_do_not_show_that_it_was_mended(golden) -> None:
 
 @pytest.mark.parametrize(("clusters", "name"), [(3, "eu-{cluster}"), (100, "eu-{cluster}"), (1, "kind-{night}")])
 def test_gate_and_bisect_know_since_when(clusters: int, name: str) -> None:
-    """Also behind a hundred passes, and where each night has a new cluster."""
+    """Both find the last good and first bad commit, even behind a hundred passes or with a new cluster every night."""
     reader = nights(".xx", clusters=clusters, name=name)
     (item,) = decided(reader, policy(POLICY)).items
     assert [one and one.subject["commit"] for one in (item.last_good, item.first_bad)] == ["900d", "bad"]
@@ -61,7 +65,7 @@ def test_gate_and_bisect_know_since_when(clusters: int, name: str) -> None:
 
 
 def test_a_misspelt_cluster_is_shown_beside_those_that_reported(golden) -> None:
-    """Else nobody sees why the gate never opens."""
+    """The remedy lists the clusters that reported, because otherwise it is unclear why the gate never opens."""
     (item,) = decided(nights("..."), policy(POLICY.replace("eu-0", "EU-0"))).items
     assert item.code == "missing"
     assert item.remedy == golden
@@ -69,7 +73,7 @@ def test_a_misspelt_cluster_is_shown_beside_those_that_reported(golden) -> None:
 
 @pytest.mark.parametrize("clusters", [3, 100])
 def test_the_pages_name_the_cluster_and_its_last_good_build(clusters: int) -> None:
-    """Neither they nor the metrics go by whichever cluster ended last."""
+    """Neither the pages nor the metrics use whichever cluster finished last."""
     reader = nights(".xx", clusters=clusters)
     assert [one.verdict for one in load_latest_results(reader, ())] == ["fail"]
     assert re.search(

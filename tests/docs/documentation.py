@@ -1,4 +1,4 @@
-"""The documentation as the tests see it: pages, links, fenced blocks, and the generator of the reference."""
+"""Helpers for the documentation tests: pages, links, fenced code blocks and the reference generator."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _LINK = re.compile(r"!?\[[^\]]*\]\(([^)\s]+)\)")
 
 @dataclass(frozen=True)
 class Block:
-    """A fenced block: its language, the words after it (``file=mesh.yaml``, ``lab``), its text and its first line."""
+    """A fenced code block: its language, the options after it (``file=mesh.yaml``, ``lab``), its text and its first line."""
 
     language: str
     words: tuple[str, ...]
@@ -28,22 +28,22 @@ class Block:
 
     @property
     def file(self) -> str | None:
-        """The file that the reader is told to save it as."""
+        """The name of the file that the reader should save the block as."""
         return next((word.removeprefix("file=") for word in self.words if word.startswith("file=")), None)
 
     @property
     def lab(self) -> bool:
-        """Whether it needs a real etcd."""
+        """Whether the block needs a real etcd."""
         return "lab" in self.words
 
     @property
     def slow(self) -> bool:
-        """Whether it takes a minute or more."""
+        """Whether the block takes a minute or more to run."""
         return "slow" in self.words
 
     @property
     def quoted(self) -> str | None:
-        """The exported page that it quotes, line by line."""
+        """The exported dashboard page that the block quotes line by line."""
         return next((word.removeprefix("page=") for word in self.words if word.startswith("page=")), None)
 
 
@@ -68,18 +68,18 @@ class Page:
             yield Block(language, tuple(words), found[2], text.count("\n", 0, found.start()) + 2)
 
     def links(self) -> Iterator[str]:
-        """Where links and pictures outside of code point to."""
+        """Return the targets of the links and images outside code."""
         prose = re.sub(r"`[^`\n]*`", "", _FENCE.sub("", self.text))
         return (found[1] for found in _LINK.finditer(prose))
 
     def anchors(self) -> set[str]:
-        """What can be linked to inside it: headings, as GitHub writes them."""
+        """Return the page's heading anchors, as GitHub generates them."""
         headings = re.findall(r"^#+ (.+)$", _FENCE.sub("", self.text), re.MULTILINE)
         return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 def pages() -> tuple[Page, ...]:
-    """Everything written for readers."""
+    """Return all Markdown pages that are written for readers."""
     folders = [*sorted(DOCS.rglob("*.md")), *sorted((ROOT / "bench").glob("*.md"))]
     examples = sorted((ROOT / "examples").glob("*/README.md"))
     packs = sorted((ROOT / "src/meshkit_chaos/packs").glob("*/README.md"))
@@ -87,7 +87,7 @@ def pages() -> tuple[Page, ...]:
 
 
 def generator() -> ModuleType:
-    """``docs/generate.py``, which is a script and not part of the package."""
+    """Import ``docs/generate.py``, which is a script and not part of the package."""
     if "docs_generate" not in sys.modules:
         spec = importlib.util.spec_from_file_location("docs_generate", DOCS / "generate.py")
         assert spec is not None

@@ -1,4 +1,4 @@
-"""The walks "Adding a page to the dashboard" and "Adding a channel" in CONTRIBUTING.md are taken in a copy of the package."""
+"""Follows "Adding a page to the dashboard" and "Adding a channel" from CONTRIBUTING.md in a copy of the package."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ print(ntfy.requests[0].body.decode())
 
 
 def applied(text: str, change: str) -> str:
-    """A text with a change in the form of a diff, whose old lines stand in the text exactly once."""
+    """Return the text with a diff applied. The diff's old lines must occur exactly once."""
     lines = change.splitlines()
     before = "\n".join(line[1:] for line in lines if line.startswith((" ", "-")))
     assert text.count(before) == 1, f"not there, or more than once: {before}"
@@ -58,7 +58,7 @@ def applied(text: str, change: str) -> str:
 
 @pytest.fixture(scope="module")
 def walked(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A copy of the package after each file and each change of the walks."""
+    """A copy of the package with every file and diff of the tutorials applied."""
     copy = tmp_path_factory.mktemp("walked")
     shutil.copytree(ROOT / "src", copy / "src", ignore=shutil.ignore_patterns("__pycache__"))
     for block in Page(ROOT / "CONTRIBUTING.md").blocks():
@@ -70,7 +70,7 @@ def walked(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def said(program: str, *, walked: Path, worlds: str) -> str:
-    """What a program prints that uses the copy, and the worlds of that folder of tests."""
+    """Run a program against the copy, with the helpers of the test directory ``worlds``, and return its stdout."""
     paths = os.pathsep.join((str(walked / "src"), str(ROOT / "tests" / worlds)))
     done = subprocess.run(
         [sys.executable, "-c", program], env={**os.environ, "PYTHONPATH": paths}, capture_output=True, text=True, check=False
@@ -80,14 +80,14 @@ def said(program: str, *, walked: Path, worlds: str) -> str:
 
 
 def test_a_new_page_is_where_the_walk_says(walked: Path) -> None:
-    """The dashboard has the page with its data, and a link to it."""
+    """The dashboard has the new page with its data, and a link to it."""
     page = said(OWNERS_PAGE, walked=walked, worlds="gate")
     assert "<li>team-a: 1</li>" in page
     assert '<a href="owners.html" aria-current="page">Owners</a>' in page
 
 
 def test_a_new_channel_sends_what_the_walk_says(walked: Path) -> None:
-    """Routes that name it have no problem, and its server gets the message."""
+    """Routes that use the new channel load without problems, and its server receives the message."""
     answer, body = said(NTFY_MESSAGE, walked=walked, worlds="notify").splitlines()
     assert answer == "() Delivered(receipt=Receipt(did='sent', reference='', url='', shown=True, note='', details={}))"
     assert json.loads(body) == {

@@ -1,6 +1,6 @@
-"""The walk through `demo --history`: its commands are typed, and every line that it quotes from a page is on that page.
+"""Runs the `demo --history` walkthrough in the dashboard guide, and checks that every quoted line is on its page.
 
-All ninety nights are made once, by the page's own commands.
+All ninety nightly runs are generated once, by the guide's own commands.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ WALK = Page(DOCS / "dashboard.md")
 
 
 class Text(HTMLParser):
-    """What a page says: no marks, no scripts, one blank between words."""
+    """The visible text of a page, without markup or scripts and with whitespace collapsed."""
 
     def __init__(self, page: str) -> None:
         super().__init__()
@@ -59,7 +59,7 @@ class Text(HTMLParser):
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where the page's commands were typed."""
+    """The directory in which the guide's commands were run."""
     made = tmp_path_factory.mktemp("walk")
     play(WALK, made, lab=False, slow=True)
     return made
@@ -81,7 +81,7 @@ def said(site: Path, page: str) -> str:
 
 
 def test_every_line_that_is_quoted_is_on_its_page(site: Path) -> None:
-    """In the order of the quotation. A quotation that no page says any more misleads who reads it at night."""
+    """Quoted lines appear on their page in order, because an outdated quotation misleads the reader."""
     quotations = [block for block in WALK.blocks() if block.quoted]
     assert len(quotations) >= 5
     for block in quotations:
@@ -93,7 +93,7 @@ def test_every_line_that_is_quoted_is_on_its_page(site: Path) -> None:
 
 
 def test_the_nights_that_are_told_of_are_those_that_were_planted(site: Path) -> None:
-    """The page tells of nights by how long ago they were, and of builds by their commits."""
+    """The guide identifies the planted nightly runs by their age, and their builds by commit."""
     text = WALK.text
     for number in (STEP_CHANGE_BUILD, GRADUAL_CHANGE_BUILD, FLAKY_BUILD, OVERRIDE_NIGHT):
         assert f"{NIGHT_COUNT - 1 - number} nights before the newest" in text, number
@@ -105,7 +105,7 @@ def test_the_nights_that_are_told_of_are_those_that_were_planted(site: Path) -> 
 def test_every_night_has_a_page_and_those_that_did_not_come_have_none(
     site: Path, invocations: tuple[PastInvocation, ...]
 ) -> None:
-    """Both branches, each night once."""
+    """Each nightly run of both branches has one page, and missed nights have none."""
     assert len(invocations) == len(list_nights())
     assert all((site / paths.invocation_page(one.invocation)).is_file() for one in invocations)
     commits = {one.subject["commit"] for one in invocations}
@@ -114,7 +114,7 @@ def test_every_night_has_a_page_and_those_that_did_not_come_have_none(
 
 
 def test_the_grid_marks_gaps_flakes_and_what_was_waived(site: Path) -> None:
-    """On its newest nights: a night that did not run, passes that were lucky, the failure that somebody accepted."""
+    """The grid's newest columns show a missed nightly run, flaky passes and a waived failure."""
     text = said(site, paths.GRID)
     assert "did not run" in text
     assert "flaky" in text
@@ -122,7 +122,7 @@ def test_the_grid_marks_gaps_flakes_and_what_was_waived(site: Path) -> None:
 
 
 def test_the_override_is_in_the_log_and_on_the_gates_page(folder: Path, site: Path) -> None:
-    """The decision before it, the one that it opened, who accepted it and until when."""
+    """The gate page shows the decision that the override opened, its ticket, its author and its approver."""
     text = said(site, paths.GATE)
     assert "slower-rebalancing" in (folder / "nights" / "chaos-overrides.yaml").read_text(encoding="utf-8")
     assert "5 required scenarios: 4 passed, 1 accepted by override" in text
@@ -131,7 +131,7 @@ def test_the_override_is_in_the_log_and_on_the_gates_page(folder: Path, site: Pa
 
 
 def test_messages_are_in_honest_states(folder: Path) -> None:
-    """Delivered, joined into a later one, delivered after the receiver was away, and one that the receiver refused."""
+    """Messages are delivered, superseded or delivered after a retry, and one is rejected by its receiver."""
     with open_history(str(folder / "nights" / "chaos-history")) as history:
         told = Outbox(history.database).newest(1000)
         dead = [one for one in told if one.state == "dead"]
@@ -143,7 +143,7 @@ def test_messages_are_in_honest_states(folder: Path) -> None:
 
 
 def test_the_night_that_began_out_of_order_is_invalid_and_no_pass(site: Path, invocations: tuple[PastInvocation, ...]) -> None:
-    """Two leaders before anything was injected: nothing was, and the run proves nothing."""
+    """With two leaders before the first fault, nothing is injected and the run is invalid."""
     ((number, scenario),) = SPLIT_BRAINS.items()
     (night,) = [one for one in invocations if one.subject["commit"] == fake_commit_hash(number)]
     text = said(site, paths.invocation_page(night.invocation))

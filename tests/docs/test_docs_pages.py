@@ -1,4 +1,4 @@
-"""The documentation agrees with the program: generated pages are current and whole, links lead somewhere."""
+"""Tests that the documentation agrees with the program: generated pages are current and complete, and links work."""
 
 from __future__ import annotations
 
@@ -40,13 +40,13 @@ def reference(name: str) -> str:
 
 
 def test_generated_pages_are_current() -> None:
-    """Every reference page is what the code says now: ``python docs/generate.py --check`` ends with 0 and says nothing."""
+    """Every reference page matches the code: ``python docs/generate.py --check`` exits with 0 and prints nothing."""
     done = subprocess.run([sys.executable, DOCS / "generate.py", "--check"], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (0, ""), done.stdout + done.stderr
 
 
 def test_every_command_and_option_is_documented() -> None:
-    """Each command has its section, each option its row in it, and each command that does something an example."""
+    """Each command has a section that lists all its options, and each command that is not a group has an example."""
     page = reference("cli.md")
     for path, command in generator().commands():
         section = page.partition(f"## {path}\n")[2].partition("\n## ")[0]
@@ -60,21 +60,21 @@ def test_every_command_and_option_is_documented() -> None:
 
 
 def test_every_event_kind_is_documented() -> None:
-    """The page of the journal has a section for each kind of event."""
+    """The journal reference has a section for each kind of event."""
     page = Page(DOCS / "reference" / "journal.md")
     kinds = {kind.__struct_config__.tag for kind in ev.AnyEvent.__args__}
     assert {kind.replace(".", "") for kind in kinds} <= page.anchors()
 
 
 def test_every_fault_and_function_is_documented() -> None:
-    """The catalogue and the subset of PromQL are there by name."""
+    """The reference names every fault in the catalogue and every supported PromQL function."""
     assert set(CATALOGUE) <= Page(DOCS / "reference" / "faults.md").anchors()
     page = reference("promql.md").partition("## Unsupported functions")[0]
     assert [name for name in AGGREGATIONS | FUNCTIONS if f"`{name}`" not in page] == []
 
 
 def test_the_glossary_has_words_that_readers_meet_and_each_once() -> None:
-    """Each word has one row, and stands in another page of the manual."""
+    """Each glossary term has one row and appears on another page of the manual."""
     rows = re.findall(r"^\| ([^|]+) \| ", (DOCS / "glossary.md").read_text(encoding="utf-8"), re.MULTILINE)
     words = [word.lower() for row in rows if row != "Term" for word in row.split(", ")]
     assert len(words) > 50
@@ -84,14 +84,14 @@ def test_the_glossary_has_words_that_readers_meet_and_each_once() -> None:
 
 
 def test_exit_codes_agree_with_the_program() -> None:
-    """The codes told in the reference are those that the program has."""
+    """The reference lists exactly the exit codes that the program uses."""
     used = {PASS, FAIL, UNDECIDED, DIRTY, USAGE, ChaosError.exit_code}
     assert [str(code) for code in sorted(used)] == re.findall(r"^\| (\d) \|", reference("exit-codes.md"), re.MULTILINE)
 
 
 @pytest.mark.parametrize("name", sorted(PAGES))
 def test_links_lead_somewhere(name: str) -> None:
-    """Every link to a file or a heading of the project has something at its end."""
+    """Every link to a project file or heading has a target."""
     page = PAGES[name]
     for link in page.links():
         if FAR.match(link):
@@ -108,20 +108,20 @@ PLACE = re.compile(r"`((?:src|tests|docs|bench)/[\w./-]*|(?:[a-z]+/)+[a-z_]+\.py
 
 @pytest.mark.parametrize("name", sorted(PAGES))
 def test_places_in_the_project_exist(name: str) -> None:
-    """Every file or folder of the project that a page names is there; modules may be named from inside the package."""
+    """Every project path that a page mentions exists. A module path may be relative to the package."""
     for place in PLACE.findall(PAGES[name].text):
         assert (ROOT / place).exists() or (ROOT / "src" / "meshkit_chaos" / place).exists(), f"{name}: {place}"
 
 
 def test_make_knows_what_the_pages_ask_of_it() -> None:
-    """Every ``make`` target that a page tells a reader to type is in the Makefile."""
+    """Every ``make`` target that a page mentions is in the Makefile."""
     asked = {target for page in PAGES.values() for target in re.findall(r"(?:^|`)make ([a-z]+)", page.text, re.MULTILINE)}
     known = set(re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
     assert {"demo", "test", "docs"} <= asked <= known
 
 
 def test_every_page_can_be_reached_from_the_front() -> None:
-    """Whoever starts at the README finds every page by links."""
+    """Every page can be reached from the README by following links."""
     seen: set[Path] = set()
     waiting = [ROOT / "README.md"]
     while waiting:
@@ -135,11 +135,11 @@ def test_every_page_can_be_reached_from_the_front() -> None:
 
 @pytest.mark.parametrize("name", sorted(PAGES))
 def test_pages_name_no_machine_and_no_registry(name: str) -> None:
-    """No page holds an absolute path of somebody's machine or the address of a package registry."""
+    """No page contains a machine-specific absolute path or the address of a package registry."""
     text = PAGES[name].text
     found = ABSOLUTE.search(text)
     assert found is None, found
-    if not name.endswith("rules.md"):  # its examples are addresses that a scenario must not have
+    if not name.endswith("rules.md"):  # its examples show addresses that a scenario must not use
         hosts = REGISTRY_OR_MACHINE.search(text)
         assert hosts is None, hosts
 
@@ -155,27 +155,27 @@ def test_the_architecture_lists_each_package_in_the_order_of_the_layers() -> Non
 
 
 def test_every_kind_of_environment_and_fault_has_its_place_in_the_manual() -> None:
-    """The pages of environments, faults and links name all that the grammar knows."""
+    """The environment, fault and network guides name every environment kind and every fault."""
     told = "".join(PAGES[f"docs/{name}.md"].text for name in ("environments", "faults", "network"))
     kinds = get_args(get_type_hints(EnvironmentDescription)["kind"])
     assert [name for name in (*kinds, *CATALOGUE) if f"`{name}`" not in told] == []
 
 
 def loader(text: str) -> Callable[..., LoadResult[Any]]:
-    """What reads a document with these keys."""
+    """Return the loader for a YAML file, based on its top-level keys."""
     kinds = {"tests:": load_tests, "requirements:": load_policy, "routes:": load_routing, "scenarios:": load_scenarios}
     kinds["clusters:"] = load_matrix
     return next((load for key, load in kinds.items() if re.search(rf"^{key}", text, re.MULTILINE)), load_environment)
 
 
 def test_yaml_that_is_a_whole_document_lints_clean() -> None:
-    """Every YAML block of the manual that a reader saves has no problem of its own."""
+    """Every YAML block that the manual tells readers to save loads without problems."""
     saved = [
         (page.name, block) for page in PAGES.values() for block in page.blocks() if block.language == "yaml" and block.file
     ]
     assert saved
     for name, block in saved:
-        if "\njobs:" in block.text:  # a pipeline, shown for what is wrong with it: it must be readable
+        if "\njobs:" in block.text:  # a deliberately flawed pipeline only has to parse
             read_definition(block.text.encode(), path=name)
             continue
         load = loader(block.text)
@@ -183,7 +183,7 @@ def test_yaml_that_is_a_whole_document_lints_clean() -> None:
 
 
 def test_the_described_mesh_is_an_environment() -> None:
-    """The mesh that the manual describes key by key is a document without problems."""
+    """The environment that the guide explains key by key loads without problems."""
     block = next(block for block in PAGES["docs/environments.md"].blocks() if block.language == "yaml")
     assert "my-mesh" in block.text
     assert load_environment(block.text.encode(), path="my-mesh.yaml").problems == ()
@@ -191,7 +191,7 @@ def test_the_described_mesh_is_an_environment() -> None:
 
 @pytest.mark.parametrize("path", sorted((DOCS / "pictures").glob("*.svg")), ids=lambda path: path.name)
 def test_drawings_can_be_read_in_light_and_dark_and_by_those_who_cannot_see(path: Path) -> None:
-    """Each drawing is well-formed, has a title and a description, and colours for a dark page."""
+    """Each diagram is well-formed and has a title, a description and colours for dark mode."""
     root = ET.fromstring(path.read_text(encoding="utf-8"))
     assert {"title", "desc"} <= {child.tag.rpartition("}")[2] for child in root}
     assert "prefers-color-scheme: dark" in path.read_text(encoding="utf-8")
@@ -199,5 +199,5 @@ def test_drawings_can_be_read_in_light_and_dark_and_by_those_who_cannot_see(path
 
 @pytest.mark.parametrize("path", sorted((DOCS / "pictures").glob("*.png")), ids=lambda path: path.name)
 def test_screenshots_are_small(path: Path) -> None:
-    """A picture of the report weighs less than 300 kB."""
+    """Each screenshot is smaller than 300 kB."""
     assert path.stat().st_size < 300_000

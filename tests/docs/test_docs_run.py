@@ -1,8 +1,8 @@
-"""What the manual tells a reader to type is typed here, and says what they say it does.
+"""Runs the commands in the manual, and checks that they print what the manual shows.
 
-A ``console`` block has lines that begin with ``$ `` and, below each, fragments that its output holds in that order; the
-tutorial shows outputs whole, with ``…`` for what is left out. A YAML block with ``file=NAME`` is saved first. All blocks of a
-page share a folder. ``console lab`` needs a real etcd; what is in ``console slow`` takes long, and is typed by
+In a ``console`` block, commands start with ``$ `` and are followed by fragments that their output must contain in order. The
+tutorial shows whole outputs, with ``…`` for omissions. A YAML block with ``file=NAME`` is saved first. All blocks of a page
+share a directory. ``console lab`` blocks need a real etcd. ``console slow`` blocks take long, and are run by
 ``test_dashboard_walk.py``.
 """
 
@@ -25,17 +25,17 @@ from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 RUNNABLE = [page for page in pages() if any(block.language == "console" and not block.slow for block in page.blocks())]
 REAL = [page for page in RUNNABLE if any(block.lab for block in page.blocks())]
 FIRST = {"docs/tutorial.md"}
-"""What a newcomer reads first is typed in every run of the tests; the other pages, a second a command, in the slow one."""
+"""The introductory pages, which every test run checks. The others take a second per command and are marked as slow."""
 
 WHOLE = {"docs/tutorial.md"}
-"""Where a reader compares the screen with the page line by line."""
+"""The pages whose output readers compare with their screen line by line."""
 
 SIGN = "@@next@@"
 
 
 @dataclass(frozen=True)
 class Typed:
-    """One command and the fragments that are expected below it."""
+    """A command and the output fragments that the page shows below it."""
 
     command: str
     expected: tuple[str, ...]
@@ -48,9 +48,9 @@ def typed(block: Block) -> Iterator[Typed]:
 
 
 def play(page: Page, folder: Path, *, lab: bool, slow: bool = False) -> None:
-    """Save the files of a page, type its commands in one shell, and look at what each of them printed.
+    """Save a page's files, run its commands in one shell, and check the output of each.
 
-    What lies beside the page of an example or a pack is there for its reader.
+    For an example or a pack, the files next to the page are copied first, because its reader has them too.
     """
     if page.name.startswith(("examples/", "src/")):
         shutil.copytree(page.path.parent, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target"))
@@ -76,12 +76,15 @@ def play(page: Page, folder: Path, *, lab: bool, slow: bool = False) -> None:
 
 
 def all_of(shown: str) -> re.Pattern[str]:
-    """The very output that a page shows; where it shows ``…`` there may be anything."""
+    """Return a pattern for the exact output that a page shows, in which ``…`` matches anything."""
     return re.compile(".*".join(re.escape(part) for part in shown.split("…")), re.DOTALL)
 
 
 def shell(commands: list[str], folder: Path, *, timeout: int = 300) -> list[str]:
-    """Run commands one after another in one shell; what each printed, both streams. ``$?`` is as a reader would see it."""
+    """Run commands in order in one shell, and return the combined stdout and stderr of each.
+
+    ``$?`` is preserved between them.
+    """
     script = "".join(f"{command}\nstatus=$?; echo; echo '{SIGN}'; (exit $status)\n" for command in commands)
     environment = {
         **os.environ,
@@ -103,7 +106,7 @@ def shell(commands: list[str], folder: Path, *, timeout: int = 300) -> list[str]
     [pytest.param(page, id=page.name, marks=() if page.name in FIRST else pytest.mark.slow) for page in RUNNABLE],
 )
 def test_what_a_reader_types_does_what_the_page_says(page: Page, tmp_path: Path) -> None:
-    """Every console block that needs no real mesh prints what the page shows."""
+    """Every console block that needs no real system prints what the page shows."""
     play(page, tmp_path, lab=False)
 
 
@@ -117,12 +120,12 @@ def test_what_a_reader_types_on_a_real_mesh_does_what_the_page_says(page: Page, 
 
 
 def test_the_tutorial_is_run() -> None:
-    """The pages with something to type are found; an empty list would prove nothing."""
+    """The runnable pages include the tutorial, because an empty list would prove nothing."""
     assert {*FIRST, "docs/environments.md"} <= {page.name for page in RUNNABLE}
 
 
 def test_a_wrong_page_is_noticed(tmp_path: Path) -> None:
-    """The runner itself fails where a command prints something else than the page says."""
+    """The runner fails if a command's output differs from the page."""
     wrong = tmp_path / "wrong.md"
     wrong.write_text("```console\n$ echo one\ntwo\n```\n", encoding="utf-8")
     page = Wrong(wrong)

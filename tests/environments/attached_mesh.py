@@ -1,8 +1,9 @@
-"""A small mesh of real processes that runs before anybody attaches to it, and the scripts by which an operator would handle it.
+"""A small, already running mesh of real processes, with the operator scripts that control it.
 
-``member.py`` answers HTTP on its port; ``lever.py`` kills, starts, pauses and resumes, ``look.sh`` looks, by pid files. Files
-in the mesh's folder make levers misbehave: ``slow`` (a number of seconds before the act), ``lies``, ``breaks``, ``hangs``.
-While there is one called ``warming``, members that are started run and are not ready.
+``member.py`` serves HTTP on its port. ``lever.py`` kills, starts, pauses and resumes members, and ``look.sh`` reports their
+state; both use pid files. Marker files in the mesh's directory make the actions misbehave: ``slow`` (holds the delay in seconds
+before the action), ``lies``, ``breaks-ACTION`` and ``hangs``. While a file named ``warming`` exists, newly started members run
+but are not ready.
 """
 
 from __future__ import annotations
@@ -108,7 +109,7 @@ def free_port() -> int:
 
 
 class Mesh:
-    """Three members in a folder; ``end`` leaves nothing of them."""
+    """Three member processes and their files in one directory. Call ``end`` to kill them."""
 
     def __init__(self, folder: Path, name: str) -> None:
         self.folder = folder
@@ -126,7 +127,7 @@ class Mesh:
                 start_new_session=True,
                 env=self.member_env(),
             )
-            child.returncode = 0  # it is not ours any more: it is a mesh that already runs
+            child.returncode = 0  # detach from the child: the mesh runs on its own
             (folder / f"{member}.pid").write_text(str(child.pid))
         for port in self.ports.values():
             wait_for(lambda port=port: answers(port), what=f"port {port} answers")
@@ -147,9 +148,11 @@ class Mesh:
         return str(self.folder / "chaos-scenarios.yaml")
 
     def make(self, trouble: str, text: str = "") -> None:
+        """Create the marker file ``trouble``, which makes an action or observation misbehave."""
         (self.folder / trouble).write_text(text)
 
     def cure(self, trouble: str) -> None:
+        """Remove the marker file ``trouble``."""
         (self.folder / trouble).unlink()
 
     def pid(self, member: str) -> int:
@@ -165,7 +168,7 @@ class Mesh:
 
     @property
     def acts(self) -> list[str]:
-        """What the levers were asked to do, in order."""
+        """The actions that were requested, in order."""
         file = self.folder / "acts"
         return file.read_text().splitlines() if file.exists() else []
 
@@ -176,7 +179,7 @@ class Mesh:
             os.waitpid(self.pid(member), 0)
 
     def end(self) -> None:
-        """Watchdogs first: they would go on trying to bring back what is ended here."""
+        """Kill the watchdogs and then the members. A live watchdog would keep trying to restore the members."""
         for watchdog in watchdogs(self.folder.parent):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(watchdog, signal.SIGKILL)
@@ -185,7 +188,7 @@ class Mesh:
 
 
 def watchdogs(folder: Path) -> list[int]:
-    """Those of runs below a folder."""
+    """Return the pids of the watchdogs whose runs are under ``folder``."""
     found = []
     for place in Path("/proc").glob("[0-9]*/cmdline"):
         with contextlib.suppress(OSError):
@@ -202,7 +205,7 @@ def answers(port: int) -> bool:
 
 
 def wait_for(look: Callable[[], object], *, what: str, within: float = 60.0) -> None:
-    """Look again and again, soon enough for a moment that lasts a tenth of a second."""
+    """Poll ``look`` until it returns a true value, often enough to catch a state that lasts 100 ms."""
     until = time.monotonic() + within
     while not look():
         assert time.monotonic() < until, f"not within {within} s: {what}"

@@ -1,7 +1,7 @@
-"""``systemctl`` for machines without systemd: units of ``Restart=always``, and only the words that systemctl(1) documents.
+"""A fake ``systemctl`` with ``Restart=always`` units that accepts only arguments documented in systemctl(1).
 
-States lie in a file beside it. A unit whose processes were killed is started again before the next command, unless
-that is a stop: so does systemd after ``RestartSec``. Too many starts without ``reset-failed`` are refused.
+Unit states are stored in a file next to the script. A killed unit is restarted before the next command unless that command is a
+stop, as systemd does after ``RestartSec``. Too many starts without ``reset-failed`` are rejected.
 """
 
 import marshal  # started fifty times in a test: json and pathlib would be three quarters of each

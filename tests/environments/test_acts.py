@@ -1,4 +1,4 @@
-"""What is done to members once: one of their processes is hit beside its keeper, and the operator's own levers are pulled."""
+"""Tests for faults that target a child process of a supervised member, and for custom actions."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ members: {count: 2, name: "node-${index}"}
 command: [sh, -c, 'sleep 400 & while :; do sleep 300; sleep 0.05; done']
 stop_within: 1s
 """
-"""Each member is a keeper that starts its server again whenever that ends, and a helper besides."""
+"""An environment in which each member is a supervisor that restarts its server, plus a helper process."""
 SERVER: dict[str, ParameterValue] = {"process": "sleep", "arguments": "sleep 300"}
 OPERATED = """
 version: 1
@@ -46,12 +46,12 @@ named_levers:
   always: {do: ["true"], undo: ["true"], check: {command: ["true"]}}
   switchover: {do: [touch, "${member.dir}/drained"], check: *drained}
 """
-"""A lever that works, and some that do not."""
+"""An environment with one working custom action and several broken ones."""
 Work = Callable[[ProcessEnvironment], Awaitable[None]]
 
 
 def test_only_levers_that_are_pulled_need_permission() -> None:
-    """A scenario that pulls none asks for no command; one that does asks for all of that lever's."""
+    """A scenario needs permission for all commands of the custom actions that it uses, and for no others."""
     lab = described(OPERATED.replace("*drained", "{tcp: {address: 'localhost:1'}}"))
     indicators = "version: 1\nindicators: {up: {probe: {tcp: {address: 'localhost:1'}}}}\n"
     head = "id: one\ntitle: A lever is pulled\nsteady_state: {for: 1s, indicators: [up]}\n"
@@ -72,7 +72,7 @@ def test_only_levers_that_are_pulled_need_permission() -> None:
 
 
 def planned(folder: Path, text: str) -> ProcessEnvironment:
-    """With all of its own commands allowed."""
+    """Prepare the environment described by ``text``, with all of its commands allowed."""
     description = described(text)
     may_run = build_allowlist(environment_commands(description))
     marker = ulid(SystemClock())
@@ -81,7 +81,7 @@ def planned(folder: Path, text: str) -> ProcessEnvironment:
 
 @pytest.fixture
 def deployed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str, Work], None]:
-    """Deploy, do something, and take down; nothing that bears the marker is left."""
+    """Return a function that deploys an environment, runs ``work`` and checks that teardown leaves nothing."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def execute(text: str, work: Work) -> None:
@@ -106,20 +106,20 @@ def aimed(**parameters: ParameterValue) -> Aim:
 
 
 def servers(environment: ProcessEnvironment, member: str = "node-1") -> list[MarkedProcess]:
-    """The processes of a member that are its server, and not its keeper."""
+    """Return the member's server processes, without their supervisor."""
     found = environment._processes.running()[member]
     return [process for process in found if read_argv(process.pid) == ("sleep", "300")]
 
 
 async def served(environment: ProcessEnvironment) -> None:
-    """Until the first member's server runs."""
-    while not servers(environment):  # noqa: ASYNC110  # processes of others: there is no event to wait for
+    """Wait until the first member's server is running."""
+    while not servers(environment):  # noqa: ASYNC110  # external processes offer no event to await
         await asyncio.sleep(0.01)
 
 
 @pytest.mark.parametrize("kind", ["kill", "stop", "pause"])
 def test_one_process_is_hit_and_its_keeper_is_not(deployed: Callable[[str, Work], None], kind: str) -> None:
-    """The server is gone or frozen, the keeper and the other member are untouched, and afterwards a server runs."""
+    """The server is killed or paused, the supervisor and the other member are untouched, and the revert restores it."""
     aim = aimed(**SERVER)
     fault = CATALOGUE[kind].given(aim.parameters)
 
@@ -156,7 +156,7 @@ def test_one_process_is_hit_and_its_keeper_is_not(deployed: Callable[[str, Work]
 def test_nothing_is_hit_where_it_is_not_clear_what(
     deployed: Callable[[str, Work], None], parameters: dict[str, ParameterValue], said: str
 ) -> None:
-    """None, several, or the keeper itself: it is refused, and everybody runs on."""
+    """A selector that matches no process, several processes or only the supervisor is rejected without killing any."""
     aim = aimed(**parameters)
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -173,7 +173,7 @@ def test_nothing_is_hit_where_it_is_not_clear_what(
 def test_what_no_keeper_starts_again_is_started_with_its_member(
     deployed: Callable[[str, Work], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A revert leaves no half of a member behind."""
+    """If no supervisor restarts the killed child process, the revert restarts the whole member."""
     monkeypatch.setattr("meshkit_chaos.environments.actions.child_process_signals._RESTART_TIMEOUT", Duration.parse("100ms"))
     aim = aimed(arguments="sleep 300")
     fault = CATALOGUE["kill"].given(aim.parameters)
@@ -194,7 +194,7 @@ def test_what_no_keeper_starts_again_is_started_with_its_member(
 
 
 def test_a_lever_of_the_operator_is_pulled_and_undone(deployed: Callable[[str, Work], None]) -> None:
-    """Its check is the proof of both, on its member alone."""
+    """The action's check confirms both the action and its undo, and only the target member changes."""
     aim, fault = aimed(name="drained"), CATALOGUE["lever"]
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -221,7 +221,7 @@ def test_a_lever_of_the_operator_is_pulled_and_undone(deployed: Callable[[str, W
     ],
 )
 def test_a_lever_that_cannot_be_seen_to_work_is_an_error(deployed: Callable[[str, Work], None], lever: str, said: str) -> None:
-    """What a command says of itself proves nothing."""
+    """A successful exit code is not enough: the action must exist, and its check must go from failing to passing."""
 
     async def work(environment: ProcessEnvironment) -> None:
         (call,) = CATALOGUE["lever"].inject(aimed(name=lever))
@@ -232,7 +232,7 @@ def test_a_lever_that_cannot_be_seen_to_work_is_an_error(deployed: Callable[[str
 
 
 def test_an_undo_that_undoes_nothing_is_seen(deployed: Callable[[str, Work], None]) -> None:
-    """The member is still under the lever, and the fingerprint says so."""
+    """If the undo command changes nothing, the revert fails and the member's state still lists the action."""
     aim, fault = aimed(name="stuck"), CATALOGUE["lever"]
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -256,7 +256,7 @@ CASES: dict[str, tuple[str, str, dict[str, ParameterValue]]] = {
 
 @asynccontextmanager
 async def unopened() -> AsyncIterator[Environment]:
-    """Only to ask which rules there are."""
+    """Stand in for an environment in a case that is only used to list the conformance checks."""
     raise AssertionError
     yield
 
@@ -268,7 +268,7 @@ OF_A_FAULT = kit.checks(kit.Case(open=unopened, fault=CATALOGUE["kill"], elsewhe
 @pytest.mark.parametrize("check", OF_A_FAULT, ids=str)
 @pytest.mark.parametrize("name", CASES)
 def test_acts_keep_the_rules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, check: kit.Check) -> None:
-    """As every fault: seen, undone by another process too, from wherever it was left."""
+    """Like every fault, these faults are observable and can be reverted from any state, even by another process."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     text, kind, parameters = CASES[name]
     folder = tmp_path / "environment"

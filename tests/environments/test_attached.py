@@ -1,4 +1,4 @@
-"""A mesh of real processes that already runs: faults by the operator's commands, undone whatever happens to the runner."""
+"""Tests for attached environments: operator commands inject faults, which are undone even if the runner dies."""
 
 from __future__ import annotations
 
@@ -48,12 +48,15 @@ def mesh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Mesh]:
 
 
 def registered(mesh: Mesh) -> AttachedEnvironment:
+    """Register ``mesh`` as an attached environment with its commands allowed."""
     described = load_environment_file(mesh.folder / "mesh.yaml")
     state = attach_environment(described, {}, environment_id=mesh.name, allow_commands=True, wait=Duration(0))
     return AttachedEnvironment(state, environment_folder(mesh.name))
 
 
 def using(environment: AttachedEnvironment, work: Callable[[AttachedEnvironment], Coroutine[Any, Any, T]]) -> T:
+    """Run ``work`` on the environment, close the environment and return the result."""
+
     async def whole() -> T:
         try:
             return await work(environment)
@@ -64,10 +67,12 @@ def using(environment: AttachedEnvironment, work: Callable[[AttachedEnvironment]
 
 
 def run(mesh: Mesh, out: Path, *more: str) -> int:
+    """Run the mesh's scenario in this process and return the exit code."""
     return app.run(["run", "--file", mesh.file, "--out", str(out), *more])
 
 
 def start(mesh: Mesh, out: Path) -> subprocess.Popen[bytes]:
+    """Start a run of the mesh's scenario in a separate process."""
     words = [sys.executable, "-m", "meshkit_chaos", "run", "--file", mesh.file, "--out", str(out), "--allow-commands"]
     return subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True)
 
@@ -78,7 +83,7 @@ def record_of(out: Path) -> Record:
 
 
 def test_a_member_is_seen_as_it_is(mesh: Mesh) -> None:
-    """Observation follows the processes, not what was asked of them."""
+    """Observation reflects the real state of the processes, even when no action caused that state."""
 
     async def look(environment: AttachedEnvironment) -> tuple[dict[str, MemberState], ...]:
         first = await environment.observe()
@@ -94,7 +99,7 @@ def test_a_member_is_seen_as_it_is(mesh: Mesh) -> None:
 
 
 def test_levers_do_what_they_say_and_can_be_pulled_twice(mesh: Mesh) -> None:
-    """Every lever acts; pulled again it changes nothing, and a start of a running member starts no second one."""
+    """Repeating an action changes nothing. In particular, starting a running member starts no second process."""
 
     async def pull(environment: AttachedEnvironment) -> list[dict[str, str]]:
         seen = []
@@ -114,7 +119,7 @@ def test_levers_do_what_they_say_and_can_be_pulled_twice(mesh: Mesh) -> None:
 
 
 def test_a_start_counts_from_when_the_member_runs(mesh: Mesh) -> None:
-    """A lever that starts a member returns when that is ready; a run hears of the moment at which it was seen to run."""
+    """A start action returns once the member is ready, but the recorded time is when it was first seen running."""
     warming = mesh.folder / "warming"
 
     async def start(environment: AttachedEnvironment) -> tuple[int | None, int]:
@@ -122,7 +127,7 @@ def test_a_start_counts_from_when_the_member_runs(mesh: Mesh) -> None:
         warming.touch()
         async with detect_start(environment, SystemClock(), (Start("node-2"),)) as running:
             starting = asyncio.create_task(environment.pull(Start("node-2")))
-            while environment.running_since("node-2") is None:  # noqa: ASYNC110  # it is another process that is waited for
+            while environment.running_since("node-2") is None:  # noqa: ASYNC110  # waits for another process
                 await asyncio.sleep(0.02)
             assert not starting.done(), "it is not ready yet"
             warmed = SystemClock().monotonic_ns()
@@ -136,7 +141,7 @@ def test_a_start_counts_from_when_the_member_runs(mesh: Mesh) -> None:
 
 
 def test_a_hung_lever_is_killed_with_its_group_and_quoted(mesh: Mesh, golden) -> None:
-    """At its time-out a lever's command and all that it started are gone, and the error has its last words."""
+    """On timeout, the action's command and all its children are killed, and the error quotes its last output."""
     mesh.write_environment(lambda text: text.replace("lever_timeout: 3s", "lever_timeout: 2s"))
     environment = registered(mesh)
     mesh.make("hangs")
@@ -148,14 +153,14 @@ def test_a_hung_lever_is_killed_with_its_group_and_quoted(mesh: Mesh, golden) ->
 
 
 def test_a_lever_that_breaks_says_why(mesh: Mesh) -> None:
-    """The status and the last words of a failed command are in the error."""
+    """The error for a failed command contains its exit code and its last output."""
     mesh.make("breaks-pause")
     with pytest.raises(EnvironmentProblem, match=r"action pause of node-1 .* exited with code 3; last output: no such thing"):
         using(registered(mesh), lambda it: it.pull(Pause("node-1")))
 
 
 def test_what_cannot_be_observed_is_a_problem_and_no_state(mesh: Mesh, golden) -> None:
-    """An observation that fails never reads as a member that is down: a fault would seem to have bitten."""
+    """A failed observation is never reported as a member that is down, or a fault would seem to have taken effect."""
     mesh.make("blind")
     with pytest.raises(EnvironmentProblem) as raised:
         using(registered(mesh), lambda it: it.observe())
@@ -165,7 +170,10 @@ def test_what_cannot_be_observed_is_a_problem_and_no_state(mesh: Mesh, golden) -
 def test_commands_run_only_where_the_operator_allows_them(
     mesh: Mesh, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without permission every command is shown, nothing is run, and the exit code is 2; registration keeps the permission."""
+    """Without permission, the run lists every command, runs none and exits with code 2.
+
+    Registration stores the permission, which lasts until the environment file changes.
+    """
     assert run(mesh, tmp_path / "out") == 2
     said = capsys.readouterr().err
     assert "environment staging-mesh, action pause: " in said
@@ -194,7 +202,7 @@ def test_commands_run_only_where_the_operator_allows_them(
 def test_a_command_in_a_scenario_needs_permission_too(
     mesh: Mesh, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """That an environment was registered allows its own commands, not those of any scenario that is run on it."""
+    """Registering an environment allows its own commands, but not the commands of the scenarios that run on it."""
     registered(mesh)
     probe = f"  by-command: {{probe: {{command: [touch, {tmp_path / 'touched'}], every: 1s}}}}\n"
     mesh.write_scenario(
@@ -212,7 +220,7 @@ def test_a_command_in_a_scenario_needs_permission_too(
 def test_what_is_missing_on_this_machine_is_told_before_anything_is_registered(
     mesh: Mesh, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """A program that is not there refuses the registration, and one that went away later is a finding of doctor."""
+    """A missing program makes the registration fail, and ``doctor`` reports a program that disappears later."""
     mesh.write_environment(lambda text: text.replace(f"pause: {{do: [{sys.executable}", "pause: {do: [./no-such-tool"))
     assert app.run(["env", "up", str(mesh.folder / "mesh.yaml"), "--allow-commands"]) == 2
     assert capsys.readouterr().err == golden
@@ -230,7 +238,7 @@ def test_what_is_missing_on_this_machine_is_told_before_anything_is_registered(
 @pytest.mark.lab
 @pytest.mark.parametrize("fault", ["pause", "kill"])
 def test_a_whole_run_on_a_mesh_that_already_runs(mesh: Mesh, tmp_path: Path, fault: str) -> None:
-    """The fault bites, the mesh recovers, the verdict is pass, and every member is up as before."""
+    """The fault takes effect, the mesh recovers, the verdict is pass, and every member is up afterwards."""
     mesh.write_scenario(fault, "1200ms")
     before = {name: mesh.pid(name) for name in ("node-1", "node-3")}
     assert run(mesh, tmp_path / "out", "--allow-commands") == 0
@@ -246,7 +254,7 @@ def test_a_whole_run_on_a_mesh_that_already_runs(mesh: Mesh, tmp_path: Path, fau
 
 
 def test_a_restart_that_could_not_be_seen_is_refused(mesh: Mesh, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Without observe.identity nothing can prove that another process is there: the plan says so, and nothing is touched."""
+    """Without ``observe.identity`` a restart cannot be verified, so planning fails before any action runs."""
     mesh.write_environment(lambda text: "\n".join(line for line in text.splitlines() if "identity:" not in line))
     mesh.write_scenario("restart", "1s", lambda text: text.replace(", hold: 1s", ""))
     assert run(mesh, tmp_path / "out", "--allow-commands") == 2
@@ -255,7 +263,7 @@ def test_a_restart_that_could_not_be_seen_is_refused(mesh: Mesh, tmp_path: Path,
 
 
 def test_a_lever_that_lies_makes_the_run_invalid(mesh: Mesh, tmp_path: Path) -> None:
-    """A command that ends with 0 and does nothing is found out by looking: the fault did not bite."""
+    """If a command exits with code 0 but does nothing, observation shows that the fault did not take effect."""
     mesh.write_environment(lambda text: text.replace("lever_timeout: 3s", "lever_timeout: 2s"))
     mesh.make("lies")
     assert run(mesh, tmp_path / "out", "--allow-commands") == 2
@@ -269,7 +277,7 @@ def test_a_lever_that_lies_makes_the_run_invalid(mesh: Mesh, tmp_path: Path) -> 
 def test_an_undo_that_fails_leaves_it_dirty_until_it_is_recovered(
     mesh: Mesh, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Exit 3, the next run refuses and names recover, and recover undoes once the lever works again."""
+    """The run exits with code 3, the next run is rejected with a hint, and ``recover`` works once the undo does."""
     mesh.write_scenario("pause", "300ms", lambda text: text.replace("within: 10s", "within: 2s"))
     mesh.make("breaks-resume")
     assert run(mesh, tmp_path / "out", "--allow-commands") == 3
@@ -280,12 +288,12 @@ def test_an_undo_that_fails_leaves_it_dirty_until_it_is_recovered(
     mesh.cure("breaks-resume")
     assert app.run(["recover", mesh.name]) == 0
     assert mesh.states == dict.fromkeys(mesh.ports, "up")
-    mesh.write_scenario("pause", "1200ms")  # long enough to be seen in every case: what asks for a pass must leave evidence
+    mesh.write_scenario("pause", "1200ms")  # long enough to always be observed: a pass needs evidence
     assert run(mesh, tmp_path / "then") == 0
 
 
 def test_the_watchdog_undoes_when_the_runner_is_killed(mesh: Mesh, tmp_path: Path) -> None:
-    """kill -9 of the runner while a member is paused: the watchdog resumes it at once and the run is no pass."""
+    """If the runner gets SIGKILL while a member is paused, the watchdog resumes the member and the run does not pass."""
     mesh.write_scenario("pause", "60s")
     process = start(mesh, tmp_path / "out")
     wait_for(lambda: mesh.state("node-2") == "paused", what="node-2 is paused")
@@ -309,7 +317,7 @@ FROZEN = """named_levers:
 
 
 def under_a_lever(mesh: Mesh, hold: str) -> None:
-    """The mesh's member is frozen by a lever that only its operator knows."""
+    """Add a custom action that freezes a member, and write a scenario that uses it."""
     mesh.write_environment(lambda text: text + FROZEN % {"python": sys.executable})
     mesh.write_scenario("lever", hold, lambda text: text.replace("target: {names", "with: {name: frozen}, target: {names"))
 
@@ -317,7 +325,7 @@ def under_a_lever(mesh: Mesh, hold: str) -> None:
 @pytest.mark.slow
 @pytest.mark.lab
 def test_a_lever_of_the_operator_is_pulled_and_undone(mesh: Mesh, tmp_path: Path) -> None:
-    """A whole run on a mesh that already runs: it is missed, comes back, and all is as before."""
+    """In a complete run, a custom action freezes a member, the member recovers, and the mesh ends as it began."""
     under_a_lever(mesh, "2500ms")
     assert run(mesh, tmp_path / "out", "--allow-commands") == 0
     assert mesh.acts == ["pause node-2", "resume node-2"]
@@ -327,7 +335,7 @@ def test_a_lever_of_the_operator_is_pulled_and_undone(mesh: Mesh, tmp_path: Path
 @pytest.mark.slow
 @pytest.mark.lab
 def test_the_watchdog_undoes_a_lever_of_the_operator(mesh: Mesh, tmp_path: Path) -> None:
-    """kill -9 of the runner while it is in force: it is undone at once, by what the environment says."""
+    """If the runner gets SIGKILL while a custom action is active, the watchdog runs the environment's undo command."""
     under_a_lever(mesh, "60s")
     process = start(mesh, tmp_path / "out")
     wait_for(lambda: mesh.state("node-2") == "paused", what="node-2 is frozen")
@@ -339,6 +347,7 @@ def test_the_watchdog_undoes_a_lever_of_the_operator(mesh: Mesh, tmp_path: Path)
 
 
 def settled_record(out: Path) -> Record:
+    """Wait until the run has verified its environment, and return its record."""
     wait_for(lambda: record_of(out).last(ev.EnvironmentVerified), what="the environment was verified", within=60)
     return record_of(out)
 
@@ -346,7 +355,7 @@ def settled_record(out: Path) -> Record:
 @pytest.mark.slow
 @pytest.mark.lab
 def test_a_lever_in_flight_is_ended_before_anything_is_undone(mesh: Mesh, tmp_path: Path) -> None:
-    """A pause that is still on its way when the runner is killed does not come true after the undo."""
+    """A pause command that is still running when the runner is killed does not take effect after the rollback."""
     mesh.write_scenario("pause", "60s")
     mesh.make("slow", "1.5")
     process = start(mesh, tmp_path / "out")
@@ -354,14 +363,14 @@ def test_a_lever_in_flight_is_ended_before_anything_is_undone(mesh: Mesh, tmp_pa
     process.kill()
     process.wait()
     settled_record(tmp_path / "out")
-    time.sleep(1.6)  # as long as the lever would have taken: an absence cannot be waited for
+    time.sleep(1.6)  # wait out the action's delay: an absence cannot be polled for
     assert mesh.states == dict.fromkeys(mesh.ports, "up")
 
 
 def test_recover_undoes_when_runner_and_watchdog_are_dead(
     mesh: Mesh, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """With both dead the member stays paused; the next run refuses, and recover, which needs no permission anew, resumes it."""
+    """The member stays paused and the next run is rejected. ``recover`` resumes it without needing permission again."""
     mesh.write_scenario("pause", "60s")
     process = start(mesh, tmp_path / "out")
     wait_for(lambda: mesh.state("node-2") == "paused", what="node-2 is paused")

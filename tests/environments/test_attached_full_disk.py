@@ -1,4 +1,4 @@
-"""The disk with the environment's state is full: what was injected is undone, and nothing new is begun."""
+"""Tests for a full state disk: injected faults are still reverted, and nothing new is started."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def disk(tmp_path: Path) -> Iterator[SmallDisk]:
 
 @pytest.fixture
 def mesh(tmp_path: Path, disk: SmallDisk, monkeypatch: pytest.MonkeyPatch) -> Iterator[Mesh]:
-    """A mesh whose state lies on the small disk; its own folder, and the results, lie elsewhere."""
+    """A mesh whose state is on the small disk. Its own directory and the results are on another disk."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(disk.seen / "state"))
     monkeypatch.delenv("MESHKIT_CHAOS_ALLOW_COMMANDS", raising=False)
     running = Mesh(tmp_path / "mesh", "full-mesh")
@@ -43,7 +43,7 @@ def mesh(tmp_path: Path, disk: SmallDisk, monkeypatch: pytest.MonkeyPatch) -> It
 
 @pytest.mark.parametrize(("fault", "undo"), [(Pause("node-2"), Resume("node-2")), (Kill("node-2"), Start("node-2"))])
 def test_an_undo_needs_no_space_for_what_it_writes_down(mesh: Mesh, disk: SmallDisk, fault: LeverCall, undo: LeverCall) -> None:
-    """What was injected is undone, although the command that does it cannot be written down first."""
+    """An injected fault is reverted even though the undo command cannot be recorded first."""
     environment = registered(mesh)
 
     async def there_and_back(it: object) -> None:
@@ -58,7 +58,7 @@ def test_an_undo_needs_no_space_for_what_it_writes_down(mesh: Mesh, disk: SmallD
 
 @pytest.mark.parametrize("fault", [Pause("node-2"), Kill("node-2")])
 def test_nothing_is_injected_that_cannot_be_written_down(mesh: Mesh, disk: SmallDisk, fault: LeverCall) -> None:
-    """An injection of which nothing would be known after a crash is not begun, and the message says which disk is full."""
+    """An injection that would be unknown after a crash is not started, and the error names the full disk."""
     environment = registered(mesh)
     disk.fill_with_files()
     with pytest.raises(EnvironmentProblem, match=rf"action \w+ of node-2 .*{disk.seen}.*No space left"):
@@ -70,7 +70,7 @@ def test_nothing_is_injected_that_cannot_be_written_down(mesh: Mesh, disk: Small
 def test_a_full_temporary_folder_keeps_nothing_from_being_undone(
     mesh: Mesh, disk: SmallDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The words of a command are kept in memory where no file takes them, and are still told when it breaks."""
+    """If a command's output cannot go to a file, it is kept in memory and still reported when the command fails."""
     environment = registered(mesh)
     (disk.seen / "tmp").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(disk.seen / "tmp"))
@@ -89,7 +89,7 @@ def test_a_full_temporary_folder_keeps_nothing_from_being_undone(
 
 
 def test_the_watchdog_undoes_on_a_full_disk(mesh: Mesh, disk: SmallDisk, tmp_path: Path) -> None:
-    """kill -9 of the runner once the state's disk is full: the member runs again, and the next run is let in."""
+    """If the runner gets SIGKILL while the state disk is full, the member is resumed and the environment is released."""
     mesh.write_scenario("pause", "60s")
     process = start(mesh, tmp_path / "out")
     wait_for(lambda: mesh.state("node-2") == "paused", what="node-2 is paused")
@@ -104,7 +104,7 @@ def test_the_watchdog_undoes_on_a_full_disk(mesh: Mesh, disk: SmallDisk, tmp_pat
 def test_recover_undoes_on_a_full_disk_and_says_what_it_could_not_note(
     mesh: Mesh, disk: SmallDisk, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """With both dead, `recover` needs no space either: what is undone is undone, what is not stays refused."""
+    """With runner and watchdog dead, ``recover`` needs no disk space, and runs are rejected until it succeeds."""
     mesh.write_scenario("pause", "60s")
     process = start(mesh, tmp_path / "out")
     wait_for(lambda: mesh.state("node-2") == "paused", what="node-2 is paused")
@@ -127,7 +127,7 @@ def test_recover_undoes_on_a_full_disk_and_says_what_it_could_not_note(
 def test_a_run_on_a_full_state_disk_is_not_begun(
     mesh: Mesh, disk: SmallDisk, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """That a run is open must be on disk before it begins: exit 2, which disk it is, and nothing touched."""
+    """A run must be recorded before it starts, so it exits with code 2, names the full disk and runs no action."""
     registered(mesh)
     disk.fill_with_files()
     assert run(mesh, tmp_path / "out", "--env", mesh.name) == 2

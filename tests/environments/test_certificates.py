@@ -1,4 +1,4 @@
-"""Certificates that a run issues for its members, and faults of them, on real processes that speak TLS."""
+"""Tests for the certificates that a run issues and for certificate faults, on real TLS servers."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ ANY = kit.Case(open=nothing, fault=CATALOGUE["kill"], elsewhere=lambda _, __: as
 
 @pytest.fixture
 def spoken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., kit.Case]:
-    """A case on members that speak TLS; ``reads``: when they read their certificate."""
+    """Return a factory of conformance cases with TLS members. ``reads`` sets when they read their certificate."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     folder = tmp_path / "environment"
 
@@ -71,7 +71,7 @@ def spoken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., kit
 
 
 def within(case: kit.Case, work: Callable[[Environment, Aim], Awaitable[None]]) -> None:
-    """Do something with a deployed environment and the case's fault."""
+    """Deploy the case's environment and call ``work`` with the environment and the fault's aim."""
 
     async def whole() -> None:
         async with case.open() as environment:
@@ -81,7 +81,7 @@ def within(case: kit.Case, work: Callable[[Environment, Aim], Awaitable[None]]) 
 
 
 async def inject(environment: Environment, case: kit.Case, aim: Aim) -> str | None:
-    """What is missing of the effect on the first target."""
+    """Inject the case's fault and return why it had no effect on the first target, or None if it took effect."""
     assert case.fault is not None
     before = await environment.observe()
     for call in case.fault.inject(aim):
@@ -95,12 +95,12 @@ def rule(name: str) -> kit.Check:
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_new_handshake_tells_that_it_bit_and_that_it_is_undone(spoken: Callable[..., kit.Case], kind: str) -> None:
-    """What a member serves is looked at, not what lies in its folder."""
+    """The effect is verified from the certificate that a member serves, not from the files in its directory."""
     kit.hold(rule("it is seen to bite"), spoken(kind=kind))
 
 
 def test_keys_are_for_their_member_alone(spoken: Callable[..., kit.Case], tmp_path: Path) -> None:
-    """Nobody else may read them, and no state file holds one."""
+    """Certificate and key files have mode 0600, and no state file contains a private key."""
 
     async def look(environment: Environment, aim: Aim) -> None:
         for member in aim.members:
@@ -118,7 +118,7 @@ def test_keys_are_for_their_member_alone(spoken: Callable[..., kit.Case], tmp_pa
 
 
 def test_a_member_that_reads_it_only_at_its_start_is_told(spoken: Callable[..., kit.Case]) -> None:
-    """The fault did not bite, and the run says what would make it bite."""
+    """If a member reads its certificate only at startup, the fault has no effect and the message suggests a restart."""
     case = spoken("once", kind="certificate-expired")
 
     async def look(environment: Environment, aim: Aim) -> None:
@@ -132,13 +132,13 @@ def test_a_member_that_reads_it_only_at_its_start_is_told(spoken: Callable[..., 
 
 @pytest.mark.parametrize(("more", "parameters"), [("", {"restart": True}), (", reload: hup", {})], ids=["restart", "reload"])
 def test_it_is_made_to_read_it(spoken: Callable[..., kit.Case], more: str, parameters: dict[str, ParameterValue]) -> None:
-    """By a restart, or by the signal that the document names; and again when the fault is undone."""
+    """A restart or the configured signal makes the member read its certificate, on injection and on revert."""
     kit.hold(rule("it is seen to bite"), spoken("once", more, kind="certificate-expired", **parameters))
 
 
 @pytest.mark.parametrize("reconnect", [False, True])
 def test_open_connections_last_unless_they_are_ended(spoken: Callable[..., kit.Case], reconnect: bool) -> None:
-    """They would hide the certificate for as long as they last."""
+    """Open connections survive the fault and hide the new certificate, unless ``reconnect`` is set."""
     case = spoken(kind="certificate-expired", reconnect=reconnect)
 
     async def look(environment: Environment, aim: Aim) -> None:
@@ -163,5 +163,5 @@ def test_open_connections_last_unless_they_are_ended(spoken: Callable[..., kit.C
 
 
 def test_another_process_puts_the_old_one_back(spoken: Callable[..., kit.Case]) -> None:
-    """The undo needs no runner."""
+    """Reverting a certificate fault does not need the runner that injected it."""
     kit.hold(rule("others can undo it"), spoken("once", kind="authority-replaced", restart=True))

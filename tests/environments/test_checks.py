@@ -1,4 +1,4 @@
-"""Checks against real servers: what holds, what fails and why, and that nothing ever raises or waits too long."""
+"""Tests for HTTP, TCP and command checks against real servers. A check never raises or outlasts its timeout."""
 
 from __future__ import annotations
 
@@ -22,6 +22,8 @@ Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
 def saying(answer: bytes) -> Serve:
+    """Return a connection handler that reads the request headers, sends ``answer`` and closes."""
+
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             await reader.readuntil(b"\r\n\r\n")
@@ -38,7 +40,7 @@ def http(body: bytes, status: str = "200 OK") -> bytes:
 
 
 def checked(check: Callable[[int], Check], serve: Serve, *, within: Duration = SECOND) -> CheckResult:
-    """Run a check against a server on a port of its own."""
+    """Start a server on a free port and run the check against it."""
 
     async def work() -> CheckResult:
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
@@ -50,7 +52,8 @@ def checked(check: Callable[[int], Check], serve: Serve, *, within: Duration = S
 
 
 def asked(**named: object) -> Callable[[int], Check]:
-    return lambda port: HttpCheck(url=f"http://127.0.0.1:{port}/", **named)  # type: ignore[arg-type]  # as a document would
+    """Return a function that builds an HTTP check with these options for a given port."""
+    return lambda port: HttpCheck(url=f"http://127.0.0.1:{port}/", **named)  # type: ignore[arg-type]  # untyped, as if from YAML
 
 
 @pytest.mark.parametrize(
@@ -79,7 +82,7 @@ def asked(**named: object) -> Callable[[int], Check]:
     ],
 )
 def test_http(named: dict[str, object], answer: bytes, ok: bool, said: str) -> None:
-    """An answer holds or fails by its status and by what stands at the path, and says what was seen."""
+    """An HTTP check passes or fails by the status and the value at the JSON path, and reports what it saw."""
     result = checked(asked(**named), saying(answer))
     assert result.ok is ok, result
     assert result.detail.startswith(said)
@@ -101,7 +104,7 @@ def test_http(named: dict[str, object], answer: bytes, ok: bool, said: str) -> N
     ],
 )
 def test_the_number_at_a_path_is_told(answer: bytes, number: float | None) -> None:
-    """A number, also in quotes, is the check's value, whether the check holds or not; whatever else is there is none."""
+    """A number at the path, quoted or not, is the result's value even if the check fails. Anything else gives None."""
     assert checked(asked(path="n"), saying(http(answer))).value == number
     assert checked(asked(path="n", equals="other"), saying(http(answer))).value == number
 
@@ -126,25 +129,25 @@ async def _endless(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -
 
 
 def test_a_server_that_never_answers_fails_in_time() -> None:
-    """Silence is a failure with its limit, and not a wait."""
+    """A server that never responds fails the check, and the result names the timeout."""
     assert checked(asked(), _silent, within=Duration(50 * 10**6)) == CheckResult(False, "no response within 50ms")
 
 
 def test_an_endless_answer_is_cut(golden) -> None:
-    """A server that never stops talking does not fill our memory."""
+    """A server that never stops sending does not exhaust memory."""
     assert checked(asked(path="a"), _endless).detail == golden
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:1/", "http://[::bad/", "nonsense", "http://127.0.0.1:99999/"])
 def test_an_address_that_cannot_be_reached_fails(url: str) -> None:
-    """No address whatsoever raises."""
+    """An unreachable or malformed URL fails the check instead of raising."""
     result = checked(lambda port: HttpCheck(url=url), saying(b""))
     assert not result.ok
     assert result.detail
 
 
 def test_tcp() -> None:
-    """An open port holds; a closed one and what is no address fail with the cause."""
+    """An open port passes. A closed port or a malformed address fails with a reason."""
     assert checked(lambda port: TcpCheck(address=f"127.0.0.1:{port}"), _silent).ok
     for address in ("127.0.0.1:1", "127.0.0.1", "127.0.0.1:x", ":", "127.0.0.1:99999", "[::1]:1"):
         result = checked(lambda port, address=address: TcpCheck(address=address), _silent)  # type: ignore[misc]  # bound now
@@ -153,7 +156,7 @@ def test_tcp() -> None:
 
 
 def talking(answer: bytes, *, closes: bool) -> Serve:
-    """Greets, waits for a line, answers in two pieces, and then closes or goes on waiting."""
+    """Return a handler that greets, reads a line, responds in two chunks, and then closes or keeps waiting."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -184,7 +187,7 @@ def talking(answer: bytes, *, closes: bool) -> Serve:
     ],
 )
 def test_a_protocol_of_text(send: str | None, expect: str, answer: bytes, ok: bool, said: str) -> None:
-    """The expected text may come in pieces, after a greeting; an answer that ends without it is a no, at once."""
+    """The expected text may arrive in chunks after a greeting. A response that ends without it fails immediately."""
     result = checked(
         lambda port: TcpCheck(address=f"127.0.0.1:{port}", send=send, expect=expect), talking(answer, closes=send is not None)
     )
@@ -197,7 +200,7 @@ def test_a_protocol_of_text(send: str | None, expect: str, answer: bytes, ok: bo
     [(b"\x00\xffOK\x82", True), (b"\x00\xffOK", False), (rb"\x00\xffOK\x82", False)],
 )
 def test_a_protocol_of_bytes(answer: bytes, ok: bool) -> None:
-    """Any byte can be said and expected, and those of texts mean themselves, whatever letters they are of."""
+    """Hex escapes can send and match any byte, and all other characters stand for their own UTF-8 bytes."""
     heard = bytearray()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -205,7 +208,7 @@ def test_a_protocol_of_bytes(answer: bytes, ok: bool) -> None:
         writer.write(answer)
         writer.close()
 
-    binary = lambda port: TcpCheck(  # noqa: E731  # one of many like it
+    binary = lambda port: TcpCheck(  # noqa: E731  # a one-off check factory
         address=f"127.0.0.1:{port}", send=r"\x00\x7Fé\n\x80", expect=r"\x00\xffOK\x82", binary=True
     )
     assert checked(binary, serve).ok is ok
@@ -222,7 +225,7 @@ def test_a_protocol_of_bytes(answer: bytes, ok: bool) -> None:
     ],
 )
 def test_an_answer_is_over_where_the_document_says(expect: str, answer: bytes, ok: bool) -> None:
-    """What ends the answer decides at once, though the connection stays open; what comes later does not count."""
+    """The ``until`` text ends the response even though the connection stays open, and later data is ignored."""
     result = checked(
         lambda port: TcpCheck(address=f"127.0.0.1:{port}", send="x\n", expect=expect, until="+PONG"),
         talking(answer, closes=False),
@@ -232,8 +235,8 @@ def test_an_answer_is_over_where_the_document_says(expect: str, answer: bytes, o
 
 
 def test_an_answer_that_goes_on_without_the_text_fails_in_time() -> None:
-    """Who never closes the connection is waited for until the time-out, not longer."""
-    check = lambda port: TcpCheck(address=f"127.0.0.1:{port}", send="x\n", expect="yes")  # noqa: E731  # one of many like it
+    """If the server neither sends the text nor closes the connection, the check fails at the timeout."""
+    check = lambda port: TcpCheck(address=f"127.0.0.1:{port}", send="x\n", expect="yes")  # noqa: E731  # a one-off check factory
     result = checked(check, talking(b"no", closes=False), within=Duration(150 * 10**6))
     assert result == CheckResult(False, "no complete response within 150ms: 220 hello\r\nno")
 
@@ -248,14 +251,14 @@ def test_an_answer_that_goes_on_without_the_text_fails_in_time() -> None:
     ],
 )
 def test_commands(argv: tuple[str, ...], ok: bool, said: str) -> None:
-    """A program holds by its exit status; one that cannot be run fails."""
+    """A command check passes on exit code 0, and fails on any other code or if the program cannot be run."""
     result = checked(lambda port: CommandCheck(argv=argv), _silent, within=Duration(5 * 10**9))
     assert result.ok is ok
     assert result.detail.startswith(said)
 
 
 def test_a_command_that_hangs_is_ended_with_all_its_children() -> None:
-    """Its whole group is killed at the time-out, so that nothing is left behind."""
+    """On timeout, the command's whole process group is killed so that no process is left behind."""
     sleeper = "import subprocess, time; subprocess.Popen(['sleep', '61.5']); time.sleep(60)"
     result = checked(lambda port: CommandCheck(argv=(sys.executable, "-c", sleeper)), _silent, within=Duration(300 * 10**6))
     assert result == CheckResult(False, "no response within 300ms")
@@ -270,7 +273,7 @@ JSON = st.recursive(
 
 @given(JSON, st.text(max_size=12))
 def test_any_path_into_any_document_is_survived(document: object, path: str) -> None:
-    """A path finds something or nothing; it never raises."""
+    """Looking up any path in any JSON document returns a value or nothing, and never raises."""
     value_at(document, path)
 
 
@@ -285,7 +288,7 @@ def test_any_path_into_any_document_is_survived(document: object, path: str) -> 
     ids=["no body", "half a body", "no last chunk", "half a large body"],
 )
 def test_a_response_that_breaks_off_is_a_failure(answer: bytes, golden) -> None:
-    """A good status is not enough."""
+    """A response with a good status still fails if its body is incomplete."""
     result = checked(asked(), saying(answer), within=SECOND * 30)
     assert not result.ok
     assert result.detail == golden
@@ -309,14 +312,14 @@ def test_a_large_whole_response_succeeds() -> None:
     ids=["status", "value", "no key", "no JSON", "tcp", "command"],
 )
 def test_a_failed_check_says_what_it_received(check: Callable[[int], Check], answer: bytes) -> None:
-    """The member's own words are in the result."""
+    """The result of a failed check quotes the member's response or output."""
     result = checked(check, saying(answer), within=SECOND * 30)
     assert (result.ok, "warming-up" in result.detail) == (False, True), result.detail
 
 
 @pytest.mark.parametrize("kind", ["http", "tcp"])
 def test_a_slow_name_lookup_is_not_the_members_time(kind: str) -> None:
-    """The lookup takes longer than the timeout. Nothing listens on the name's first address."""
+    """The check passes although the lookup takes longer than the timeout and nothing listens on the first address."""
 
     class SlowResolver(asyncio.SelectorEventLoop):
         async def getaddrinfo(self, host: str, port: int, **options: int) -> list[tuple[object, ...]]:

@@ -1,4 +1,4 @@
-"""The file by which a clock is off: it adds up what was asked for, and is set right where nothing can be written any more."""
+"""Tests for the file that holds a member's clock offset: shifts add up, and a reset works on a full disk."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SECOND = 10**9
 
 
 def test_what_was_gained_stays_until_nothing_is_asked_for() -> None:
-    """A clock that ran fast for a while is ahead by what it gained; steps go with who asked for them."""
+    """A clock that ran fast stays ahead by what it gained, whereas a jump is removed together with its fault."""
     fast = ClockShift().with_conditions([MovedClock(gains=0.5)], 10 * SECOND)
     assert fast.at(14 * SECOND) == 2 * SECOND
     both = fast.with_conditions([MovedClock(gains=0.5), MovedClock(ahead=-60)], 14 * SECOND)
@@ -27,7 +27,7 @@ def test_what_was_gained_stays_until_nothing_is_asked_for() -> None:
 
 @pytest.mark.parametrize("fill", ["fill", "fill_with_files"])
 def test_a_clock_is_set_right_on_a_full_disk(tmp_path: Path, fill: str) -> None:
-    """An undo needs no room: neither for a byte nor for a file."""
+    """Resetting the clock needs neither a free block nor a free inode."""
     disk = small_disk(tmp_path / "disk")
     try:
         file = ClockFile(disk.seen / "notes")

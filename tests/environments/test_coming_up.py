@@ -1,4 +1,4 @@
-"""The order in which members and clients start, over members that get ready when a test says; in virtual time."""
+"""Tests for the order in which members and clients start, with scripted readiness in virtual time."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ def spec(name: str, *, client: bool = False, once: bool = False) -> MemberSpec:
 
 @dataclass
 class Mesh:
-    """Members that behave as told. ``ready``: when each one is, asked with who has been started, and who is done.
+    """Fake members with scripted behaviour.
 
-    ``needs``: a member that ends at once where that client is not there. ``started``: who was, and when.
+    ``ready`` takes a name and the names started so far, and returns the time at which that member is ready, or None. ``needs``
+    maps a member to a client without which it exits immediately. ``started`` records each start and its time.
     """
 
     ready: Callable[[str, frozenset[str]], float | None]
@@ -57,7 +58,7 @@ class Mesh:
         await asyncio.sleep(2)
 
     def come_up(self, *specs: MemberSpec) -> dict[str, int]:
-        """Who was started when, in whole seconds."""
+        """Start ``specs`` in order and return each one's start time in whole seconds."""
         steps = StartSteps(
             start=self.start,
             until_ready=self.until_ready,
@@ -69,26 +70,26 @@ class Mesh:
 
 
 def test_clients_start_when_the_members_are_ready() -> None:
-    """A client finds a mesh that answers."""
+    """Clients start only after all members are ready, so that they find a responsive mesh."""
     mesh = Mesh(ready=lambda name, _: 4 if name == "m-2" else 0)
     assert mesh.come_up(spec("m-1"), spec("m-2"), spec("load", client=True)) == {"m-1": 0, "m-2": 0, "load": 4}
 
 
 def test_members_that_need_a_client_get_it_after_a_third_of_their_time() -> None:
-    """A store, or what forms the cluster, starts although nobody is ready yet."""
+    """If members are not ready after a third of their timeout, clients start anyway, as members may depend on them."""
     mesh = Mesh(ready=lambda name, there: 0 if name == "store" or "store" in there else None)
     assert mesh.come_up(spec("m-1"), spec("store", client=True)) == {"m-1": 0, "store": 10}
 
 
 def test_what_ends_for_want_of_a_client_is_started_again_with_it() -> None:
-    """A member that does not wait for its store is given another try as soon as the store is there."""
+    """A member that exits because its store is missing is started again as soon as the store is up."""
     mesh = Mesh(ready=lambda *_: 0, needs={"m-1": "store"})
     mesh.come_up(spec("m-1"), spec("store", client=True))
     assert [name for name, _ in mesh.started] == ["m-1", "store", "m-1"]
 
 
 def test_after_a_client_that_ends_the_next_one_starts() -> None:
-    """What uses the cluster starts once it was formed, whatever comes first in time."""
+    """A client that uses the cluster starts only after the one-shot client that forms the cluster has finished."""
     mesh = Mesh(ready=lambda *_: 0)
     started = mesh.come_up(
         spec("m-1"), spec("store", client=True), spec("form", client=True, once=True), spec("l", client=True)
@@ -97,7 +98,7 @@ def test_after_a_client_that_ends_the_next_one_starts() -> None:
 
 
 def test_members_have_their_own_time_and_no_more(golden) -> None:
-    """The time in which clients were held back counts: who is never ready fails when the document says."""
+    """The time before the clients start counts, so a member that is never ready fails at the configured timeout."""
     mesh = Mesh(ready=lambda name, _: 0 if name == "load" else None)
     with pytest.raises(EnvironmentProblem) as raised:
         mesh.come_up(spec("m-1"), spec("load", client=True))
@@ -106,7 +107,7 @@ def test_members_have_their_own_time_and_no_more(golden) -> None:
 
 
 def test_a_broken_member_without_clients_fails_at_once(golden) -> None:
-    """There is nothing that could help it."""
+    """Without a client that could help, a member that exits is not started again."""
     mesh = Mesh(ready=lambda *_: 0, needs={"m-1": "nobody"})
     with pytest.raises(EnvironmentProblem) as raised:
         mesh.come_up(spec("m-1"))

@@ -1,4 +1,4 @@
-"""Control groups as files: where one may be made, in both versions of their tree, and how members enter and leave it."""
+"""Tests for cgroup v1 and v2 on fake trees: where a cgroup may be created, and how members enter and leave it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ MESH = "version: 1\nname: it\nkind: process\nmembers: {count: 1, name: 'node-${i
 
 
 def tree(tmp_path: Path, *, own: str, groups: tuple[str, ...] = (), enabled: str = "cpu io memory") -> CgroupTree:
-    """Version 2, in plain files; ``own``: the group that the tool is in."""
+    """Build a cgroup v2 tree from plain files. ``own`` is the cgroup that the tool runs in."""
     root = tmp_path / "cgroup"
     for folder in (root, *(root / name for name in groups)):
         folder.mkdir()
@@ -36,13 +36,13 @@ def tree(tmp_path: Path, *, own: str, groups: tuple[str, ...] = (), enabled: str
 
 
 class NoHands:
-    """Of a member that nobody may ask, operate or restart: a limit needs none of it."""
+    """A member access stub without any operations, since resource limits need none."""
 
     check = operate = connect = restart = None
 
 
 def member(tmp_path: Path) -> MemberContext:
-    """One with a process that nobody will look for."""
+    """Return the context of a member with one made-up process."""
     spec = MemberSpec(name="node-1", argv=("sleep",), env={}, folder="", log="", values={})
     process = MarkedProcess(pid=4711, started=1, state="S", member="node-1")
     notes = tmp_path / "notes"
@@ -52,7 +52,7 @@ def member(tmp_path: Path) -> MemberContext:
 
 
 def test_the_second_version_limits_and_lets_go(tmp_path: Path) -> None:
-    """The strictest limit is written, what was used is read, and undone the member is where it came from."""
+    """The strictest limit is written, usage is measured, and the revert moves the member back to its original cgroup."""
     groups, one = tree(tmp_path, own="/"), member(tmp_path)
     holder, folder = CpuLimitHandler(groups), groups.root / GROUP
     assert holder.unavailable_reason() == ""
@@ -73,7 +73,7 @@ def test_the_second_version_limits_and_lets_go(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("version", [1, 2])
 def test_memory_is_limited_beyond_what_is_there(tmp_path: Path, version: int) -> None:
-    """The process that was hit may have more than it has; one that is started in its place may have both together."""
+    """The running process may grow by the given amount, and a replacement may use that plus the original usage."""
     groups, one = tree(tmp_path, own="/"), member(tmp_path)
     if version == 1:
         (groups.root / "memory").mkdir()
@@ -102,7 +102,7 @@ def test_memory_is_limited_beyond_what_is_there(tmp_path: Path, version: int) ->
 
 
 def test_a_group_of_somebody_else_is_neither_divided_nor_left(tmp_path: Path, golden) -> None:
-    """A service manager's group is its own, until it gives it away; then members get theirs beside the tool's."""
+    """A service manager's cgroup is used only once it is delegated. Member cgroups are then created beside the tool's."""
     groups = tree(tmp_path, own="/ci.service/runner", groups=("ci.service", "ci.service/runner"))
     with pytest.raises(EnvironmentProblem) as raised:
         groups.locate("cpu")
@@ -120,13 +120,13 @@ def test_a_group_of_somebody_else_is_neither_divided_nor_left(tmp_path: Path, go
 
 
 def test_the_root_is_used_only_as_it_is(tmp_path: Path, golden) -> None:
-    """Controllers that nobody enabled there are not enabled for the whole machine."""
+    """A controller that is disabled in the root cgroup is not enabled, since that would affect the whole machine."""
     groups = tree(tmp_path, own="/", enabled="pids")
     assert CpuLimitHandler(groups).unavailable_reason() == golden
 
 
 def test_the_first_version_stays_within_the_own_group(tmp_path: Path) -> None:
-    """Each controller has a tree. Of a group that somebody else made, members are not taken out."""
+    """In v1 each controller has its own tree. Members are not moved out of a cgroup that another program created."""
     root, own = tmp_path / "cgroup", tmp_path / "own"
     for name in ("cpu", "memory/engine/7"):
         (root / name).mkdir(parents=True)

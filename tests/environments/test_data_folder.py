@@ -1,4 +1,4 @@
-"""The folder of members' data: whoever is killed while making or removing it leaves nothing that the next one cannot remove."""
+"""Tests for the members' data directory: it can always be removed after an interrupted creation or removal."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ while killed:
 
 
 def test_a_removal_that_was_killed_at_any_step_is_finished_by_the_next(tmp_path: Path) -> None:
-    """However little a killed process left of the folder, the next one knows it for what it is."""
+    """At whichever step a removal is killed, the next removal still recognises the directory and deletes it."""
     words = [sys.executable, "-P", "-c", KILLED_WHILE_REMOVING, str(tmp_path)]
     done = subprocess.run(words, capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == 0, done.stderr
@@ -57,7 +57,7 @@ def test_a_removal_that_was_killed_at_any_step_is_finished_by_the_next(tmp_path:
 
 @pytest.mark.parametrize("marked", [False, True], ids=["before its mark", "before the mark was written"])
 def test_a_folder_whose_making_was_killed_is_removed(tmp_path: Path, marked: bool) -> None:
-    """There is nothing of anybody's in it."""
+    """A directory whose creation was interrupted holds no data, so it is removed even without a valid marker."""
     data = tmp_path / "data"
     data.mkdir()
     if marked:
@@ -68,7 +68,7 @@ def test_a_folder_whose_making_was_killed_is_removed(tmp_path: Path, marked: boo
 
 @pytest.mark.parametrize("text", [None, "", "n", "mm"])
 def test_a_folder_of_another_is_left_as_it_is(tmp_path: Path, text: str | None, golden) -> None:
-    """Only the marker makes it ours, not the name of the folder; and one that is there already is not made."""
+    """Only the marker proves ownership, not the directory's name. Creating a directory that already exists fails."""
     data = tmp_path / "data"
     data.mkdir()
     (data / "precious").write_text("mine")
@@ -83,7 +83,7 @@ def test_a_folder_of_another_is_left_as_it_is(tmp_path: Path, text: str | None, 
 
 
 def test_links_are_removed_and_not_followed(tmp_path: Path) -> None:
-    """A link in the folder goes, what it names stays; a link in the folder's place is nobody's folder."""
+    """A symlink in the directory is removed and its target stays. A symlink in place of the directory is rejected."""
     data, other = tmp_path / "data", tmp_path / "other"
     create_data_folder(other, "m")
     create_data_folder(data, "m")
@@ -95,5 +95,5 @@ def test_links_are_removed_and_not_followed(tmp_path: Path) -> None:
 
 
 def test_a_folder_that_is_not_there_is_removed(tmp_path: Path) -> None:
-    """Removing twice is as good as once."""
+    """Removal is idempotent."""
     assert remove_data_folder(tmp_path / "data", "m") == ()

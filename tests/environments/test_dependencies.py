@@ -1,4 +1,4 @@
-"""Backing services as real processes: there before the members, referred to by them, hit by name, and no members."""
+"""Tests for dependencies as real processes: they start first, can be targeted by name and are not members."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ async def _log_is_kept(environment: ProcessEnvironment, kept: Path) -> None:
 def test_members_find_what_they_need(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, work: Callable[..., Awaitable[None]]
 ) -> None:
-    """Members that end without their store come up, because it was ready before; it is signalled and seen as they are."""
+    """Members that need their store come up because it is ready first. The store is signalled and observed like them."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     environment = ProcessEnvironment.prepare(
         tmp_path / "environment", described(MESH), environment_id="needy", marker=ulid(SystemClock()), overrides={}

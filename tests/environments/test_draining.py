@@ -1,4 +1,4 @@
-"""A member that is asked to drain before it ends: it is asked first, waited for, and not ended where it refuses."""
+"""Tests for draining before a stop: the member is asked to drain, awaited, and left running if it rejects that."""
 
 from __future__ import annotations
 
@@ -64,11 +64,11 @@ def words_of(environment: ProcessEnvironment, member: str) -> str:
 
 
 def test_a_member_is_drained_before_it_ends_where_that_is_asked_for(run: Run) -> None:  # noqa: F811  # the fixture
-    """With ``drain`` it ends only once it says that it is drained; without, it is only asked to end."""
+    """With ``drain``, the member is stopped only after it reports that it has drained. Otherwise it is just stopped."""
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Stop("node-1", drain=True))
-        await environment.pull(Stop("node-1", drain=True))  # it is down: nobody is asked
+        await environment.pull(Stop("node-1", drain=True))  # already down, so no drain request is sent
         await environment.pull(Stop("node-2"))
         assert words_of(environment, "node-1") == "ended drained\n"
         assert words_of(environment, "node-2") == "ended as it was\n"
@@ -78,7 +78,7 @@ def test_a_member_is_drained_before_it_ends_where_that_is_asked_for(run: Run) ->
 
 
 def test_a_member_that_refuses_to_drain_is_not_ended(run: Run) -> None:  # noqa: F811  # the fixture
-    """The lever says what the member answered, and leaves it running."""
+    """The action fails with the member's response and leaves the member running."""
 
     async def work(environment: ProcessEnvironment) -> None:
         with pytest.raises(EnvironmentProblem, match="node-1 rejected the request to drain: status 409"):
@@ -89,7 +89,7 @@ def test_a_member_that_refuses_to_drain_is_not_ended(run: Run) -> None:  # noqa:
 
 
 def test_a_member_that_is_never_drained_is_told_with_what_it_says(golden) -> None:
-    """After the time that the document gives, the problem names the last answer."""
+    """If the member has not drained within the configured time, the error quotes its last response."""
     checks = (HttpCheck(url="drain"), HttpCheck(url="state"))
 
     async def ask(member: str, check: Check, within: Duration) -> CheckResult:

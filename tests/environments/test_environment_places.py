@@ -1,4 +1,4 @@
-"""What environments keep on disk and how their texts are filled: templates, state folders, registry, ports, logs."""
+"""Tests for environment templates, state directories, the registry, port allocation and log collection."""
 
 from __future__ import annotations
 
@@ -49,12 +49,12 @@ logs: [data/extra.log]
 
 
 def test_templates_are_filled() -> None:
-    """Every ``${name}`` is replaced, and a value is not read as a template again."""
+    """Every ``${name}`` is replaced, and the substituted values are not rendered again."""
     assert render("a ${x}-${ y } $z {w}", {"x": "${y}", "y": "2"}) == "a ${y}-2 $z {w}"
 
 
 def test_an_unknown_template_is_an_error_with_the_nearest_name() -> None:
-    """A misspelt template never becomes an empty text."""
+    """A misspelt template raises an error that suggests the nearest name, and never renders as an empty string."""
     with pytest.raises(EnvironmentProblem, match=r"unknown template \$\{member.hots\}") as told:
         render("http://${member.hots}/", {"member.host": "h", "var.x": "1"})
     assert "member.host" in told.value.hint
@@ -62,13 +62,13 @@ def test_an_unknown_template_is_an_error_with_the_nearest_name() -> None:
 
 @given(st.text(alphabet=string.ascii_letters + string.digits + " ./:${}", max_size=30))
 def test_rendering_survives_any_text(text: str) -> None:
-    """Any text is either filled or refused by name."""
+    """Any text is either rendered or rejected with an ``EnvironmentProblem``."""
     with contextlib.suppress(EnvironmentProblem):
         render(text, {"a": "1"})
 
 
 def test_every_text_of_a_check_is_filled() -> None:
-    """Address, body, headers and argument lists are filled alike."""
+    """Templates are rendered in addresses, bodies, headers and argument lists alike."""
     values = {"h": "host", "p": "80"}
     http = render_check(HttpCheck(url="http://${h}:${p}/", body="${h}", headers={"X": "${p}"}, path="a", equals="${h}"), values)
     assert http == HttpCheck(url="http://host:80/", body="host", headers={"X": "80"}, path="a", equals="host")
@@ -80,7 +80,7 @@ def test_every_text_of_a_check_is_filled() -> None:
 
 
 def test_members_are_resolved(tmp_path: Path) -> None:
-    """Each member has its own ports, folder and number, and all know the same text about all."""
+    """Each member gets its own ports, directory and index, and all members share the same ``joined`` text."""
     members = resolve_members(
         described(LAB), marker="M", overrides={"extra": "more"}, data=str(tmp_path), environ={"PATH": "/bin", "TOKEN": "s3cret"}
     )
@@ -96,7 +96,7 @@ def test_members_are_resolved(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("network", ["", "network: isolated\n"])
 def test_members_are_told_where_clients_are(tmp_path: Path, network: str) -> None:
-    """Before anybody starts, a client's address is known to members, to texts about all of them, and to other clients."""
+    """Before anything starts, a client's address is available to members, ``joined`` texts and other clients."""
     place = "${client.store.host}:${client.store.port.sql}"
     text = f"""version: 1
 name: lab
@@ -119,7 +119,7 @@ clients:
 
 
 def test_an_unknown_variable_is_refused(golden) -> None:
-    """``--var`` for a name that the environment does not have says which it has."""
+    """An unknown ``--var`` name is rejected with a hint that names the environment's variables."""
     with pytest.raises(UsageError) as told:
         merged_vars(described(LAB), {"extr": "1"})
     assert str(told.value) == golden
@@ -127,7 +127,7 @@ def test_an_unknown_variable_is_refused(golden) -> None:
 
 
 def test_ports_are_different_and_can_be_bound(golden) -> None:
-    """Ports drawn at once never meet."""
+    """Ports that are allocated together are all different, and requesting too many is an error."""
     ports = free_ports(60)
     assert len(set(ports)) == 60
     with pytest.raises(EnvironmentProblem) as raised:
@@ -159,7 +159,7 @@ def state_in(folder: Path) -> EnvironmentState:
 
 
 def test_a_state_is_read_as_it_was_saved(tmp_path: Path) -> None:
-    """What starts a member again is kept whole, and there is nothing where nothing was saved."""
+    """A saved state loads back unchanged from a private directory, and a missing state loads as None."""
     assert load_state(tmp_path / "none") is None
     save_state(tmp_path / "lab", state_in(tmp_path))
     assert load_state(tmp_path / "lab") == state_in(tmp_path)
@@ -169,7 +169,7 @@ def test_a_state_is_read_as_it_was_saved(tmp_path: Path) -> None:
 @pytest.mark.parametrize("mode", [0o620, 0o602, 0o666])
 @pytest.mark.parametrize("which", ["folder", "file"])
 def test_a_state_that_others_could_have_written_is_refused(tmp_path: Path, mode: int, which: str, golden) -> None:
-    """A folder or a file that others may write could make us start anything: it is not acted upon."""
+    """A state file or directory that others can write is rejected, since it could make the tool run any command."""
     save_state(tmp_path / "lab", state_in(tmp_path))
     place = tmp_path / "lab" / env_state.STATE if which == "file" else tmp_path / "lab"
     place.chmod(mode | (0o700 if which == "folder" else 0))
@@ -180,7 +180,7 @@ def test_a_state_that_others_could_have_written_is_refused(tmp_path: Path, mode:
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root can give a file away")
 def test_a_state_of_another_user_is_refused(tmp_path: Path) -> None:
-    """What belongs to another user is not acted upon, whatever it says."""
+    """A state file that belongs to another user is rejected regardless of its content."""
     save_state(tmp_path / "lab", state_in(tmp_path))
     os.chown(tmp_path / "lab" / env_state.STATE, 12345, 12345)
     with pytest.raises(EnvironmentProblem, match="owner 12345"):
@@ -189,7 +189,7 @@ def test_a_state_of_another_user_is_refused(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("which", ["folder", "file"])
 def test_a_state_behind_a_link_is_refused(tmp_path: Path, which: str) -> None:
-    """A link could lead to what another user wrote."""
+    """A symlinked state is rejected because the link could point to a file that another user wrote."""
     save_state(tmp_path / "real", state_in(tmp_path))
     if which == "folder":
         (tmp_path / "lab").symlink_to(tmp_path / "real")
@@ -202,7 +202,7 @@ def test_a_state_behind_a_link_is_refused(tmp_path: Path, which: str) -> None:
 
 @pytest.mark.parametrize("data", [b"", b"{", b"[]", b'{"schema": 1}', b"\xff"])
 def test_a_damaged_state_is_said(tmp_path: Path, data: bytes, golden) -> None:
-    """A state that cannot be read is named as such; nothing is guessed."""
+    """An unreadable state raises an error, and its content is not guessed."""
     save_state(tmp_path / "lab", state_in(tmp_path))
     (tmp_path / "lab" / env_state.STATE).write_bytes(data)
     with pytest.raises(EnvironmentProblem) as raised:
@@ -211,7 +211,7 @@ def test_a_damaged_state_is_said(tmp_path: Path, data: bytes, golden) -> None:
 
 
 def test_a_lease_is_held_by_one(tmp_path: Path, golden) -> None:
-    """A held environment is refused with who holds it and what to do; once let go it can be taken."""
+    """Taking a held lease fails with the holder's name and a hint. The lease can be taken once it is released."""
     held = take_lease(tmp_path / "lab", holder="run 7")
     with pytest.raises(EnvironmentBusy) as told:
         take_lease(tmp_path / "lab", holder="run 8")
@@ -222,7 +222,7 @@ def test_a_lease_is_held_by_one(tmp_path: Path, golden) -> None:
 
 
 def test_quarantine_is_kept_and_lifted(tmp_path: Path, golden) -> None:
-    """A dirty environment says why until it is lifted; a quarantine that cannot be read is one all the same."""
+    """A dirty environment keeps its reason until the quarantine is lifted. An unreadable quarantine file still counts."""
     why = Quarantine(run="/out/run", differences=("node-1 is down",))
     save_quarantine(tmp_path / "lab", why)
     assert load_quarantine(tmp_path / "lab") == why
@@ -237,14 +237,14 @@ def test_quarantine_is_kept_and_lifted(tmp_path: Path, golden) -> None:
 
 @pytest.mark.parametrize("name", ["", "..", "a/b", "Lab", "-x", "x" * 65, "a b", "/etc", "a\0b"])
 def test_an_id_is_never_a_path(name: str, golden) -> None:
-    """What could lead out of the state folder is no environment id."""
+    """A name that is malformed or could lead out of the state directory is not a valid environment id."""
     with pytest.raises(UsageError) as raised:
         environment_folder(name)
     assert str(raised.value) == golden
 
 
 def test_the_registry_lists_what_is_known(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Environments are listed in order; files, strange names, and folders that were only locked are not."""
+    """Environments are listed in order, without plain files, invalid names or directories that only hold a lock."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path))
     assert list_environment_ids() == ()
     for name in ("lab-2", "lab-1", "Strange"):
@@ -257,6 +257,7 @@ def test_the_registry_lists_what_is_known(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 def logs_of(tmp_path: Path, *logs: str) -> list[LogCollected | ProblemNoted]:
+    """Create member logs and symlinks that lead outside, then collect ``logs`` and return the events."""
     state = state_in(tmp_path)
     state = msgspec.structs.replace(state, description=msgspec.structs.replace(state.description, logs=logs))
     for member in state.members:
@@ -269,7 +270,7 @@ def logs_of(tmp_path: Path, *logs: str) -> list[LogCollected | ProblemNoted]:
 
 
 def test_logs_are_kept(tmp_path: Path) -> None:
-    """Each member's output and extra logs are copied below its name; one that is not there is no problem."""
+    """Each member's logs are copied to a directory with its name, and a missing extra log is not an error."""
     facts = logs_of(tmp_path, "data/extra.log")
     assert [fact.path for fact in facts if isinstance(fact, LogCollected)] == [
         "logs/node-1/node-1.log",
@@ -280,7 +281,7 @@ def test_logs_are_kept(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("escape", ["../../outside.log", "link.log", "up/outside.log", "{outside}"])
 def test_trap_28_logs_that_escape_are_refused(tmp_path: Path, escape: str) -> None:
-    """A log that leads out of its member's folder, by ``..``, a link or an absolute path, is refused and said."""
+    """A log path that leaves the member's directory via ``..``, a symlink or an absolute path is skipped and reported."""
     escape = escape.replace("{outside}", str(tmp_path / "outside.log"))
     facts = logs_of(tmp_path, escape)
     refused = [fact for fact in facts if isinstance(fact, ProblemNoted)]
@@ -291,7 +292,7 @@ def test_trap_28_logs_that_escape_are_refused(tmp_path: Path, escape: str) -> No
 
 
 def test_long_logs_are_cut_to_their_end(tmp_path: Path) -> None:
-    """Of a log that is too long the end is kept, and that it was cut is said."""
+    """Only the end of an oversized log is kept, and the event marks it as truncated."""
     state = state_in(tmp_path)
     Path(state.members[0].folder).mkdir(parents=True)
     Path(state.members[0].log).write_bytes(b"x" * (6 * 2**20) + b"the end")

@@ -1,4 +1,4 @@
-"""Questions to a simulated mesh take the short way; what is said there is what the whole HTTP stack brings."""
+"""Tests that the fast path for requests to a simulated mesh behaves like the full HTTP stack."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Said = tuple[int, dict[str, str], bytes]
 
 @pytest.mark.parametrize("path", ["/metrics", "/health", "/v3/maintenance/status", "/v3/kv/put", "/elsewhere"])
 def test_the_short_way_brings_what_http_brings(path: str) -> None:
-    """Status, headers and content are the same, twice in a row too, whichever way is asked first."""
+    """Both paths return the same status, headers and body, in either order and on repeated requests."""
     loop = VirtualTimeLoop()
     environment = SimulatedEnvironment(described(ENVIRONMENT), VirtualClock(loop), marker="m")
     url = f"http://node-1:2379{path}"
@@ -41,7 +41,7 @@ def test_the_short_way_brings_what_http_brings(path: str) -> None:
 
 
 def test_a_member_that_is_down_refuses_either_way() -> None:
-    """Who asks hears the same error."""
+    """A request to a member that is down raises the same connection error on both paths."""
     loop = VirtualTimeLoop()
     environment = SimulatedEnvironment(described(ENVIRONMENT), VirtualClock(loop), marker="m")
 

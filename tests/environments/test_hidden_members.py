@@ -1,4 +1,4 @@
-"""Members that forbid to be looked into, as setuid programs do: never taken for down, never left behind unsaid."""
+"""Tests for members that cannot be inspected, like setuid programs: never reported as down or silently left running."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ ready: {{tcp: {{address: "${{member.host}}:${{member.port.main}}"}}, within: 10s
 """
 _VERSION_3 = 0x20080522
 _LOOKS_INTO_ALL = 1 << 19 | 1 << 21 | 1 << 38
-"""CAP_SYS_PTRACE, CAP_SYS_ADMIN and CAP_PERFMON: by any of these, processes can be looked into that forbid it."""
+"""CAP_SYS_PTRACE, CAP_SYS_ADMIN and CAP_PERFMON, each of which allows inspecting non-dumpable processes."""
 
 _GET_SECUREBITS, _SET_SECUREBITS, _NO_ROOT = 27, 28, 1
 
@@ -47,7 +47,7 @@ class _Set(ctypes.Structure):
 
 
 def _change_effective(change: Callable[[int], int]) -> int:
-    """Change this thread's effective capabilities; give what they were."""
+    """Change this thread's effective capabilities and return the previous ones."""
     libc, header, halves = ctypes.CDLL(None, use_errno=True), _Header(_VERSION_3, 0), (_Set * 2)()
     assert libc.capget(ctypes.byref(header), halves) == 0
     before = int(halves[0].effective) | int(halves[1].effective) << 32
@@ -58,7 +58,7 @@ def _change_effective(change: Callable[[int], int]) -> int:
 
 @pytest.fixture(autouse=True)
 def as_an_ordinary_user() -> Iterator[None]:
-    """Root may look into everything; without these capabilities it may as little as anybody. What it starts has none at all."""
+    """Drop the capabilities that let root inspect any process. Child processes get no capabilities at all."""
     libc = ctypes.CDLL(None, use_errno=True)
     securebits = libc.prctl(_GET_SECUREBITS, 0, 0, 0, 0)
     if os.geteuid() == 0:
@@ -81,7 +81,7 @@ Work = Callable[[ProcessEnvironment], Awaitable[None]]
 
 @pytest.fixture
 def hidden(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[Work], None]:
-    """Two members, of which node-2 is started anew and then forbids to be looked into; all is taken down afterwards."""
+    """Return a function that deploys two members, restarts node-2 as uninspectable, runs ``work`` and tears down."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def execute(work: Work) -> None:
@@ -109,7 +109,7 @@ def pid_of(environment: ProcessEnvironment, member: str) -> int:
 
 
 def test_a_member_that_may_not_be_looked_into_is_not_down(hidden: Callable[[Work], None]) -> None:
-    """Its marker cannot be read, and yet it runs: that is a problem which names it, and no state."""
+    """If a running member's marker cannot be read, observation raises an error that names the member."""
 
     async def work(environment: ProcessEnvironment) -> None:
         assert {one.member for one in marked_processes.find_marked(environment.marker)} == {"node-1"}
@@ -123,7 +123,7 @@ def test_a_member_that_may_not_be_looked_into_is_not_down(hidden: Callable[[Work
 
 @pytest.mark.parametrize("call", [Kill("node-2"), Pause("node-2"), Start("node-2")])
 def test_no_lever_succeeds_on_what_may_not_be_looked_into(hidden: Callable[[Work], None], call: LeverCall) -> None:
-    """A kill that hit nobody is no kill, and a start would be a second process: each is refused."""
+    """Every action is rejected, since a kill would hit no process and a start would create a second one."""
 
     async def work(environment: ProcessEnvironment) -> None:
         before = pid_of(environment, "node-2")
@@ -136,7 +136,7 @@ def test_no_lever_succeeds_on_what_may_not_be_looked_into(hidden: Callable[[Work
 
 
 def test_another_process_finds_it_too(hidden: Callable[[Work], None]) -> None:
-    """Watchdog and `recover` have no children: they know it by its arguments, do not take it for down, and end it."""
+    """The watchdog and ``recover`` are not the member's parent, so they recognise it by its arguments and kill it."""
 
     async def work(environment: ProcessEnvironment) -> None:
         other = ProcessEnvironment.from_state(environment.state)
@@ -152,7 +152,7 @@ def test_another_process_finds_it_too(hidden: Callable[[Work], None]) -> None:
 
 
 def test_a_mesh_that_forbids_it_from_the_start_is_not_deployed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What could neither be observed nor found again is refused before there is any fault, and ended."""
+    """Members that cannot be observed or found again are rejected before any fault, and are killed on teardown."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     text = MESH.replace("${member.dir}/../forbid-${member.name}", "/")
     environment = ProcessEnvironment.prepare(
@@ -171,7 +171,7 @@ def test_a_mesh_that_forbids_it_from_the_start_is_not_deployed(tmp_path: Path, m
 
 
 def test_a_member_that_ended_is_down(hidden: Callable[[Work], None]) -> None:
-    """Hidden or not: once it has ended, it is down and nothing else."""
+    """Once an uninspectable member has exited, it is simply reported as down."""
 
     async def work(environment: ProcessEnvironment) -> None:
         os.kill(pid_of(environment, "node-2"), 9)

@@ -1,4 +1,4 @@
-"""Paths into JSON answers, as HTTP checks and membership lists use them."""
+"""Tests for paths into JSON responses, as used by HTTP checks and membership lists."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The ready-made levers: who is killed under a process manager stays down until it is started again."""
+"""Tests for the built-in systemd and supervisord actions: a killed member stays down until it is started."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from meshkit_chaos.slo import Duration
 
 CALLS = (Kill("a"), Start("a"), Pause("a"), Resume("a"), Stop("a"), Start("a"))
 SEEN = [(False, False), (True, False), (True, True), (True, False), (False, False), (True, False)]
-"""Up and paused, after each of the calls."""
+"""The expected ``(up, paused)`` state after each of ``CALLS``."""
 SUPERVISORD = """[supervisord]
 nodaemon = true
 logfile = NONE
@@ -47,7 +47,7 @@ def managed(folder: Path, manager: str) -> AttachedEnvironment:
 
 
 def seen_after(environment: AttachedEnvironment, calls: tuple[LeverCall, ...], *, pause: float = 0) -> list[MemberState]:
-    """How the member is after each call, and after as long as a manager needs to start it again."""
+    """Run each action, wait ``pause`` seconds for a possible automatic restart, and collect the member's state."""
 
     async def pull() -> list[MemberState]:
         states = []
@@ -67,7 +67,7 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_unit_that_is_killed_is_not_restarted(tmp_path: Path, state: None, monkeypatch: pytest.MonkeyPatch) -> None:
-    """systemd is told to stop what was killed, and to forget that it failed before it starts it: as often as one likes."""
+    """A killed unit is also stopped, and ``reset-failed`` precedes each start, so the cycle can be repeated freely."""
     shutil.copy(Path(__file__).with_name("systemctl_fake.py"), tmp_path / "fake.py")
     program = tmp_path / "systemctl"
     program.write_text(f'#!/bin/sh\nexec {sys.executable} -I -S {tmp_path}/fake.py "$@"\n')
@@ -95,14 +95,14 @@ def supervisord(tmp_path: Path) -> Iterator[Path]:
 
 @pytest.mark.slow
 def test_a_program_that_is_killed_is_not_restarted(supervisord: Path, state: None) -> None:
-    """supervisord would start it again within the second; told to stop it first, it does not."""
+    """supervisord would restart a killed program within a second, but does not when it is asked to stop it first."""
     states = seen_after(managed(supervisord, f"{{supervisor: 'unix://{supervisord}/sock'}}"), CALLS, pause=1.2)
     assert [(one.up, one.paused) for one in states] == SEEN
 
 
 @pytest.mark.slow
 def test_a_supervisord_that_does_not_answer_is_no_state(tmp_path: Path, state: None) -> None:
-    """Who cannot be asked says nothing of a member: neither that it is up nor that it is down."""
+    """If supervisord does not respond, the member is reported neither as up nor as down."""
     environment = managed(tmp_path, f"{{supervisor: 'unix://{tmp_path}/none'}}")
     with pytest.raises(Exception, match="supervisord does not respond"):
         seen_after(environment, (Kill("a"),))

@@ -1,4 +1,4 @@
-"""Joining and leaving through a mesh's own list: whoever is up is asked, and what is refused is asked for again."""
+"""Tests for adding and removing members through a mesh's API: any live member is queried, and rejections are retried."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ NAMES = ("node-1", "node-10", "node-2")
 
 @dataclass
 class Book(httpx2.AsyncBaseTransport):
-    """A mesh that keeps its list under numbers, refuses the first ``refusals`` changes, and whose ``silent`` never answer."""
+    """A membership API with numeric ids. It rejects the first ``refusals`` changes, and ``silent`` members hang."""
 
     entries: dict[str, int] = field(default_factory=lambda: {f"{name}:1": number for number, name in enumerate(NAMES)})
     refusals: int = 0
@@ -69,7 +69,7 @@ def virtually(work: Coroutine[Any, Any, Any]) -> Any:
 
 
 def test_the_one_that_is_named_leaves_and_no_other() -> None:
-    """Names that contain each other are told apart, and the number to remove is read from the list."""
+    """``node-1`` is not confused with ``node-10``, and the id to remove is read from the membership list."""
     book = Book()
     virtually(roster(book, "node-2").remove("node-1"))
     assert book.changes == ["node-2/remove 0"]
@@ -78,28 +78,28 @@ def test_the_one_that_is_named_leaves_and_no_other() -> None:
 
 @pytest.mark.parametrize("change", [lambda of: of.add("node-1"), lambda of: of.remove("node-3")], ids=["add", "remove"])
 def test_what_is_so_already_is_not_asked_for(change: Callable[[MembershipClient], Coroutine[Any, Any, None]]) -> None:
-    """A join of one that is in, and a leave of one that is out, change nothing."""
+    """Adding a listed member or removing an unlisted one changes nothing."""
     book = Book()
     virtually(change(roster(book, "node-2")))
     assert book.changes == []
 
 
 def test_a_refusal_is_asked_again_until_the_mesh_agrees() -> None:
-    """A mesh that is not ready for a change yet gets it once it is."""
+    """A change is retried until the mesh is ready to accept it."""
     book = Book(refusals=5)
     virtually(roster(book, "node-2").remove("node-1"))
     assert len(book.changes) == 6
 
 
 def test_a_mesh_that_never_agrees_is_a_problem_with_its_own_words(golden) -> None:
-    """When the time is over, what the mesh said last is told."""
+    """If the mesh rejects a change until the timeout, the error quotes its last response."""
     with pytest.raises(EnvironmentProblem) as raised:
         virtually(roster(Book(refusals=10**6), "node-2").remove("node-1"))
     assert str(raised.value) == golden
 
 
 def test_one_that_answers_is_enough() -> None:
-    """A member that is silent holds nobody up."""
+    """An unresponsive member does not block the change."""
     book = Book(silent={"node-1"})
     virtually(roster(book, "node-1", "node-2").remove("node-10"))
     assert "node-10:1" not in book.entries
@@ -107,12 +107,12 @@ def test_one_that_answers_is_enough() -> None:
 
 @pytest.mark.parametrize("answer", ["", "null", "[]", '{"all": {}}', '{"other": []}'])
 def test_an_answer_without_a_list_says_nothing_of_anybody(answer: str) -> None:
-    """What cannot be read is unknown, never out: nobody would notice that a member is still there."""
+    """An unreadable response means unknown and never out, which would hide a member that is still listed."""
     assert set(virtually(roster(Book(answer=answer), "node-2").membership()).values()) == {"unknown"}
 
 
 def test_nobody_up_is_unknown_and_no_change_comes_of_it(golden) -> None:
-    """Where nobody can be asked, membership is not to be told, and a leave is an error."""
+    """With no member to query, membership is unknown, and removing or looking up a member is an error."""
     assert set(virtually(roster(Book()).membership()).values()) == {"unknown"}
     with pytest.raises(EnvironmentProblem) as raised:
         virtually(roster(Book()).remove("node-1"))
@@ -123,7 +123,7 @@ def test_nobody_up_is_unknown_and_no_change_comes_of_it(golden) -> None:
 
 
 def test_members_are_told_in_or_out() -> None:
-    """Each member of the environment is one or the other."""
+    """Each member of the environment is reported as either in or out of the list."""
     book = Book()
     del book.entries["node-10:1"]
     assert virtually(roster(book, "node-2").membership()) == {"node-1": "in", "node-10": "out", "node-2": "in"}

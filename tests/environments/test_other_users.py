@@ -1,4 +1,4 @@
-"""Members that run as another user: with its groups and home, in a folder of its own, and in our hands as any other."""
+"""Tests for members that run as another user: their groups, home, own directory and actions."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ as_root = pytest.mark.skipif(bool(user_switch_unavailable_reason()), reason=f"ne
 
 
 def deployed(tmp_path: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
-    """Deploy, do something, and take down, whatever happens; nothing is left."""
+    """Deploy the environment, run ``work``, always tear down, and check that nothing is left."""
     environment = ProcessEnvironment.prepare(
         tmp_path / "environment", described(text), environment_id="servers", marker=ulid(SystemClock()), overrides={}
     )
@@ -69,25 +69,25 @@ def deployed(tmp_path: Path, work: Callable[[ProcessEnvironment], Awaitable[T]],
 @as_root
 @pytest.mark.skipif(bool(disks_unavailable_reason()), reason="needs disks of their own")
 def test_a_disk_of_its_own_is_the_users(tmp_path: Path) -> None:
-    """The way there is open to the user, and the log beside it is kept."""
+    """The directory on a member's or dependency's own disk belongs to the configured user."""
 
     async def work(environment: ProcessEnvironment) -> set[str]:
         specs = {spec.name: spec for spec in environment.state.members}
         assert specs["store"].disk
-        return {Path(specs[name].folder).owner() for name in ("node-1", "store")}  # noqa: ASYNC240  # two looks
+        return {Path(specs[name].folder).owner() for name in ("node-1", "store")}  # noqa: ASYNC240  # two quick stat calls
 
     assert deployed(tmp_path, work, f"{SERVERS}disk: 16mb\n") == {USER}
 
 
 def owner_of(environment: ProcessEnvironment, member: str) -> str:
-    """The user as whom its main process runs."""
+    """Return the user that the member's main process runs as."""
     (pid,) = {process.pid for process in marked_processes.find_marked(environment.marker) if process.member == member}
     return pwd.getpwuid(Path(f"/proc/{pid}").stat().st_uid).pw_name
 
 
 @as_root
 def test_who_runs_as_another_user_is_at_home_there(tmp_path: Path) -> None:
-    """Its ids, groups, home and files are the user's, and what it writes can be looked at and removed."""
+    """The member has the user's ids, groups and home. The user owns its files, which the tool can read and remove."""
 
     async def work(environment: ProcessEnvironment) -> None:
         users = {name: owner_of(environment, name) for name in ("node-1", "node-2", "store", "load")}
@@ -108,7 +108,7 @@ def test_who_runs_as_another_user_is_at_home_there(tmp_path: Path) -> None:
 
 @as_root
 def test_its_levers_are_the_same(tmp_path: Path) -> None:
-    """It is frozen, stopped, killed and started again, as the same user, with its data."""
+    """A process of another user can be paused, stopped, killed and restarted as that same user."""
 
     async def work(environment: ProcessEnvironment) -> None:
         for call, up, paused in (
@@ -123,7 +123,7 @@ def test_its_levers_are_the_same(tmp_path: Path) -> None:
             after = (await environment.observe())["store"]
             assert (after.up, after.paused) == (up, paused), call
         while after.binary_digest != SLEEP:
-            await asyncio.sleep(0.01)  # the shell is about to become what it starts
+            await asyncio.sleep(0.01)  # the shell has not yet exec'd the program
             after = (await environment.observe())["store"]
         assert owner_of(environment, "store") == USER
 
@@ -136,7 +136,7 @@ async def _nothing(environment: ProcessEnvironment) -> None:
 
 @as_root
 def test_an_unknown_user_is_refused(tmp_path: Path, golden) -> None:
-    """Before anything is started, by name."""
+    """An unknown user is rejected by name before anything is started."""
     with pytest.raises(CannotRun) as raised:
         deployed(tmp_path, _nothing, SERVERS.replace(f"user: {USER}", "user: nobody-of-that-name"))
     assert str(raised.value) == golden
@@ -144,7 +144,7 @@ def test_an_unknown_user_is_refused(tmp_path: Path, golden) -> None:
 
 @as_root
 def test_who_lacks_a_server_is_told_what_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """The program comes first, and where that is a shell, the package that brings the user."""
+    """A missing program is reported first. If the program is a shell, the hint names the package that adds the user."""
 
     def none(name: str) -> pwd.struct_passwd:
         raise KeyError(name)
@@ -162,7 +162,7 @@ def test_who_lacks_a_server_is_told_what_to_install(tmp_path: Path, monkeypatch:
 
 
 def test_nobody_but_root_starts_others_as_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """The reason is told, and the command that would do."""
+    """The error gives the reason, and the hint gives a command that would work."""
     monkeypatch.setattr("os.geteuid", lambda: 4321)
     with pytest.raises(CannotRun) as refused:
         deployed(tmp_path, _nothing)
@@ -171,7 +171,7 @@ def test_nobody_but_root_starts_others_as_root(tmp_path: Path, monkeypatch: pyte
 
 
 def test_who_is_not_root_starts_everybody_as_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The name is for servers that refuse root, so that it need not even be there for others."""
+    """``user`` is for servers that will not run as root, so for other callers it is ignored and need not exist."""
     monkeypatch.setattr("os.geteuid", lambda: 4321)
 
     async def work(environment: ProcessEnvironment) -> set[str]:
@@ -183,7 +183,7 @@ def test_who_is_not_root_starts_everybody_as_itself(tmp_path: Path, monkeypatch:
 
 @as_root
 def test_a_program_that_the_user_may_not_run_is_named(tmp_path: Path) -> None:
-    """With the folder that it may not enter, and what to do."""
+    """If the user cannot run the program, the hint names the directory that the user cannot enter."""
     program = tmp_path / "program"
     program.write_text("#!/bin/sh\nexec sleep 300\n", encoding="utf-8")
     program.chmod(0o755)
@@ -199,7 +199,7 @@ def test_a_program_that_the_user_may_not_run_is_named(tmp_path: Path) -> None:
 
 @as_root
 def test_a_folder_that_the_user_may_not_enter_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is named."""
+    """Deployment fails if the user cannot enter the temporary directory."""
     closed = tmp_path / "closed"
     closed.mkdir(mode=0o700)
     monkeypatch.setattr("tempfile.tempdir", str(closed))
@@ -210,7 +210,7 @@ def test_a_folder_that_the_user_may_not_enter_is_refused(tmp_path: Path, monkeyp
 @as_root
 @pytest.mark.skipif(bool(condition_unavailable_reason("move-clock")), reason="libfaketime is not installed")
 def test_who_runs_as_another_user_has_a_clock_of_its_own_too(tmp_path: Path) -> None:
-    """Its processes can read how far it is off, and nothing of what they share is left."""
+    """The user's processes can read the clock offset, and no shared memory of theirs is left behind."""
     telling = 'command: [sh, -c, "while date +%s > next; do mv next told; sleep 0.02; done"]'
     text = f"version: 1\nname: clocks\nkind: process\nclock: wall\nuser: {USER}\nmembers: [node-1]\n{telling}\n"
     condition = MovedClock(ahead=-86400)
@@ -226,7 +226,7 @@ def test_who_runs_as_another_user_has_a_clock_of_its_own_too(tmp_path: Path) -> 
 
 
 def behind(told: Path) -> int:
-    """Seconds by which what it tells is behind the machine's clock, once that is not what it told before."""
+    """Wait until the time in the file ``told`` lags the machine's clock by about a day, and return the lag in seconds."""
     while (seconds := SystemClock().wall_ns() // 10**9 - int(told.read_text(encoding="ascii"))) < 80_000:
         time.sleep(0.01)
     return seconds

@@ -1,4 +1,4 @@
-"""A member's own clock, on real processes: it has the time that was asked for, and afterwards the machine's again."""
+"""Tests for clock faults on real processes: the member gets the requested time, and the machine's after the revert."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ while True:
     os.replace("next", "told")
     select.select([], [], [], 0.01)
 """
-"""A program that goes on telling what time it has, without being started again."""
+"""A program that keeps writing its current wall and monotonic time to a file."""
 WAITING = """\
 #include <pthread.h>
 #include <stdio.h>
@@ -48,7 +48,7 @@ int main(void) {
   }
 }
 """
-"""It waits for 20 ms by the monotonic clock, again and again, as the runtime of .NET does, and says how long it was."""
+"""A program that repeatedly waits 20 ms on the monotonic clock, as .NET does, and prints each wait's length."""
 MEMBERS = f"""
 version: 1
 name: clocks
@@ -62,7 +62,7 @@ Work = Callable[[ProcessEnvironment], Awaitable[None]]
 
 @pytest.fixture
 def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[Work], None]:
-    """Deploy, do something, and take down; nothing is left of what the members' processes shared."""
+    """Return a function that deploys, runs ``work``, tears down and checks that no shared memory is left."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def execute(work: Work, text: str = MEMBERS) -> None:
@@ -85,7 +85,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[Work], Non
 
 
 def ahead(environment: ProcessEnvironment, member: str) -> tuple[float, float]:
-    """By how many seconds the process itself is ahead of the machine: its time of day, and its monotonic clock."""
+    """Return how many seconds the member's wall clock and monotonic clock are ahead of the machine's."""
     told = Path(next(spec for spec in environment.state.members if spec.name == member).folder) / "told"
     seen = told.stat().st_mtime_ns if told.exists() else 0
     while not told.exists() or told.stat().st_mtime_ns == seen:
@@ -109,7 +109,7 @@ def near(seconds: float) -> object:
 
 @pytest.mark.parametrize("seconds", [3600.0, -3600.0, 0.75, 366 * 86400.0])
 def test_a_running_process_has_the_time_that_was_asked_for(run: Callable[[Work], None], seconds: float) -> None:
-    """It jumps forward and back, alone, its monotonic clock goes on, and the undo gives it the machine's time."""
+    """Only the target's wall clock jumps, its monotonic clock is unaffected, and the revert restores the machine's time."""
 
     async def work(environment: ProcessEnvironment) -> None:
         before = await environment.observe()
@@ -128,7 +128,7 @@ def test_a_running_process_has_the_time_that_was_asked_for(run: Callable[[Work],
 
 
 def test_the_monotonic_clock_moves_where_the_document_says_so(run: Callable[..., None]) -> None:
-    """With ``clock: all`` both jump, by the same; and both are as they were afterwards."""
+    """With ``clock: all``, both clocks jump by the same amount and both are restored afterwards."""
 
     async def work(environment: ProcessEnvironment) -> None:
         (_, before) = ahead(environment, "node-1")
@@ -144,7 +144,7 @@ def test_the_monotonic_clock_moves_where_the_document_says_so(run: Callable[...,
 
 @pytest.mark.skipif(shutil.which("gcc") is None, reason="needs a C compiler")
 def test_waits_by_the_monotonic_clock_last_as_long_as_they_should(run: Callable[..., None], tmp_path: Path) -> None:
-    """Whatever the time of day does, none returns at once, and none for ever."""
+    """However the wall clock is changed, a timed wait neither returns early nor hangs."""
     program = tmp_path / "waiting"
     subprocess.run(["gcc", "-x", "c", "-", "-o", str(program), "-lpthread"], input=WAITING.encode(), check=True)
 
@@ -159,7 +159,7 @@ def test_waits_by_the_monotonic_clock_last_as_long_as_they_should(run: Callable[
 
 
 def next_of(log: Path, count: int) -> list[float]:
-    """So many whole lines that are written from now on, but for the one that is under way."""
+    """Return the numbers on the next ``count`` lines of the log, skipping the line that is being written."""
     begin = len(log.read_text(encoding="ascii").splitlines()) + 1
     while len(lines := log.read_text(encoding="ascii").splitlines()) <= begin + count:
         time.sleep(0.01)
@@ -167,7 +167,7 @@ def next_of(log: Path, count: int) -> list[float]:
 
 
 def test_a_clock_runs_faster_or_slower_and_is_then_right_again(run: Callable[[Work], None]) -> None:
-    """What it gains is seen in the running process, goes on after a restart, and is taken back as a whole."""
+    """The drift is visible in the running process, continues after a restart, and is fully removed by the revert."""
 
     async def work(environment: ProcessEnvironment) -> None:
         for gains in (1.0, -0.5):
@@ -191,7 +191,7 @@ def test_a_clock_runs_faster_or_slower_and_is_then_right_again(run: Callable[[Wo
 
 
 def test_what_moves_a_clock_adds_up_and_goes_one_by_one(run: Callable[[Work], None]) -> None:
-    """Two faults on one member: each is taken back for itself. A member that was killed comes back with the same clock."""
+    """Two faults on one member are reverted separately, and a killed member restarts with the same clock offset."""
 
     async def work(environment: ProcessEnvironment) -> None:
         steps: tuple[tuple[LeverCall, float], ...] = (
@@ -223,7 +223,7 @@ def test_what_moves_a_clock_adds_up_and_goes_one_by_one(run: Callable[[Work], No
     ],
 )
 def test_each_fault_is_seen_to_bite_at_its_ends(run: Callable[[Work], None], kind: str, parameters: dict[str, str]) -> None:
-    """What was asked for is measured, not believed, and what was not done is not seen."""
+    """The effect is measured on the member: it is absent before the injection and present afterwards."""
     fault = CATALOGUE[kind]
     aim = Aim(
         node="it",

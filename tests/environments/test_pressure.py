@@ -1,4 +1,4 @@
-"""Members under pressure, for real: what they are left is measured, and nothing of it stays."""
+"""Tests for resource pressure on real processes: each limit is measured, and nothing remains after the revert."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def logged(environment: ProcessEnvironment) -> str:
 
 @pytest.fixture
 def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str, ConditionName, Work], None]:
-    """Deploy, do something, and take down; nothing that bears the marker is left."""
+    """Return a function that deploys, runs ``work``, tears down and checks that no cgroup or mount is left."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def execute(text: str, needs: ConditionName, work: Work) -> None:
@@ -77,7 +77,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str, Condi
 
 
 def test_a_member_gets_at_most_its_share_of_a_processor(run: Callable[[str, ConditionName, Work], None]) -> None:
-    """Its children too, and those of a restart under the fault; the other member is as free as before."""
+    """The limit covers child processes and survives a restart, while the other member stays unlimited."""
     fault, aim = CATALOGUE["cpu-pressure"], aimed(share="20%")
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -102,7 +102,7 @@ def test_a_member_gets_at_most_its_share_of_a_processor(run: Callable[[str, Cond
 
 
 def test_a_disk_is_filled_and_freed(run: Callable[[str, ConditionName, Work], None]) -> None:
-    """The member's own only: it cannot write any more, its log goes on, what it wrote is there after a restart."""
+    """Only the target's disk fills up. Writes fail, its log continues, and existing data survives a restart."""
     fault, aim = CATALOGUE["disk-full"], aimed(left="0b")
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -126,7 +126,7 @@ def test_a_disk_is_filled_and_freed(run: Callable[[str, ConditionName, Work], No
 
 
 def test_what_a_member_frees_of_a_full_disk_is_its_own(run: Callable[[str, ConditionName, Work], None]) -> None:
-    """Also after a restart; a ramp to more room gives it exactly that much more."""
+    """Space that the member frees stays free after a restart, and raising ``left`` adds exactly that much more."""
     fault = CATALOGUE["disk-full"]
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -154,7 +154,7 @@ def test_what_a_member_frees_of_a_full_disk_is_its_own(run: Callable[[str, Condi
 
 @given(st.integers(0, 2**20), st.integers(4096, 2**20), st.integers(4096, 2**20))
 def test_a_disk_that_refuses_large_pieces_is_filled_with_small_ones(room: int, largest: int, left: int) -> None:
-    """Until no whole block is there beyond what is to be left."""
+    """Smaller allocations are used until less than one block is free beyond the requested amount."""
     sizes = [room]
 
     def take(size: int) -> None:
@@ -174,7 +174,7 @@ def test_a_disk_that_refuses_large_pieces_is_filled_with_small_ones(room: int, l
 def test_who_is_left_more_than_there_is_is_under_no_pressure(
     run: Callable[[str, ConditionName, Work], None], kind: str, left: ParameterValue, says: str
 ) -> None:
-    """The fault does not bite, and says why; nothing of it is seen once it is undone."""
+    """The fault reports why it did not take effect, and leaves no trace after the revert."""
     fault, aim = CATALOGUE[kind], aimed(left=left)
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -201,7 +201,7 @@ while True:
 def test_a_disk_does_as_much_as_it_is_let(
     run: Callable[[str, ConditionName, Work], None], limit: dict[str, ParameterValue]
 ) -> None:
-    """What the disk did is told by the disk: no more than the limit, and nearly as much where the member wants more."""
+    """The disk's own counters show no more than the limit, and nearly that much when the member wants more."""
     fault, aim = CATALOGUE["io-pressure"], aimed(**limit)
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -234,7 +234,7 @@ while True:
 
 
 def test_a_member_that_wants_more_memory_is_killed_alone(run: Callable[[str, ConditionName, Work], None]) -> None:
-    """The other one grows as it likes. Started under the fault it dies again; undone it is there, and may grow."""
+    """The other member grows freely. The target is killed again if restarted under the fault, and is up after the revert."""
     fault, aim = CATALOGUE["memory-pressure"], aimed(left="8mb")
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -275,7 +275,7 @@ while True:
 
 
 def test_a_member_opens_as_many_files_as_it_is_left(run: Callable[[str, ConditionName, Work], None]) -> None:
-    """A ramp leaves it other numbers; one that is started meanwhile has room for what it had, and no more."""
+    """Raising ``left`` raises the limit by that amount, and a member restarted under the fault keeps the same limit."""
     fault, aim = CATALOGUE["descriptors"], aimed(left=10.0)
 
     async def until_out(environment: ProcessEnvironment, aim: Aim) -> float:
@@ -306,7 +306,7 @@ def test_a_member_opens_as_many_files_as_it_is_left(run: Callable[[str, Conditio
 
 @given(st.frozensets(st.integers(0, 60)), st.integers(0, 40))
 def test_a_limit_leaves_room_for_exactly_so_many_more(is_open: frozenset[int], more: int) -> None:
-    """Numbers that are free between others count, and one more would be one too many."""
+    """Free descriptor numbers between open ones count, and a limit that is higher by one would leave one too many."""
     limit = limit_with_headroom(more, is_open)
     assert count_free_descriptors(limit, is_open) == more
     assert count_free_descriptors(limit + 1, is_open) == more + 1
@@ -324,7 +324,7 @@ time.sleep(300)
 
 
 def test_each_process_gets_its_own_limit_back(run: Callable[[str, ConditionName, Work], None]) -> None:
-    """A server may open more than what keeps it, before the fault and after it; under it neither may open anything more."""
+    """A server and its supervisor get their different limits back. Under the fault, neither can open another file."""
     fault, aim = CATALOGUE["descriptors"], aimed(left=0.0)
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -332,10 +332,10 @@ def test_each_process_gets_its_own_limit_back(run: Callable[[str, ConditionName,
             found = [one for one in find_marked(environment.marker) if one.member == "node-1"]
             try:
                 return sorted(resource.prlimit(one.pid, resource.RLIMIT_NOFILE)[0] for one in found)
-            except ProcessLookupError:  # a launcher of Python that has just ended
+            except ProcessLookupError:  # a Python launcher that has just exited
                 return limits()
 
-        while limits() != [300, 400]:  # noqa: ASYNC110  # other processes have no event
+        while limits() != [300, 400]:  # noqa: ASYNC110  # external processes offer no event to await
             await asyncio.sleep(0.05)
         before = await environment.observe()
         for call in fault.inject(aim):

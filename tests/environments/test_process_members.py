@@ -1,4 +1,4 @@
-"""Members as real processes, as trivial as they come: found by their marker, signalled exactly, started and ended once."""
+"""Tests for members as trivial real processes: finding them by marker, signalling, starting and stopping them."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def planned(tmp_path: Path, text: str = SLEEPERS) -> ProcessEnvironment:
 
 @pytest.fixture
 def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., object]:
-    """Deploy, do something, and take down, whatever happens; members' data lie below the test's folder."""
+    """Return a function that deploys, runs ``work`` and always tears down. Member data goes under ``tmp_path``."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def execute(work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SLEEPERS) -> T:
@@ -66,7 +66,7 @@ Run = Callable[..., object]
 
 
 def test_levers_do_what_they_say(run: Run) -> None:
-    """Kill, start, pause and resume are seen from outside, each done again changes nothing, and only one member is hit."""
+    """Kill, start, pause and resume are observable, change nothing when repeated, and affect only their member."""
 
     async def work(environment: ProcessEnvironment) -> None:
         before = await environment.observe()
@@ -92,7 +92,7 @@ def test_levers_do_what_they_say(run: Run) -> None:
 
 
 def test_a_paused_member_can_be_killed(run: Run) -> None:
-    """A frozen member dies at once, and comes back running."""
+    """A paused member dies immediately when killed, and is not paused after a restart."""
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Pause("node-2"))
@@ -105,7 +105,7 @@ def test_a_paused_member_can_be_killed(run: Run) -> None:
 
 
 def test_starting_twice_at_once_gives_one_process(run: Run) -> None:
-    """A member that runs is not started again."""
+    """Starting a member that is already running does nothing."""
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Start("node-1"))
@@ -116,12 +116,12 @@ def test_starting_twice_at_once_gives_one_process(run: Run) -> None:
 
 
 def test_children_of_a_member_are_found_and_ended(run: Run) -> None:
-    """What a member starts bears its marker too: it is paused and killed with it."""
+    """A member's child processes inherit its marker, so they are paused and killed with it."""
     text = SLEEPERS.replace('[sleep, "300"]', '[sh, -c, "sleep 300 & sleep 300 & wait"]')
 
     async def work(environment: ProcessEnvironment) -> None:
         async with asyncio.timeout(5):
-            while len([one for one in marked_processes.find_marked(environment.marker) if one.member == "node-1"]) < 3:  # noqa: ASYNC110  # no event
+            while len([one for one in marked_processes.find_marked(environment.marker) if one.member == "node-1"]) < 3:  # noqa: ASYNC110  # no event to await
                 await asyncio.sleep(0.005)
         await environment.pull(Pause("node-1"))
         assert all(one.stopped for one in marked_processes.find_marked(environment.marker) if one.member == "node-1")
@@ -133,7 +133,7 @@ def test_children_of_a_member_are_found_and_ended(run: Run) -> None:
 
 
 def test_another_process_finds_the_members(run: Run, tmp_path: Path) -> None:
-    """Whoever loads the environment's folder sees and moves the same members, without having started them."""
+    """An environment loaded from the state directory observes and controls members that it did not start."""
 
     async def work(environment: ProcessEnvironment) -> None:
         other = ProcessEnvironment.load(tmp_path / "environment")
@@ -148,7 +148,7 @@ def test_another_process_finds_the_members(run: Run, tmp_path: Path) -> None:
 
 
 def test_a_reused_pid_is_never_hit() -> None:
-    """A process that has the pid of one that was meant, but another start time, gets no signal."""
+    """A process with the expected pid but a different start time gets no signal."""
     with subprocess.Popen(["sleep", "60"]) as bystander:
         stat = marked_processes.read_process_stat(bystander.pid)
         assert stat is not None
@@ -159,7 +159,7 @@ def test_a_reused_pid_is_never_hit() -> None:
 
 
 def test_a_pid_that_is_gone_is_no_error() -> None:
-    """Signalling what has ended does nothing."""
+    """Signalling a process that has exited does nothing and returns False."""
     with subprocess.Popen(["true"]) as ended:
         ended.wait()
     gone = marked_processes.MarkedProcess(pid=ended.pid, started=1, state="S", member="node-1")
@@ -167,7 +167,7 @@ def test_a_pid_that_is_gone_is_no_error() -> None:
 
 
 def test_another_marker_is_another_environment() -> None:
-    """A process whose marker only begins or ends like ours is not ours, nor is one that merely mentions it."""
+    """A process is not matched if its marker is longer or shorter than ours, or appears in another variable."""
     marker = ulid(SystemClock())
     environments = (
         {marked_processes.MARKER_VARIABLE: marker + "0"},
@@ -187,7 +187,7 @@ def test_another_marker_is_another_environment() -> None:
 
 
 def test_strange_command_names_are_read() -> None:
-    """A process whose name holds brackets and blanks has its own state and start time."""
+    """The state and start time of a running process are read from /proc, and a missing pid gives None."""
     stat = marked_processes.read_process_stat(os.getpid())
     assert stat is not None
     assert stat[0] in "RS"
@@ -196,7 +196,7 @@ def test_strange_command_names_are_read() -> None:
 
 
 def test_a_server_is_found_by_who_has_no_folder_of_servers_on_the_path(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As an ordinary user of Debian, whose servers lie in /usr/sbin; ``chroot`` lies there everywhere."""
+    """Debian installs servers in /usr/sbin, which is not on an ordinary user's PATH. ``chroot`` is always there."""
     monkeypatch.setenv("PATH", "/nowhere")
     assert find_binary("chroot") == "/usr/sbin/chroot"
 
@@ -212,7 +212,7 @@ def test_a_server_is_found_by_who_has_no_folder_of_servers_on_the_path(monkeypat
     ],
 )
 def test_a_program_that_is_not_there_is_said(tmp_path: Path, command: str, said: str) -> None:
-    """Nothing is started where a member's program does not exist; it is named, and so is the package that has it."""
+    """If a member's program does not exist, deployment fails and names the program or the package that provides it."""
     environment = planned(tmp_path, SLEEPERS.replace('[sleep, "300"]', command) + "vars: {sleeper: no-such-sleeper}\n")
 
     async def work() -> None:
@@ -226,7 +226,7 @@ def test_a_program_that_is_not_there_is_said(tmp_path: Path, command: str, said:
 
 
 def test_a_member_that_ends_at_once_is_told_with_its_last_words(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A member that does not get ready is named, with the last line that it wrote."""
+    """The error names the member that exited before it was ready and quotes its last line of output."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     text = SLEEPERS.replace('[sleep, "300"]', '[sh, -c, "echo the port is taken >&2; exit 3"]')
     environment = planned(tmp_path, text + "ready: {tcp: {address: '127.0.0.1:1'}, within: 5s}\n")
@@ -242,7 +242,7 @@ def test_a_member_that_ends_at_once_is_told_with_its_last_words(tmp_path: Path, 
 
 
 def test_a_foreign_data_folder_is_never_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Teardown removes the folder that it made itself, and says so of one that does not bear its marker."""
+    """Teardown removes only a directory that it created, and reports one that lacks its marker."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     environment = planned(tmp_path)
     data = Path(environment.data_folder)
@@ -266,7 +266,7 @@ def variables_of(pid: int) -> bytes:
 
 
 def test_members_see_only_what_they_need(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Variables of the person who runs the tool do not reach the members, but the few that programs need."""
+    """The user's environment variables do not reach the members, except for the few that programs need."""
     monkeypatch.setenv("SOMEBODYS_TOKEN", "s3cret")
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -279,7 +279,7 @@ def test_members_see_only_what_they_need(run: Run, monkeypatch: pytest.MonkeyPat
 
 
 def test_one_binary_of_many_processes_is_read_once(tmp_path: Path) -> None:
-    """Its digest is of the file that runs, and a second process of the same file costs no second reading."""
+    """The digest is that of the running file, and it is cached for other processes of the same file."""
     copied = tmp_path / "sleeper"
     shutil.copy2("/bin/sleep", copied)
     running = [subprocess.Popen([copied, "30"]) for _ in range(2)]
@@ -310,11 +310,12 @@ command: [python3, -I, -S, -c, "{code}"]
 
 
 def titled(more: str = "pass") -> str:
+    """Return an environment whose member overwrites its environment variables and then runs the code ``more``."""
     return TITLED.format(code=ERASES.format(more=more))
 
 
 def until_erased(environment: ProcessEnvironment) -> int:
-    """Wait until the member has overwritten its environment; its pid."""
+    """Wait until the member has overwritten its environment variables, and return its pid."""
     log = Path(environment.data_folder) / "node-1" / "node-1.log"
     for _ in range(400):
         if log.exists() and "erased" in log.read_text(encoding="utf-8"):
@@ -326,7 +327,7 @@ def until_erased(environment: ProcessEnvironment) -> int:
 
 
 def test_a_member_that_writes_its_own_title_over_its_environment_is_found(run: Callable[..., object]) -> None:
-    """As Redis, PostgreSQL and nginx do: it is up, it can be killed and started again, and nothing of it is left."""
+    """A member that sets its process title, as Redis, PostgreSQL and nginx do, can be observed, killed and restarted."""
 
     async def work(environment: ProcessEnvironment) -> None:
         first = until_erased(environment)
@@ -340,7 +341,7 @@ def test_a_member_that_writes_its_own_title_over_its_environment_is_found(run: C
 
 
 def test_whoever_comes_later_finds_it_too(run: Callable[..., object]) -> None:
-    """Another process than the one that started it, such as the watchdog, finds it by its log, and ends it."""
+    """A process that did not start the member, such as the watchdog, finds it by its log file and can kill it."""
 
     async def work(environment: ProcessEnvironment) -> None:
         pid = until_erased(environment)
@@ -348,13 +349,13 @@ def test_whoever_comes_later_finds_it_too(run: Callable[..., object]) -> None:
         assert (found.pid, found.member) == (pid, "node-1")
         assert marked_processes.find_marked(ulid(SystemClock())) == ()
         assert marked_processes.kill_all(environment.marker, within_s=2) == ()
-        assert marked_processes.read_process_stat(pid) is None or marked_processes.read_process_stat(pid)[0] == "Z"  # type: ignore[index]  # narrowed beside
+        assert marked_processes.read_process_stat(pid) is None or marked_processes.read_process_stat(pid)[0] == "Z"  # type: ignore[index]  # checked for None on this line
 
     run(work, titled())
 
 
 def test_a_member_that_hides_its_marker_and_leaves_its_log_is_refused(run: Callable[..., object]) -> None:
-    """It could not be found again by a watchdog: so it is a problem, never taken for down, and it is ended all the same."""
+    """A watchdog could not find such a member, so it is an error rather than down. Teardown still kills it."""
 
     async def work(environment: ProcessEnvironment) -> None:
         until_erased_and_silent(environment)
@@ -362,7 +363,7 @@ def test_a_member_that_hides_its_marker_and_leaves_its_log_is_refused(run: Calla
 
     with pytest.raises(
         EnvironmentProblem, match=r"member node-1 is running \(pid \d+\)"
-    ):  # at deployment, where it hides in time
+    ):  # may already be raised by the deployment
         run(work, titled("print('erased', flush=True); null = os.open('/dev/null', 2); os.dup2(null, 1); os.dup2(null, 2)"))
 
 
@@ -388,7 +389,7 @@ joined: {seed: {item: "${member.host}:${member.port.main}", of: [first]}}
 
 
 def test_files_are_written_once_and_are_then_the_members_own(run: Callable[..., object]) -> None:
-    """A member finds its files below its folder, filled in; a restarted one finds what it made of them."""
+    """Files are rendered into the member's directory once, so the member's own changes survive a restart."""
 
     def lines(environment: ProcessEnvironment, member: str) -> list[str]:
         path = Path(environment.data_folder) / member / "conf" / "mesh.conf"
@@ -443,7 +444,7 @@ async def until_said(log: Path, words: str) -> None:
 
 @pytest.mark.parametrize("how", ["stop", "teardown"])
 def test_the_main_process_alone_is_asked_to_end(run: Run, how: str) -> None:
-    """SIGTERM goes to the main process, as a service manager sends it; its worker is its own to tell, and is waited for."""
+    """As under a service manager, only the main process gets SIGTERM, and the stop waits for its worker to exit."""
 
     async def work(environment: ProcessEnvironment) -> None:
         log = Path(environment.state.members[0].log)
@@ -458,7 +459,7 @@ def test_the_main_process_alone_is_asked_to_end(run: Run, how: str) -> None:
 
 
 def test_what_the_main_process_leaves_behind_is_asked_too(run: Run) -> None:
-    """A shell that hands no signal on ends first; the program that it started is then asked in its place."""
+    """If a shell exits without forwarding the signal, the program that it started gets SIGTERM next."""
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Stop("node-1"))
@@ -468,7 +469,7 @@ def test_what_the_main_process_leaves_behind_is_asked_too(run: Run) -> None:
 
 
 def test_a_member_that_does_not_end_when_asked_is_not_killed(run: Run) -> None:
-    """It is an error that says what was waited for, and the member still runs."""
+    """The stop fails with an error that names the timeout, and the member keeps running."""
     text = (
         SLEEPERS.replace('[sleep, "300"]', """[sh, -c, "trap '' TERM; echo deaf; exec sleep 300"]""") + "stop_within: 200ms\n"
     )
@@ -483,7 +484,7 @@ def test_a_member_that_does_not_end_when_asked_is_not_killed(run: Run) -> None:
 
 
 def test_a_member_that_dies_at_once_is_not_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Also where nothing says when members are ready, a deployment whose members end is an error with their last words."""
+    """Even without a readiness check, deployment fails with the member's last output if the member exits."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     environment = planned(tmp_path, SLEEPERS.replace('[sleep, "300"]', '[sh, -c, "echo broken; exit 1"]'))
 

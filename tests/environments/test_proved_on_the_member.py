@@ -1,4 +1,4 @@
-"""Real processes: a limit or clock counts only if the member met it, and launches and leftovers are told apart from titles."""
+"""Tests on real processes for evidence of limit and clock faults, restart fingerprints, leftovers and probes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ READY = "open(os.environ['READY'], 'w').close()"
 
 
 def python(setup: str = "", loop: str = "pass") -> list[str]:
-    """A member that runs ``loop`` twenty times a second, and silently ignores errors."""
+    """Return the command of a member that runs ``loop`` twenty times a second and ignores OS errors."""
     body = f"while True:\n  try: {loop}\n  except OSError: pass\n  select.select([], [], [], 0.05)"
     return [*PYTHON, f"import os, select, socket, time\n{setup}\n{READY}\n{body}"]
 
@@ -46,7 +46,7 @@ def data_in_the_test_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 
 async def until_ready(environment: ProcessEnvironment) -> None:
     flag = Path(environment.state.members[0].folder) / "ready"
-    while not flag.exists():  # noqa: ASYNC110  # another process has no event
+    while not flag.exists():  # noqa: ASYNC110  # an external process offers no event to await
         await asyncio.sleep(0.02)
     flag.unlink()
 
@@ -100,7 +100,7 @@ MEMBERS: dict[str, tuple[str, dict[str, ParameterValue], list[str], str, bool]] 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MEMBERS)
 def test_a_fault_is_proved_only_if_the_member_met_it(tmp_path: Path, name: str) -> None:
-    """The fault is in force on all these members, and only some of them notice."""
+    """The fault is active on all of these members, but counts as effective only on those that run into it."""
     kind, parameters, command, more, met = MEMBERS[name]
     fault = CATALOGUE[kind]
     for reason in filter(None, (condition_unavailable_reason(lever) for lever in CONDITION_NAMES if lever in fault.pulls)):
@@ -133,7 +133,7 @@ LAUNCHES = {
 
 @pytest.mark.parametrize("name", LAUNCHES)
 def test_a_restart_keeps_the_fingerprint_whatever_the_process_shows(tmp_path: Path, name: str) -> None:
-    """The arguments in /proc differ after each of these restarts."""
+    """A restart does not change the fingerprint, although the arguments in /proc differ after each of these launches."""
     ready = "ready: {command: [test, -e, '${member.dir}/ready']}"
 
     async def work() -> None:
@@ -149,14 +149,14 @@ def test_a_restart_keeps_the_fingerprint_whatever_the_process_shows(tmp_path: Pa
 
 @pytest.mark.parametrize(("program", "changes"), [("sleep", 1), ("tail", 2)])
 def test_a_process_that_others_started_in_its_place_is_a_difference(tmp_path: Path, program: str, changes: int) -> None:
-    """It has other arguments, or another binary as well."""
+    """A replacement that someone else started differs in its arguments, and possibly in its binary as well."""
 
     async def work() -> None:
         async with deployed(tmp_path, ["sh", "-c", ": > ready; exec sleep 300"]) as environment:
             before = await environment.observe()
             await environment.pull(Kill("m"))
             words = [shutil.which(program) or program, *(["301"] if program == "sleep" else ["-f", os.devnull])]
-            with subprocess.Popen(words, env=marker_variables(environment.marker, "m"), start_new_session=True) as other:  # noqa: ASYNC220  # no waiting
+            with subprocess.Popen(words, env=marker_variables(environment.marker, "m"), start_new_session=True) as other:  # noqa: ASYNC220  # does not block
                 await asyncio.sleep(0.1)
                 after = await environment.observe()
                 other.kill()
@@ -183,7 +183,7 @@ SHARES = "import mmap; f = os.open({0!r}, os.O_CREAT | os.O_RDWR); os.ftruncate(
 def test_a_server_under_a_supervisor_leaves_nothing(
     tmp_path: Path, supervisor: str, setup: str, lever: Kill | Pause | None
 ) -> None:
-    """It is asked to end and can clean up; shared memory that it leaves all the same is removed."""
+    """The server gets SIGTERM so that it can clean up, and any shared memory that it still leaves is removed."""
     file = Path("/dev/shm") / f"test-{ulid(SystemClock())}"
 
     async def work() -> None:
@@ -198,7 +198,7 @@ def test_a_server_under_a_supervisor_leaves_nothing(
 
 @pytest.mark.parametrize("ended_by", ["the watchdog", "the watchdog while frozen", "a crash"])
 def test_shared_memory_is_removed_however_the_member_ended(tmp_path, ended_by):
-    """The member is gone before the teardown begins."""
+    """Teardown removes the shared memory of a member that was already gone before the teardown began."""
     file = Path("/dev/shm") / f"test-{ulid(SystemClock())}"
 
     async def work():
@@ -228,7 +228,7 @@ while client.recv(4096): client.sendall(b"HTTP/1.1 200 OK\\r\\nContent-Length: 0
 @pytest.mark.parametrize("then", ["server.close()", "pass"], ids=["the port is closed", "nothing is accepted"])
 @pytest.mark.parametrize(("headers", "second"), [({}, False), ({"connection": "Keep-Alive"}, True)])
 def test_a_probe_notices_a_server_that_takes_no_new_connections(tmp_path, then, headers, second):
-    """Unless it asks to keep its connection."""
+    """A probe opens a new connection each time and so notices the problem, unless it requests keep-alive."""
 
     async def work():
         program = [
@@ -247,7 +247,7 @@ def test_a_probe_notices_a_server_that_takes_no_new_connections(tmp_path, then, 
 
 @pytest.mark.parametrize(("headers", "second"), [({}, True), ({"Connection": "close"}, False)])
 def test_a_client_that_keeps_connections_connects_anew_if_the_probe_asks(tmp_path, headers, second):
-    """Containers, pods and attached members are probed with such a client."""
+    """The pooling client used for containers, pods and attached members honours a probe's ``Connection: close``."""
 
     async def work():
         script = SERVES_ONE_CLIENT.format(ready=READY, then="server.close()")
@@ -261,7 +261,7 @@ def test_a_client_that_keeps_connections_connects_anew_if_the_probe_asks(tmp_pat
 
 
 def test_a_tcp_probe_that_times_out_reports_what_it_received(tmp_path, golden):
-    """The server answers with an error, and keeps the connection open."""
+    """If the server sends an error and keeps the connection open, the timeout message quotes that error."""
 
     async def work():
         script = SERVES_ONE_CLIENT.format(ready=READY, then="client.sendall(b'-MISCONF no space')")
@@ -274,7 +274,7 @@ def test_a_tcp_probe_that_times_out_reports_what_it_received(tmp_path, golden):
 
 
 def test_shared_memory_from_before_the_deployment_stays(tmp_path: Path) -> None:
-    """A member may use what is not its own."""
+    """Teardown keeps shared memory that existed before the deployment, even if a member used it."""
     file = Path("/dev/shm") / f"test-{ulid(SystemClock())}"
     file.touch()
 

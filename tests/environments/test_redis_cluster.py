@@ -1,4 +1,4 @@
-"""A real Redis Cluster: its nodes are ready only when ``redis-cli`` has formed it, which it does once."""
+"""Tests with a real Redis Cluster, whose nodes are ready only after a one-shot ``redis-cli`` client has formed it."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ clients:
 
 
 def test_a_client_that_ends_forms_the_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The nodes become ready through it; it is gone then, and no member that is missed."""
+    """The client makes the nodes ready and exits, and is not reported as a missing member afterwards."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     file = tmp_path / "redis.yaml"
     file.write_text(MESH, encoding="utf-8")

@@ -1,4 +1,4 @@
-"""Secrets: read, filled in where they are used, found and hidden in whatever form they are written."""
+"""Tests for reading secrets, substituting them, and detecting and redacting them in any encoding."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ WRITERS: list[Callable[[str], str]] = [
 def test_a_value_is_found_and_hidden_however_it_is_written(
     value: str, writer: Callable[[str], str], before: str, after: str
 ) -> None:
-    """Raw, JSON, Python, URL, HTML, base64 at any alignment, hexadecimal: found, replaced by its name, and then not found."""
+    """A secret is replaced by its name in raw, JSON, Python, URL, HTML, hex and base64 form, at any alignment."""
     redactor = Redactor({"TOKEN": value})
     text = before + writer(value) + after
     data = text.encode(errors="surrogatepass")
@@ -57,32 +57,32 @@ def test_a_value_is_found_and_hidden_however_it_is_written(
 
 @given(st.text(max_size=60))
 def test_what_holds_no_secret_stays_as_it_is(text: str) -> None:
-    """Without secrets nothing changes, and with one only its own value does."""
+    """Redaction does not change text that contains no secret."""
     assert Redactor({}).text(text) == text
     if "Zq9/secret" not in text:
         assert Redactor({"A": "Zq9/secret!"}).text(text) == text
 
 
 def test_of_two_secrets_the_longer_one_is_replaced_first() -> None:
-    """A secret that holds another one is not left half."""
+    """A secret that contains another secret is redacted completely."""
     redactor = Redactor({"SHORT": "abcdef", "LONG": "abcdefghij"})
     assert redactor.text("x abcdefghij y abcdef z") == "x [secret LONG] y [secret SHORT] z"
 
 
 def test_lines_of_a_key_are_hidden_one_by_one() -> None:
-    """Of a value of several lines, each long line is a secret too."""
+    """Each long line of a multi-line secret is also treated as a secret."""
     key = "-----BEGIN KEY-----\nMIIEpAIBAAKCAQEA1\n7aSDFghjkl09876\n-----END KEY-----"
     assert Redactor({"KEY": key}).text("got 7aSDFghjkl09876!") == "got [secret KEY]!"
 
 
 def test_values_are_never_part_of_a_repr() -> None:
-    """What holds values can be printed by accident."""
+    """A redactor may be printed by accident, so its repr shows only the names of the secrets."""
     redactor = Redactor({"TOKEN": "hunter2hunter2"})
     assert repr(redactor) == "Redactor(TOKEN)"
 
 
 def test_a_secret_is_read_from_a_variable_or_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A file's last line feed is not of the value; a file is looked for beside the document."""
+    """A file's trailing newline is stripped, and a relative path is resolved against the YAML file's directory."""
     monkeypatch.setenv("SOME_TOKEN", "from-variable")
     (tmp_path / "token").write_text("from-file\n")
     assert read_secret("A", SecretSource(env="SOME_TOKEN"), folder=tmp_path) == "from-variable"
@@ -101,7 +101,7 @@ def test_a_secret_is_read_from_a_variable_or_a_file(tmp_path: Path, monkeypatch:
     ],
 )
 def test_what_cannot_be_a_secret_is_refused_without_being_told(tmp_path: Path, content: bytes | None, said: str) -> None:
-    """The error says where it was looked for and what is wrong, and nothing of what was found."""
+    """The error says where the secret was read from and what is wrong, but never shows its content."""
     if content is not None:
         (tmp_path / "token").write_bytes(content)
     with pytest.raises(CannotRun, match=said) as error:
@@ -111,7 +111,7 @@ def test_what_cannot_be_a_secret_is_refused_without_being_told(tmp_path: Path, c
 
 
 def test_one_that_is_missing_fails_only_where_it_is_needed(tmp_path: Path) -> None:
-    """So that recover can pull levers that need no secret; before a run, all must be there."""
+    """``recover`` can run actions that need no secret, whereas a run requires all secrets up front."""
     (tmp_path / "b").write_text("value-of-b")
     secrets = Secrets({"A": SecretSource(file="a"), "B": SecretSource(file="b")}, folder=tmp_path)
     assert secrets.reveal("x ${secret.B} ${secret.other} ${member.name}") == "x value-of-b ${secret.other} ${member.name}"
@@ -122,7 +122,7 @@ def test_one_that_is_missing_fails_only_where_it_is_needed(tmp_path: Path) -> No
 
 
 def test_a_state_names_files_by_their_full_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever undoes later may stand in another folder."""
+    """Paths are made absolute because a later rollback may run in another working directory."""
     monkeypatch.chdir(tmp_path)
     described = EnvironmentDescription(
         path="docs/mesh.yaml",
@@ -139,7 +139,7 @@ def test_a_state_names_files_by_their_full_path(tmp_path: Path, monkeypatch: pyt
 
 
 def test_an_event_loses_a_secret_on_its_way_into_the_journal() -> None:
-    """Texts of an event are redacted wherever they stand; what it is stays."""
+    """Secrets are redacted in every text field of an event, and the event's type is unchanged."""
     hide = build_event_redactor(Redactor({"TOKEN": "problem.noted"}))
     event = ev.ProblemNoted(where="engine", message="it said problem.noted")
     assert hide(event) == ev.ProblemNoted(where="engine", message="it said [secret TOKEN]")
@@ -148,7 +148,7 @@ def test_an_event_loses_a_secret_on_its_way_into_the_journal() -> None:
 
 
 def test_leaks_are_told_by_file_and_name(tmp_path: Path) -> None:
-    """A value across the border of two pieces is found; links are not followed."""
+    """The scan finds a secret that spans two read chunks, and does not follow symlinks."""
     redactor = Redactor({"TOKEN": "hunter2-hunter2"})
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs" / "a.log").write_bytes(b"x" * (8 * 1024 * 1024 - 5) + b"hunter2-hunter2")

@@ -1,4 +1,4 @@
-"""A simulated mesh whose leader leads by a lease notices a wrong clock; one that elects its leader does not."""
+"""Tests that clock faults disturb a simulated mesh with a leader lease, but not one with elections."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ RETURNS = "{converge: one-leader, within: 9s, after: crash}"
 def test_a_wrong_clock_is_noticed_where_leases_go_by_it(
     tmp_path: Path, steps: str, objective: str, by_lease: str, by_election: str
 ) -> None:
-    """Whole runs in virtual time: the verdict says what a moved clock does to one leader."""
+    """In complete virtual-time runs, the verdict shows whether the mesh keeps one leader under a clock fault."""
     scenario = SCENARIO.format(steps=steps, objective=objective)
     for name, environment, expected in (("lease", LEASED, by_lease), ("election", ENVIRONMENT, by_election)):
         verdict = run_virtual(tmp_path / name, scenario, environment=environment).verdict

@@ -1,4 +1,4 @@
-"""A simulated leader that leads by a lease: how long it is missed depends on the moment at which it is lost."""
+"""Tests for a simulated leader lease: the time without a leader depends on when the leader is lost."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ LOSSES: list[Callable[[str], LeverCall]] = [Kill, Pause]
 
 
 def missed(moment: float, *changes: tuple[Callable[[str], LeverCall], float], text: str = LEASED) -> float:
-    """Seconds without a leader, where this is done to the leader from ``moment`` after its election on, each with a pause."""
+    """Return the seconds without a leader after ``changes`` are applied to it.
+
+    The first change comes ``moment`` seconds after the election, and each change is followed by its pause.
+    """
     loop = VirtualTimeLoop()
     clock = VirtualClock(loop)
     environment = SimulatedEnvironment(described(text), clock, marker="m")
@@ -53,28 +56,28 @@ def missed(moment: float, *changes: tuple[Callable[[str], LeverCall], float], te
 @settings(max_examples=examples(40), deadline=None)
 @given(st.floats(0.1, 30), st.sampled_from(LOSSES))
 def test_a_lost_leader_is_missed_until_its_lease_ends(moment: float, loss: Callable[[str], LeverCall]) -> None:
-    """Killed or frozen, it is missed for what is left of the lease: all of it right after a renewal, least right before one."""
+    """A killed or paused leader is missing for the rest of its lease, which is longest right after a renewal."""
     assert missed(moment, (loss, 0)) == pytest.approx(8 - moment % 5, abs=2 * TICK_S)
 
 
 def test_an_orderly_end_gives_the_lease_back() -> None:
-    """A leader that is stopped is replaced at once, whatever is left of its lease."""
+    """A leader that is stopped is replaced immediately, however much of its lease is left."""
     assert missed(1, (Stop, 0)) < 2 * TICK_S
 
 
 def test_a_leader_that_is_started_again_has_to_wait_for_its_own_lease() -> None:
-    """It knows nothing of the lease that it held, so nobody leads before that has ended."""
+    """A restarted leader has forgotten its lease, so there is no leader until that lease expires."""
     assert missed(1, (Kill, 1), (Start, 0)) == pytest.approx(7, abs=3 * TICK_S)
 
 
 def test_a_leader_that_thaws_in_time_goes_on() -> None:
-    """It renews as soon as it can: a second freeze counts from there."""
+    """A resumed leader renews its lease immediately, so a later loss counts from that renewal."""
     assert missed(4, (Pause, 2), (Resume, 0.5)) == pytest.approx(2.5, abs=2 * TICK_S)
     assert missed(4, (Pause, 2), (Resume, 0.5), (Kill, 0)) == pytest.approx(2 + 8, abs=3 * TICK_S)
 
 
 def test_an_election_begins_when_the_lease_has_ended() -> None:
-    """Where both are given, both pass."""
+    """If both a lease and an election time are configured, the two delays add up."""
     both = LEASED.replace("lease:", "election: 1s, lease:")
     assert missed(1, (Kill, 0), text=both) == pytest.approx(8, abs=3 * TICK_S)
 
@@ -87,14 +90,14 @@ STORED = f"{LEASED.replace('renewed: 5s', 'renewed: 5s, in: store')}dependencies
 def test_a_store_that_is_away_for_less_than_the_lease_is_not_missed(
     moment: float, away: float, loss: Callable[[str], LeverCall]
 ) -> None:
-    """The leader leads until its lease ends; nobody leads then until the store is back."""
+    """The leader keeps leading until its lease expires. After that, there is no leader until the store is back."""
     left = 8 - moment % 5
     found = without_store(moment, away, loss)
     assert found == pytest.approx(max(0.0, away - left), abs=3 * TICK_S)
 
 
 def without_store(moment: float, away: float, loss: Callable[[str], LeverCall]) -> float:
-    """Seconds without a leader, where the store of its lease is away from ``moment`` after its election on."""
+    """Return the seconds without a leader if the lease store is lost for ``away`` seconds, starting at ``moment``."""
     loop = VirtualTimeLoop()
     clock = VirtualClock(loop)
     environment = SimulatedEnvironment(described(STORED), clock, marker="m")

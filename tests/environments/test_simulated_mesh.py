@@ -1,4 +1,4 @@
-"""The simulated mesh: what any mesh with a leader owes those who test against it."""
+"""Tests for the guarantees of the simulated leader-based mesh and of virtual time."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def mesh() -> tuple[VirtualTimeLoop, SimulatedEnvironment]:
 @settings(max_examples=examples(40), deadline=None)
 @given(st.lists(st.tuples(CALLS, st.sampled_from([0.05, 0.7, 2.5])), max_size=8))
 def test_at_most_one_member_holds_the_role(changes: list[tuple[LeverCall, float]]) -> None:
-    """Whatever is done to the members, never do two of them hold the leader's role, and a dead one never does."""
+    """Under any sequence of actions, there are never two leaders and a dead member is never the leader."""
     loop, environment = mesh()
     seen: list[tuple[float, frozenset[str]]] = []
     run_in_virtual_time(loop, _follow(environment, changes, seen))
@@ -75,7 +75,7 @@ def test_at_most_one_member_holds_the_role(changes: list[tuple[LeverCall, float]
 @settings(max_examples=examples(40), deadline=None)
 @given(st.lists(BEHAVIOURS, max_size=8))
 def test_a_majority_has_a_leader_after_the_election_time(changes: list[LeverCall]) -> None:
-    """Left alone for long enough, a mesh with a majority has an able leader, and one without a majority has none."""
+    """Given enough time, a mesh with a majority has an available leader, and one without a majority has none."""
     loop, environment = mesh()
     seen: list[tuple[float, frozenset[str]]] = []
     run_in_virtual_time(loop, _follow(environment, [*((call, 0.0) for call in changes), (Kill("node-5"), 6.0)], seen))
@@ -88,7 +88,7 @@ def test_a_majority_has_a_leader_after_the_election_time(changes: list[LeverCall
 @settings(max_examples=examples(40), deadline=None)
 @given(CALLS, st.lists(CALLS, max_size=4))
 def test_levers_are_idempotent(call: LeverCall, before: list[LeverCall]) -> None:
-    """Pulling a lever twice leaves every member as pulling it once does."""
+    """Running an action twice leaves every member in the same state as running it once."""
 
     async def work(environment: SimulatedEnvironment) -> tuple[Any, Any]:
         await environment.deploy()
@@ -119,7 +119,7 @@ async def _leader(environment: SimulatedEnvironment) -> str:
 
 @pytest.mark.parametrize("outwards", [True, False], ids=["from the leader", "to the leader"])
 def test_a_leader_cut_off_from_the_majority_is_a_lost_leader(outwards: bool) -> None:
-    """Where a leader reaches fewer than a majority, or they do not reach it, another one leads after the election time."""
+    """If the leader's links to or from a majority are cut, another member leads after the election time."""
     loop, environment = mesh()
 
     async def work() -> tuple[str, str]:
@@ -139,7 +139,7 @@ def test_a_leader_cut_off_from_the_majority_is_a_lost_leader(outwards: bool) -> 
 
 
 def test_a_cut_that_leaves_the_leader_its_majority_changes_nothing() -> None:
-    """A minority that is split off does not cost the mesh its leader."""
+    """Partitioning a minority away from the leader does not change the leader."""
     loop, environment = mesh()
 
     async def work() -> tuple[str, str]:
@@ -159,7 +159,7 @@ def test_a_cut_that_leaves_the_leader_its_majority_changes_nothing() -> None:
 
 
 def test_layers_add_up_are_counted_and_end_by_themselves() -> None:
-    """Each layer is seen under its own name with what it did, until it is lifted or its time is over."""
+    """Each layer is reported under its own name with its packet counts, until it is removed or expires."""
     loop, environment = mesh()
 
     async def work() -> list[Any]:
@@ -184,7 +184,7 @@ def test_layers_add_up_are_counted_and_end_by_themselves() -> None:
 
 
 def test_an_unknown_member_or_role_is_an_error() -> None:
-    """What is not there cannot be hit or asked."""
+    """An action on an unknown member, or a query for an unknown role, raises an error."""
     loop, environment = mesh()
 
     async def work() -> None:
@@ -199,7 +199,7 @@ def test_an_unknown_member_or_role_is_an_error() -> None:
 
 
 def test_a_restarted_member_is_another_one() -> None:
-    """A member that was started again has another identity: an undo or an effect can tell."""
+    """A restart changes the member's identity, so that effect and revert checks can detect it."""
     loop, environment = mesh()
 
     async def work() -> tuple[str, str]:
@@ -216,7 +216,7 @@ def test_a_restarted_member_is_another_one() -> None:
 
 
 def test_virtual_time_says_when_nothing_can_ever_happen() -> None:
-    """A task that waits for what never comes ends with an error instead of hanging."""
+    """A task that waits for an event that can never happen raises an error instead of hanging."""
     loop = VirtualTimeLoop()
 
     async def forever() -> None:
@@ -227,7 +227,7 @@ def test_virtual_time_says_when_nothing_can_ever_happen() -> None:
 
 
 def test_virtual_time_passes_only_by_waiting() -> None:
-    """An hour passes in no time, to the nanosecond, and ends with its loop closed."""
+    """An hour's sleep advances the virtual clock by exactly an hour, and the loop is closed afterwards."""
     loop = VirtualTimeLoop()
     clock = VirtualClock(loop)
 

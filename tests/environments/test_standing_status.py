@@ -1,4 +1,4 @@
-"""What ``env up``, ``env status`` and ``env down`` say of environments that stand, half stand, or never did."""
+"""Tests for the output of ``env up``, ``env status`` and ``env down`` for healthy, degraded and failed environments."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_what_never_was_up_is_nowhere_and_can_be_put_up_again(here: Path, golden) -> None:
-    """A deployment that failed leaves no environment that is there for one command and not for another."""
+    """After a failed ``env up``, both ``env status`` and ``env down`` agree that the environment does not exist."""
     (here / "lab.yaml").write_text(MESH % 'sh, -c, "echo broken; exit 1"', encoding="utf-8")
     failed = command("env", "up", "lab.yaml")
     assert failed.code == 2
@@ -50,7 +50,7 @@ def test_what_never_was_up_is_nowhere_and_can_be_put_up_again(here: Path, golden
 
 
 def test_addresses_are_told(here: Path) -> None:
-    """Both say where each member is reached, by its ports; what stood there before and is gone is forgotten."""
+    """Both commands list each member's address by port, and the quarantine of an earlier deployment is dropped."""
     (here / "lab.yaml").write_text(MESH % 'sleep, "300"', encoding="utf-8")
     save_quarantine(environment_folder("lab"), Quarantine(run="", differences=("node-1 was down before the reboot",)))
     try:
@@ -66,7 +66,7 @@ def test_addresses_are_told(here: Path) -> None:
 
 
 def test_one_member_that_cannot_be_seen_is_told_alone(here: Path, golden) -> None:
-    """The others are told as they are, and the command does not end as if all were well."""
+    """One member is shown as unknown, the others keep their real state, and the command exits with code 2."""
     (here / "staging.yaml").write_text(ATTACHED, encoding="utf-8")
     assert command("env", "up", "staging.yaml", "--allow-commands").code == 0
     (here / "gone-m-2").touch()
@@ -80,7 +80,7 @@ def test_one_member_that_cannot_be_seen_is_told_alone(here: Path, golden) -> Non
 
 
 def test_what_a_run_found_is_not_told_as_how_it_is_now(here: Path) -> None:
-    """A member that somebody started by hand is up; the environment stays dirty until it is recovered, which is said."""
+    """A member that was started by hand is shown as up, but the environment is reported as dirty until it is recovered."""
     (here / "staging.yaml").write_text(ATTACHED, encoding="utf-8")
     assert command("env", "up", "staging.yaml", "--allow-commands").code == 0
     save_quarantine(environment_folder("staging"), Quarantine(run="", differences=("m-2 is down",)))

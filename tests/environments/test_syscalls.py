@@ -1,4 +1,4 @@
-"""The system calls that some builds of Python lack behave as Python's own do."""
+"""Tests that the replacements for system calls missing from some Python builds behave like Python's own."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshkit_chaos.environments.syscalls import memfd_create, pidfd_open, pidfd_
 
 
 def test_a_signal_reaches_a_process_until_it_is_gone() -> None:
-    """Afterwards neither its pidfd nor its pid names anybody."""
+    """Once the process has exited, using either its pidfd or its pid raises ``ProcessLookupError``."""
     with subprocess.Popen(["sleep", "60"]) as process:
         descriptor = pidfd_open(process.pid)
         pidfd_send_signal(descriptor, signal.SIGTERM)
@@ -25,7 +25,7 @@ def test_a_signal_reaches_a_process_until_it_is_gone() -> None:
 
 
 def test_a_file_in_memory_is_not_handed_to_children() -> None:
-    """It may hold a private key."""
+    """An in-memory file may hold a private key, so child processes must not inherit it."""
     with os.fdopen(memfd_create("key"), "w+b", buffering=0) as file:
         file.write(b"secret")
         assert os.pread(file.fileno(), 6, 0) == b"secret"

@@ -1,4 +1,4 @@
-"""What is quoted of a tool that fails."""
+"""Tests for how the output of a failed external tool is quoted in errors."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from meshkit_chaos.errors import EnvironmentProblem
     ],
 )
 def test_its_complaint_is_told_once_and_its_output_never(said: str, quoted: str, golden) -> None:
-    """Compose repeats its error among lines of progress; what a plugin prints is a credential."""
+    """Compose repeats its error between progress lines, and a plugin's stdout may be a credential."""
     with pytest.raises(EnvironmentProblem) as raised:
         asyncio.run(capture_output(("sh", "-c", "echo token; cat >&2; exit 3"), what="it", env=os.environ, stdin=said.encode()))
     assert str(raised.value) == golden

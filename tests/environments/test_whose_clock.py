@@ -1,4 +1,4 @@
-"""Who cannot be given another time is refused by name when the run is planned, not found out while it goes on."""
+"""Tests that planning rejects, by name, members whose clock cannot be changed, before any run starts."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ scenarios:
 
 
 def planned(folder: Path, capsys: pytest.CaptureFixture[str], *, program: str, target: str, key: str = "clock: wall") -> str:
-    """What `plan` says against it; empty where it could run."""
+    """Return why ``plan`` rejects the scenario, or an empty string if it can run."""
     (folder / "mesh.yaml").write_text(ENVIRONMENT.format(key=key, program=program), encoding="utf-8")
     (folder / "chaos-scenarios.yaml").write_text(SCENARIOS.format(target=target), encoding="utf-8")
     code = run(["plan", "--file", str(folder / "chaos-scenarios.yaml")])
@@ -50,7 +50,7 @@ def planned(folder: Path, capsys: pytest.CaptureFixture[str], *, program: str, t
     lab_folder() is None or bool(condition_unavailable_reason("move-clock")), reason="needs etcd and libfaketime"
 )
 def test_a_program_in_go_is_refused_where_it_may_be_hit(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """etcd asks the kernel itself. A step that hits another member of the same mesh goes on working."""
+    """etcd gets the time directly from the kernel. A step that targets another member of the mesh is still accepted."""
     etcd = find_binary("etcd")
     assert "the clock of one cannot be changed" in (told := planned(tmp_path, capsys, program=etcd, target="{count: 1}"))
     assert "is written in Go" in told
@@ -60,7 +60,7 @@ def test_a_program_in_go_is_refused_where_it_may_be_hit(tmp_path: Path, capsys: 
 def test_a_document_without_clocks_of_their_own_is_told_what_to_write(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """Members that were started without one cannot be given one later."""
+    """A member that starts without its own clock cannot get one later, so the plan says which key to add."""
     told = planned(tmp_path, capsys, program="sleep", target="{count: 1}", key="")
     assert told == golden
 
@@ -70,7 +70,7 @@ def test_a_document_without_clocks_of_their_own_is_told_what_to_write(
     reason="needs Redis and libfaketime",
 )
 def test_a_program_with_jemalloc_is_told_what_helps(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Redis would hang when it is started. With another allocator it does not."""
+    """Redis with jemalloc would hang at startup, so the plan suggests another allocator, which is then accepted."""
     if not faketime_incompatibility(Path(find_binary("redis-server"))):
         pytest.skip("this Redis allocates with the C library")
     assert "LD_PRELOAD: libc_malloc_debug" in planned(tmp_path, capsys, program="redis-server", target="{count: 1}")
@@ -80,7 +80,7 @@ def test_a_program_with_jemalloc_is_told_what_helps(tmp_path: Path, capsys: pyte
 
 @pytest.mark.skipif(shutil.which("gcc") is None, reason="needs a C compiler")
 def test_a_static_program_is_deaf_and_a_script_is_what_runs_it(tmp_path: Path) -> None:
-    """What loads no library cannot be told another time; of a script, that is its interpreter's affair."""
+    """A static binary cannot load libfaketime. For a script, compatibility depends on its interpreter."""
     static, script = tmp_path / "static", tmp_path / "script"
     subprocess.run(["gcc", "-static", "-x", "c", "-", "-o", str(static)], input=b"int main(void){return 0;}", check=True)
     assert "linked, so" in faketime_incompatibility(static)

@@ -1,4 +1,4 @@
-"""A member that speaks TLS and echoes lines. It reads its certificate at each handshake, when it is told to, or once."""
+"""A TLS echo server for use as a member. It reads its certificate on every handshake, or at startup and on SIGHUP."""
 
 import signal
 import socket

@@ -1,4 +1,4 @@
-"""Every example is whole: its documents lint clean, its tests come out as they say, its README tells each scenario."""
+"""Tests that every example passes lint and its scenario tests, and that its README lists each scenario."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.journal import events as ev
 
-pytestmark = pytest.mark.slow  # whole examples are run
+pytestmark = pytest.mark.slow  # runs whole examples
 
 ROOT = Path(__file__).parents[2] / "examples"
 EXAMPLES = sorted({path.parent for path in ROOT.glob("*/chaos-scenarios*.yaml")})
 
 
 def is_typed(file: Path) -> bool:
-    """Whether its README runs it and shows that all came out: ``tests/docs`` types that, and once is enough."""
+    """Return whether the README runs this test file and shows success, in which case ``tests/docs`` already covers it."""
     typed = rf"^\$ meshkit-chaos test (?:\S+ )*{re.escape(file.name)} (?:\S+ )*--strict\n"
     shown = typed + r"(?:\d+ tests, all as expected; (\d+) of \1 objectives shown to be able to fail\n)+[$`]"
     return re.search(shown, file.with_name("README.md").read_text(encoding="utf-8"), re.MULTILINE) is not None
@@ -32,21 +32,21 @@ TESTED = sorted({path.parent for path in TESTS})
 
 @pytest.mark.parametrize("folder", EXAMPLES, ids=lambda folder: folder.name)
 def test_the_documents_lint_clean(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Neither an error nor a warning in any of its documents."""
+    """None of an example's YAML files has a lint error or warning."""
     assert run(["lint", *(str(file) for file in sorted(folder.glob("*.yaml")) if file.name != "compose.yaml")]) == 0
     assert "0 errors, 0 warnings" in "".join(capsys.readouterr())
 
 
 @pytest.mark.parametrize("file", UNTYPED, ids=lambda file: f"{file.parent.name}/{file.name}")
 def test_the_tests_come_out_as_they_say(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """All tests are as expected, and every key objective was seen failing."""
+    """All scenario tests pass, and every key objective fails in at least one of them."""
     code = run(["test", str(file), "--strict"])
     assert code == 0, capsys.readouterr().out
 
 
 @pytest.mark.parametrize("folder", TESTED, ids=lambda folder: folder.name)
 def test_the_readme_has_a_verdict_for_each_scenario(folder: Path) -> None:
-    """Its tables have every scenario of its files, and no other."""
+    """The README's tables list exactly the scenarios in the example's files."""
     files = [file for file in folder.glob("chaos-scenarios*.yaml") if not file.name.endswith(".test.yaml")]
     written = [name for file in files for name in re.findall(r"^  - id: (\S+)$", file.read_text("utf-8"), re.MULTILINE)]
     told = re.findall(r"^\| `([a-z0-9-]+)` \| (?:pass|fail) \| ", (folder / "README.md").read_text("utf-8"), re.MULTILINE)
@@ -54,7 +54,7 @@ def test_the_readme_has_a_verdict_for_each_scenario(folder: Path) -> None:
 
 
 def test_the_etcd_pack_keeps_the_rules_of_a_run_on_a_simulated_mesh(tmp_path: Path) -> None:
-    """Every scenario is planned and run to its end; each fault bites, each is undone once, and nothing is left broken."""
+    """Every scenario runs to completion, each fault takes effect and is reverted once, and the environment ends clean."""
     pack, out = ROOT.parent / "src/meshkit_chaos/packs/etcd", tmp_path / "out"
     file, environment = pack / "chaos-scenarios-network.yaml", ROOT / "etcd" / "simulated.yaml"
     assert run(["run", "--file", str(file), "--env", str(environment), "--out", str(out), "--seed", "7"]) in {0, 1, 2}

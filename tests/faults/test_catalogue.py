@@ -1,4 +1,4 @@
-"""The catalogue: what each kind asks of an environment, for whom, and what it refuses to be aimed at."""
+"""Tests for the fault catalogue: the actions of each fault, the members they affect, and the targets it rejects."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def aim(
 
 
 def links(kind: str, aimed: Aim) -> set[tuple[str, str]]:
-    """Who cannot, or only badly, send to whom."""
+    """Return the (sender, receiver) pairs whose traffic the fault cuts or degrades."""
     calls = [call for call in CATALOGUE[kind].inject(aimed) if isinstance(call, Shape)]
     return {(call.member, other) for call in calls for other in call.towards}
 
@@ -73,7 +73,7 @@ def both(one: str, others: str) -> set[tuple[str, str]]:
 
 @pytest.mark.parametrize("kind", CATALOGUE)
 def test_a_fault_pulls_what_it_declares(kind: str) -> None:
-    """Every lever call of a kind is of a lever that it says it needs, and its undo touches each member that it touched."""
+    """A fault uses exactly its declared actions, and its revert covers every member that its injection touched."""
     fault, aimed = CATALOGUE[kind], aim(kind, "a", "b", clients=("load",))
     calls, undo = fault.inject(aimed), fault.revert(aimed)
     assert {lever_name(call) for call in calls} == set(fault.pulls)
@@ -83,7 +83,7 @@ def test_a_fault_pulls_what_it_declares(kind: str) -> None:
 
 @pytest.mark.parametrize("kind", CATALOGUE)
 def test_an_example_passes_lint(kind: str) -> None:
-    """The example that the reference shows is a step that lint has nothing against."""
+    """Each fault's example in the reference is a step that passes lint."""
     steps = "\n".join("      " + line for line in CATALOGUE[kind].example.splitlines())
     text = f"""version: 1
 indicators: {{up: {{promql: sum(up), good: "== 3"}}}}
@@ -101,7 +101,7 @@ scenarios:
 
 @pytest.mark.parametrize("kind", [kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls])
 def test_a_layer_is_named_after_its_injection_and_ends_by_itself(kind: str) -> None:
-    """Each layer bears the node's name, so that it is lifted alone, and has the injection's deadline as its limit."""
+    """Each layer has its step's name, so that it can be removed alone, and expires at the injection's deadline."""
     calls = [call for call in CATALOGUE[kind].inject(aim(kind)) if isinstance(call, Shape)]
     assert {(call.layer, call.lasting) for call in calls} == {("it", Duration.parse("1m"))}
     assert all(call.member not in call.towards for call in calls)
@@ -109,7 +109,7 @@ def test_a_layer_is_named_after_its_injection_and_ends_by_itself(kind: str) -> N
 
 
 def test_partitions() -> None:
-    """Isolated, in two groups, each for itself, one way only, and with a bridge that both sides still reach."""
+    """A partition can isolate one member or a group, separate each target, cut one way, or leave a bridge."""
     assert links("partition", aim("partition", "a")) == both("a", "bcde")
     assert links("partition", aim("partition", "a", "b")) == both("ab", "cde")
     assert links("partition", aim("partition", "a", "b", sides="each")) == both("ab", "cde") | both("a", "b")
@@ -122,7 +122,7 @@ def test_partitions() -> None:
 
 
 def test_the_other_side_and_the_bridge_can_be_named() -> None:
-    """One link alone is cut, or all but those to a bridge; names are of members, clients and roles."""
+    """``peers`` cuts only the named links and ``bridge`` spares them. Names can be members, clients or roles."""
     leader = {"leader": frozenset({"c"})}
     assert links("partition", aim("partition", "a", peers="c")) == both("a", "c")
     assert links("partition", aim("partition", "a", peers="leader, load", roles=leader, clients=("load",))) == {
@@ -142,7 +142,7 @@ def test_the_other_side_and_the_bridge_can_be_named() -> None:
 
 
 def test_a_blocked_port_is_that_of_the_targets() -> None:
-    """What goes to their port and what comes from it is lost, on every link of theirs; their own calls to others pass."""
+    """Traffic to and from the targets' port is dropped on all their links, but their own calls to others pass."""
     calls = CATALOGUE["port-blocked"].inject(aim("port-blocked", "a", "b", clients=("load",)))
     policies = {call.policy for call in calls if isinstance(call, Shape)}
     assert {(one.cut, one.only, one.port, one.port_of) for one in policies} == {(True, "port", "client", ("a", "b"))}
@@ -153,7 +153,7 @@ def test_a_blocked_port_is_that_of_the_targets() -> None:
 
 
 def test_nobody_on_the_other_side_is_refused(golden) -> None:
-    """A partition that would separate nobody is no partition."""
+    """A network fault that would affect no link is an error."""
     for aimed in (aim("partition", *FIVE), aim("partition", "a", bridges=4.0), aim("latency", members=("a",))):
         with pytest.raises(ValueError) as raised:
             CATALOGUE["partition" if "sides" in aimed.parameters else "latency"].inject(aimed)
@@ -161,7 +161,7 @@ def test_nobody_on_the_other_side_is_refused(golden) -> None:
 
 
 def test_links_to_clients_are_links_too() -> None:
-    """A fault may be of the links to clients, to members, or to all; by default a partition leaves clients alone."""
+    """A fault can affect links to clients, to members or to both. By default, a partition leaves clients alone."""
     clients = ("load",)
     assert links("partition", aim("partition", "a", clients=clients)) == both("a", "bcde")
     assert links("partition", aim("partition", "a", clients=clients, links="clients")) == {("a", "load"), ("load", "a")}
@@ -170,7 +170,7 @@ def test_links_to_clients_are_links_too() -> None:
 
 def counted(**counts: int | None) -> dict[str, MemberState]:
     up = MemberState(up=True, paused=False)
-    seen = PacketCounts(**{"seen": 10, "dropped": 0, **counts})  # type: ignore[arg-type]  # as its fields are
+    seen = PacketCounts(**{"seen": 10, "dropped": 0, **counts})  # type: ignore[arg-type]  # matches the field types
     shaped = MemberState(up=True, paused=False, layers=("it",), counts={"it": seen})
     return {**dict.fromkeys(FIVE, up), "a": shaped}
 
@@ -187,7 +187,7 @@ def counted(**counts: int | None) -> dict[str, MemberState]:
     ],
 )
 def test_only_packets_that_suffered_prove_a_fault(kind: str, good: dict[str, int], bad: dict[str, int], golden) -> None:
-    """A layer in force proves nothing: something must have happened to a packet. Where nobody can tell, they met it."""
+    """An active layer is not enough: a packet must be affected. If the backend cannot count that, seen packets suffice."""
     fault, aimed = CATALOGUE[kind], aim(kind, "a")
 
     def said(after: dict[str, MemberState]) -> str | None:
@@ -202,7 +202,7 @@ def test_only_packets_that_suffered_prove_a_fault(kind: str, good: dict[str, int
 
 
 def test_what_came_in_counts_for_the_one_way_partition(golden) -> None:
-    """Of a partition that nothing reaches the target through, the others' links are counted, for there its packets are lost."""
+    """For an inbound partition, the other members' counters are checked, because the packets are dropped there."""
     aimed = aim("partition", "a", way="in")
     shaped = MemberState(up=True, paused=False, layers=("it",), counts={"it": PacketCounts(seen=3, dropped=3)})
     after = {**dict.fromkeys(FIVE, shaped), "a": MemberState(up=True, paused=False)}
@@ -222,13 +222,13 @@ def test_what_came_in_counts_for_the_one_way_partition(golden) -> None:
     ],
 )
 def test_a_ramp_goes_straight(parameter: Parameter, first: str | float, last: str | float, middle: str | float) -> None:
-    """Half way from one value to another is the value in the middle, written as a document would have it."""
+    """Halfway through a ramp, the value is the midpoint, formatted as it would be written in YAML."""
     assert parameter.between(first, last, 0.5) == middle
     assert parameter.number(parameter.between(first, last, 1)) == parameter.number(last)
 
 
 def test_limits_are_told_in_their_units(golden) -> None:
-    """Whoever is over a limit reads it as it would be written."""
+    """A value outside a parameter's limits is reported in the units that the user would write."""
     delay = next(one for one in CATALOGUE["latency"].parameters if one.name == "delay")
     assert delay.reason_against("2m") == "2m is above the maximum of 1m"
     assert delay.limits == "1ms to 1m"
@@ -238,7 +238,7 @@ def test_limits_are_told_in_their_units(golden) -> None:
 
 
 def test_every_kind_can_be_told_from_the_outside() -> None:
-    """Each kind says what proves it, what it does and how it looks; one that is judged over time says that too."""
+    """Each fault has a summary and describes its effect, and also its toll if it has one."""
     for fault in CATALOGUE.values():
         assert isinstance(fault, Fault)
         assert fault.summary.endswith(".")
@@ -248,6 +248,6 @@ def test_every_kind_can_be_told_from_the_outside() -> None:
 
 @pytest.mark.parametrize(("identity", "said"), [("pid 7", "the same process is still running"), ("", "still appears to be up")])
 def test_who_cannot_tell_processes_apart_does_not_say_it_is_the_same(identity: str, said: str) -> None:
-    """A member that is up after a kill may be another process: without an identity nobody knows."""
+    """A member that is up after a kill may be a new process, which cannot be known without an identity."""
     seen = {"a": MemberState(up=True, paused=False, identity=identity)}
     assert said in str(CATALOGUE["kill"].effect(aim("kill"), "a", seen, seen))

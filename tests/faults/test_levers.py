@@ -1,4 +1,4 @@
-"""Levers as values: they come back from a record as they were, and no link is asked for that cannot be."""
+"""Tests for actions as values: they round-trip through a record, and impossible link policies are rejected."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ SHAPE = Shape(member="a", towards=("b", "c"), policy=LOSSY, layer="slow", lastin
     ("call", "name"), [(SHAPE, "shape"), (Unshape(member="a", layer="slow"), "unshape"), (Kill("a"), "kill")]
 )
 def test_a_lever_call_comes_back_from_a_record(call: LeverCall, name: str) -> None:
-    """What was written down is what will be done, by whoever reads it."""
+    """A recorded action decodes to the same action, so any process that reads it does the same thing."""
     assert convert(to_plain_data(call), LeverCall) == call
     assert lever_name(call) == name
     assert to_plain_data(call)["lever"] == name
 
 
 def test_a_state_recorded_before_there_were_links_has_no_layers() -> None:
-    """Journals of earlier versions are read as before."""
+    """Member states in journals from before network faults existed can still be read."""
     state = decode(b'{"up":true,"paused":false,"identity":"1@2"}', MemberState)
     assert (state.layers, state.counts) == ((), {})
     now = MemberState(up=True, paused=False, layers=("slow",), counts={"slow": PacketCounts(seen=3, dropped=1)})
@@ -46,11 +46,11 @@ def test_a_state_recorded_before_there_were_links_has_no_layers() -> None:
     ],
 )
 def test_what_no_link_can_do_is_refused(policy: dict[str, Any], said: str) -> None:
-    """Neither negative times and rates, nor so much loss in so short bursts."""
+    """Negative times and rates are rejected, as is a loss share that is too high for its burst length."""
     with pytest.raises(ValueError, match=said):
         LinkPolicy(**policy)
 
 
 def test_independent_loss_may_be_as_much_as_one_likes() -> None:
-    """A burst of one says that each packet is lost by itself, whatever the share."""
+    """A burst length of one means that each packet is lost independently, which allows any share."""
     assert LinkPolicy(loss=Ratio(1.0)).loss_burst == 1

@@ -1,4 +1,4 @@
-"""The rules by which observations prove an injection, on sequences of made-up readings."""
+"""Tests for the rules by which observations show that an injection took effect, using synthetic readings."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def cpu(held_back: float) -> Reading:
 
 
 def test_a_toll_stays_proved_when_its_counter_is_reset() -> None:
-    """The member was throttled once; a ramp step then starts the count anew."""
+    """Once a member has been throttled, that still counts after a ramp step resets the counter."""
     it = proof("cpu-pressure", share="10%")
     it.observe(seen(cpu(3)), now=0)
     it.adjust(it.aim)
@@ -40,7 +40,7 @@ def test_a_toll_stays_proved_when_its_counter_is_reset() -> None:
 
 @pytest.mark.parametrize(("alone_s", "proved"), [(0, True), (2, False)])
 def test_a_stricter_limit_proves_a_looser_one_only_if_that_had_no_time_of_its_own(alone_s: int, proved: bool) -> None:
-    """A limit that the member ran under for two seconds without meeting it gives no pass."""
+    """A limit that the member ran under alone for two seconds without hitting it does not count as effective."""
     it = proof("cpu-pressure", share="90%")
     it.observe(seen(cpu(0)), now=0)
     it.observe(seen(cpu(0)), now=alone_s * SECOND)
@@ -50,7 +50,7 @@ def test_a_stricter_limit_proves_a_looser_one_only_if_that_had_no_time_of_its_ow
 
 @pytest.mark.parametrize(("killed", "proved"), [(True, False), (False, True)])
 def test_only_a_death_that_no_other_fault_caused_proves_a_limit(killed: bool, proved: bool) -> None:
-    """A member that was killed has not met its memory limit."""
+    """A member that another fault killed has not hit its memory limit."""
     it = proof("memory-pressure", left="1mb")
     it.observe(seen(Reading(lever="limit-memory"), up=False), now=0, others=[proof("kill", "b")] if killed else [])
     assert (not it.members["m"].missing) == proved
@@ -70,7 +70,7 @@ def test_only_a_death_that_no_other_fault_caused_proves_a_limit(killed: bool, pr
 def test_an_effect_ends_only_where_it_could_have_been_seen(
     reading: Reading | None, others: list[InjectionProof], changing: tuple[str, ...], lost: bool
 ) -> None:
-    """A lever's check says nothing while the member cannot answer."""
+    """A custom action's check is ignored while the member cannot respond."""
     it = proof("lever", name="drained")
     it.observe(seen(Reading(lever="named-lever")), now=0)
     it.observe(seen(reading), now=SECOND, others=others, changing=changing)
@@ -78,7 +78,7 @@ def test_an_effect_ends_only_where_it_could_have_been_seen(
 
 
 def test_a_killed_member_that_comes_back_is_noticed_under_any_other_fault() -> None:
-    """Pressure does not hide that a supervisor has undone a kill."""
+    """A pressure fault does not hide that a supervisor has restarted a killed member."""
     it, others = proof("kill"), [proof("cpu-pressure", "b", share="5%")]
     it.observe(seen(None, up=False), now=0, others=others)
     it.observe(seen(None), now=SECOND, others=others)
@@ -89,7 +89,7 @@ def test_a_killed_member_that_comes_back_is_noticed_under_any_other_fault() -> N
     ("kind", "parameters", "proved"), [("partition", {}, True), ("latency", {"delay": "1s"}, True), ("udp-blocked", {}, False)]
 )
 def test_a_cut_is_the_stricter_limit_of_a_link(kind: str, parameters: dict[str, ParameterValue], proved: bool) -> None:
-    """An older partition drops the packets first. Whether any of them were UDP is not known."""
+    """An earlier partition drops the packets first, which is evidence for other faults unless they need UDP packets."""
     counts = {"a": PacketCounts(seen=0, dropped=0), "b": PacketCounts(seen=9, dropped=9)}
     states = dict.fromkeys("mn", MemberState(up=True, paused=False, layers=("a", "b"), counts=counts))
     it, cut = proof(kind, "a", **parameters), proof("partition", "b")

@@ -1,4 +1,4 @@
-"""A value that somebody wrote in another way is proposed as the parameter takes it, and nothing is proposed that it refuses."""
+"""Tests that misspelt fault names and parameter values get suggestions, and that every suggestion is valid."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ PARAMETERS = [one for fault in CATALOGUE.values() for one in fault.parameters]
     ],
 )
 def test_what_was_meant_is_proposed(kind: str, name: str, written: ParameterValue, proposed: str) -> None:
-    """In the parameter's own unit. Where a sign or a word could mean something else, nobody guesses."""
+    """The suggestion uses the parameter's own unit. There is none if a sign or unit is ambiguous."""
     parameter = next(one for one in CATALOGUE[kind].parameters if one.name == name)
     assert parameter.reason_against(written) is not None
     assert meant(parameter, written) == proposed
@@ -41,7 +41,7 @@ def test_what_was_meant_is_proposed(kind: str, name: str, written: ParameterValu
 
 @given(st.sampled_from(PARAMETERS), st.one_of(st.floats(0, 1e6), st.booleans(), st.from_regex(r"[0-9]{1,4} ?[a-zA-Z%/]{0,5}")))
 def test_nothing_is_proposed_that_is_refused(parameter: object, written: ParameterValue) -> None:
-    """Whoever follows a hint has a document that is right there."""
+    """Following a suggestion always gives a value that the parameter accepts."""
     one = next(known for known in PARAMETERS if known is parameter)
     proposal = meant(one, written)
     value = proposal == "true" if one.type == "flag" and proposal else proposal
@@ -60,5 +60,5 @@ def test_nothing_is_proposed_that_is_refused(parameter: object, written: Paramet
     ],
 )
 def test_a_fault_is_known_by_a_word_of_its_name(written: str, kind: str | None) -> None:
-    """Whatever the order of its words; where nothing is alike, all are listed."""
+    """The words may come in any order, and there is no suggestion if no name is similar."""
     assert nearest(written) == kind

@@ -1,7 +1,7 @@
-"""Coverage-guided fuzzing of every reader, for who has time: needs ``atheris``, which is not among our dependencies.
+"""Optional coverage-guided fuzzing of every parser. It needs ``atheris``, which is not a dependency.
 
-``pip install atheris && python tests/fuzz/atheris_harness.py READER -max_total_time=600 CORPUS_FOLDER`` where READER is one of
-documents, journal, block, page, query. Ends with the input that broke it.
+Run ``pip install atheris && python tests/fuzz/atheris_harness.py READER -max_total_time=600 CORPUS_FOLDER``, where READER is
+one of documents, journal, block, page or query. It stops at the first input that breaks the parser.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Mangled bytes, and the limits that whoever reads them must keep: no hang, no memory without bound.
+"""Mutated inputs for fuzz tests, and the limits that a parser must keep: no hang and no unbounded memory.
 
-``mangled`` takes whole examples and tokens that mean something to the reader; gives a strategy of examples that were cut,
-repeated, swapped and sprinkled with those tokens. ``bounded`` ends what takes longer than a second of this process's own time.
+``mutated_examples`` is a strategy of valid examples that were cut, repeated, corrupted and sprinkled with tokens that matter to
+the parser. ``limit_cpu_time`` interrupts code that uses more than a second of CPU time.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ MOST_MB = 400
 
 
 def mangled(examples: Sequence[bytes], tokens: Sequence[bytes]) -> st.SearchStrategy[bytes]:
-    """Examples after up to eight edits."""
+    """Return a strategy of the examples after up to eight random edits."""
     return st.builds(mangle, st.sampled_from(list(examples)), st.just(tuple(tokens)), st.integers(0, 2**32), st.integers(0, 8))
 
 
 def mangle(example: bytes, tokens: tuple[bytes, ...], seed: int, edits: int) -> bytes:
-    """One example after so many edits; the same for the same seed."""
+    """Return an example after ``edits`` random edits, determined by the seed."""
     rng, data = Random(seed), bytearray(example)
     for _ in range(edits):
         at = rng.randrange(len(data) + 1)
@@ -48,12 +48,12 @@ def mangle(example: bytes, tokens: tuple[bytes, ...], seed: int, edits: int) -> 
 
 
 class TookTooLong(Exception):
-    """The reader was still at it after a second of its own time."""
+    """Raised when a parser is still running after a second of CPU time."""
 
 
 @contextlib.contextmanager
 def bounded() -> Iterator[None]:
-    """Time is what this process used, so that a busy machine fails nothing."""
+    """Raise TookTooLong after a second of CPU time. Wall time is not used, so a busy machine causes no failures."""
 
     def late(*_: object) -> None:
         raise TookTooLong
@@ -68,5 +68,5 @@ def bounded() -> Iterator[None]:
 
 
 def peak_mb() -> float:
-    """The most memory that this process ever had."""
+    """Return this process's peak memory use in MB."""
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024

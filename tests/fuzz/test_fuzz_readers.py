@@ -1,4 +1,4 @@
-"""Everything that comes from outside, mangled: each reader gives a value or its own error, in bounded time and memory."""
+"""Fuzzes every parser of external input: each returns a value or raises its own error, in bounded time and memory."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ PASSING = [path for path in KEPT if judge(RECORDS[path.parent.name]).verdict == 
 LAB = load_environment((files("meshkit_chaos") / "demo" / "etcd-lab.yaml").read_bytes(), path="etcd-lab.yaml").value
 
 EXAMPLES = int(os.environ.get("MESHKIT_CHAOS_FUZZ", examples(150)))
-"""Set to some thousands for a long look."""
+"""The number of examples per test. Set MESHKIT_CHAOS_FUZZ to several thousand for a long run."""
 
 often = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck))
 seldom = settings(max_examples=examples(40), deadline=None, suppress_health_check=list(HealthCheck))
@@ -48,7 +48,7 @@ seldom = settings(max_examples=examples(40), deadline=None, suppress_health_chec
 
 @pytest.fixture(autouse=True, scope="module")
 def _memory() -> Iterator[None]:
-    """However much was read, the process stays small."""
+    """Assert that the process's memory stays bounded over all tests of this module."""
     before = peak_mb()
     yield
     assert peak_mb() < before + MOST_MB
@@ -75,7 +75,7 @@ YAML = [
 @often
 @given(mangled(DOCUMENTS, YAML))
 def test_documents(data: bytes) -> None:
-    """A mangled document gives a value, or problems with their places."""
+    """A mutated YAML file gives either a value or errors."""
     with bounded():
         scenarios = load_scenarios(data, path="d.yaml", environment=LAB)
         environment = load_environment(data, path="d.yaml")
@@ -102,7 +102,7 @@ EVENTS = [
 @often
 @given(st.sampled_from(KEPT), st.integers(0, 2**32))
 def test_journals(path: Path, seed: int) -> None:
-    """A mangled journal is read, folded and judged; no part of the judge breaks on it."""
+    """A mutated journal is parsed and evaluated, and no part of the evaluator crashes."""
     data = mangle(path.read_bytes(), tuple(EVENTS), seed, 1 + seed % 5)
     with bounded():
         entries, _, damage = parse_lines(data)
@@ -121,7 +121,7 @@ def test_journals(path: Path, seed: int) -> None:
 @often
 @given(st.sampled_from(PASSING), st.data())
 def test_lines_that_are_missing_doubled_or_swapped(path: Path, data: st.DataObject) -> None:
-    """A passing journal whose lines are not all there, or not in their order, is never a pass."""
+    """A passing journal with a missing, duplicated or reordered line no longer passes."""
     lines = path.read_bytes().splitlines(keepends=True)
     at = data.draw(st.integers(0, len(lines) - 1))
     match data.draw(st.sampled_from(["drop", "double", "swap"])):
@@ -141,7 +141,7 @@ def test_lines_that_are_missing_doubled_or_swapped(path: Path, data: st.DataObje
 @often
 @given(st.sampled_from(PASSING), st.data())
 def test_an_event_that_is_taken_out_cleanly(path: Path, data: st.DataObject) -> None:
-    """A fact that a pass rests on can be taken out with every seq made right again: then it is no pass either."""
+    """Removing an event that a pass depends on prevents the pass, even if the sequence numbers are repaired."""
     entries = RECORDS[path.parent.name].entries
     rests_on = (ev.FaultIntended, ev.FaultInjected, ev.EffectObserved, ev.RevertDone, ev.RunFinished, ev.RunStarted)
     at = data.draw(st.sampled_from([number for number, entry in enumerate(entries) if isinstance(entry.event, rests_on)]))
@@ -173,7 +173,7 @@ NUMBERS = [
 @often
 @given(mangled(BLOCKS, [b"\x00" * 9, b"x\x9c"]))
 def test_blocks_as_they_are_stored(data: bytes) -> None:
-    """A mangled block is a block, or damage that is named."""
+    """A mutated sample block either decodes or raises JournalDamaged."""
     with bounded(), suppress(JournalDamaged):
         assert isinstance(decode_block(data), Block)
 
@@ -181,7 +181,7 @@ def test_blocks_as_they_are_stored(data: bytes) -> None:
 @often
 @given(mangled(PLAIN, NUMBERS))
 def test_blocks_that_were_packed_again(data: bytes) -> None:
-    """What is in a block may be anything: it is a block, or damage that is named."""
+    """A validly compressed block with arbitrary content either decodes or raises JournalDamaged."""
     with bounded(), suppress(JournalDamaged):
         assert isinstance(decode_block(zlib.compress(data)), Block)
 
@@ -211,7 +211,7 @@ METRICS = [
 @often
 @given(mangled(PAGES, METRICS), st.booleans(), st.booleans())
 def test_expositions(data: bytes, openmetrics: bool, everything: bool) -> None:
-    """A mangled page gives samples, and problems where there are any; never an exception."""
+    """A mutated metrics page gives samples and problems, never an exception."""
     wanted = MetricFilter(None if everything else frozenset({"is_leader", "ok", "http_request_duration_seconds_bucket"}))
     with bounded():
         assert isinstance(parse_page(data, wanted, openmetrics=openmetrics), ParsedPage)
@@ -242,13 +242,13 @@ PROMQL = [
 @often
 @given(mangled(QUERIES, PROMQL))
 def test_queries(data: bytes) -> None:
-    """A mangled query is parsed or refused by name."""
+    """A mutated query either parses or raises PromQLError."""
     with bounded(), suppress(PromQLError):
         parse_query(data.decode("utf-8", errors="replace"))
 
 
 class Says:
-    """A server that answers everything with the same bytes."""
+    """A fake HTTP client that returns the same bytes for every request."""
 
     def __init__(self, answer: bytes) -> None:
         self.answer = answer
@@ -304,9 +304,9 @@ WINDOW = SourceWindow(start=1767225590 * 10**9, end=1767225610 * 10**9)
 @often
 @given(mangled(ANSWERS, JSON))
 def test_answers_of_metric_sources(data: bytes) -> None:
-    """A mangled answer of an API is samples, or the cause why there are none; nothing of it is raised."""
+    """A mutated API response gives a result or a described failure, never an unexpected exception."""
     with bounded():
-        api = PrometheusApi(Says(data), flavour="prometheus")  # type: ignore[arg-type]  # as much of an exchange as it needs
+        api = PrometheusApi(Says(data), flavour="prometheus")  # type: ignore[arg-type]  # the fake has the methods that are used
         assert isinstance(asyncio.run(api.raw("up", WINDOW)), FetchResult | RequestFailure)
         assert isinstance(asyncio.run(api.now()), int | RequestFailure)
         assert isinstance(asyncio.run(api.fetch_info()), ServerInfo | RequestFailure)
@@ -318,7 +318,7 @@ def test_answers_of_metric_sources(data: bytes) -> None:
 @seldom
 @given(mangled([b"a" * 64], [b"\n", b"[" * 100_000, b"- " * 50_000, b"{a: " * 20_000, b'"' * 99_999]))
 def test_depth_and_size(data: bytes) -> None:
-    """Depth and length hang nothing: documents, queries, journals and pages alike."""
+    """Deeply nested or very long input hangs none of the YAML, journal, metrics or query parsers."""
     with bounded():
         load_scenarios(data, path="d.yaml")
     with bounded():
@@ -329,7 +329,7 @@ def test_depth_and_size(data: bytes) -> None:
 
 
 def test_fault_windows_of_every_kept_journal() -> None:
-    """The examples that are mangled hold what is to be mangled: faults, damage, crashes."""
+    """The stored journals contain enough faults, and at least one pass, to be worth mutating."""
     assert sum(len(fault_windows(record)) for record in RECORDS.values()) > 10
     assert PASSING
 
@@ -344,8 +344,8 @@ def test_fault_windows_of_every_kept_journal() -> None:
     ids=["nested without end", "not UTF-8", "infinite time"],
 )
 def test_answers_that_were_raised_once(data: bytes) -> None:
-    """What mangling found: an answer that cannot be read is the cause why there is none, wherever the part is that cannot."""
-    api = PrometheusApi(Says(data), flavour="prometheus")  # type: ignore[arg-type]  # as much of an exchange as it needs
+    """These inputs once raised exceptions. A response with any unreadable part must give a request failure instead."""
+    api = PrometheusApi(Says(data), flavour="prometheus")  # type: ignore[arg-type]  # the fake has the methods that are used
     assert isinstance(asyncio.run(api.raw("up", WINDOW)), RequestFailure)
     assert isinstance(asyncio.run(api.now()), RequestFailure)
     asyncio.run(api.fetch_info())

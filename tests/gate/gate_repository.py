@@ -1,6 +1,6 @@
-"""A git repository with a policy, results of a simulated mesh and overrides in it, for tests of the gate's commands.
+"""A git repository with a policy, simulated results and overrides, for tests of the gate commands.
 
-Whatever a test asks ``gate check``, the dashboard is asked, too, and has to say the same.
+Every ``gate check`` made through this module also asserts that the dashboard reaches the same decision.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ OF_PAGES: Final = {
 
 
 def begun(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Begin one in an empty folder, which becomes the working folder."""
+    """Create a repository with a committed policy in an empty directory, and change into it."""
     monkeypatch.chdir(folder)
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(folder / "state"))
     for name in ("MESHKIT_CHAOS_HISTORY", "MESHKIT_CHAOS_ARTIFACTS", "MESHKIT_CHAOS_GATE_LOG", "GIT_DIR", "GIT_WORK_TREE"):
@@ -66,14 +66,14 @@ def git(*arguments: str) -> str:
 def committed(message: str) -> str:
     git("add", "-A")
     git("commit", "-q", "-m", message)
-    # Builds here are called c1, c2 and so on. The gate takes a commit whose hash begins so for the one under test.
+    # Tests name their builds c1, c2 and so on. Avoid hashes that the gate would match to such a name by prefix.
     while (commit := git("rev-parse", "HEAD")).startswith("c"):
         git("commit", "-q", "--amend", "-m", message, "-m", commit)
     return commit
 
 
 def put(name: str, text: str | None = None, commit: str = "c1") -> None:
-    """One invocation of a simulated mesh, taken into history."""
+    """Run one invocation on a simulated system and import it into the history."""
     file, out = write_documents(Path("docs"), text), Path("results") / name
     command("run", "--file", file, "--out", out, "--subject", f"commit={commit}", "--subject", "branch=main")
     assert command("history", "import", out).code == 0
@@ -87,7 +87,7 @@ def accepted(*more: object, within: str = "9s") -> Ended:
 
 
 def check(*more: object, subject: str = "c1") -> Ended:
-    """What the gate says of a build."""
+    """Run ``gate check`` for a build, and assert that the dashboard agrees."""
     pages = on_pages(*more)
     ended = command("gate", "check", "--subject", f"commit={subject}", *more)
     assert pages is not None or ended.code != 0, "what the pages cannot look at is not open"
@@ -100,7 +100,7 @@ def check(*more: object, subject: str = "c1") -> Ended:
 
 
 def on_pages(*more: object) -> Decision | None:
-    """What the dashboard says of the newest build, with the same options; None where there is nothing that it could show."""
+    """Return the dashboard's decision on the newest build with the same options, or None if it has none."""
     given = [str(one) for one in more]
     options = [word for pair in zip(given[::2], given[1::2], strict=True) if pair[0] in OF_PAGES for word in pair]
     usual = [] if "--policy" in options else ["--policy", "chaos-gate.yaml"]

@@ -1,4 +1,4 @@
-"""Small histories for the gate's tests: results of a scenario by verdict, age and subject, and policies to judge them by."""
+"""Builders of in-memory results, histories, policies and overrides for the gate tests."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ requirements:
 
 
 def policy(text: str | bytes = COMMIT_POLICY) -> Policy:
-    """A policy without a problem."""
+    """Load a policy, and assert that it is valid."""
     loaded = load_policy(text.encode() if isinstance(text, str) else text, path="chaos-gate.yaml")
     assert loaded.value is not None, loaded.problems
     return loaded.value
 
 
 def overrides(text: str, *, commit: str = "9999999", protected: bool = True) -> Overrides:
-    """Overrides as read from a protected branch. Errors of lint are let through: the gate must refuse by itself."""
-    from msgspec import structs  # noqa: PLC0415  # only here
+    """Parse overrides as if read from a protected branch. Lint is skipped, because the gate must reject bad ones by itself."""
+    from msgspec import structs  # noqa: PLC0415  # used only here
 
     loaded = parse_overrides(text.encode(), path="chaos-overrides.yaml")
     value = loaded.value
@@ -45,7 +45,7 @@ def overrides(text: str, *, commit: str = "9999999", protected: bool = True) -> 
 
 
 def one_run(verdict: VerdictName, number: int = 1, **changes: Any) -> PastRun:
-    """A run with one timed objective, whose time fits its verdict: a second, or eight where it failed."""
+    """Build a run with one timed objective, which takes about 1 s if it passes and 8 s if it fails."""
     times: dict[VerdictName, tuple[int | None, int | None]] = {
         "pass": (SECOND, SECOND + 200_000_000),
         "fail": (7_800_000_000, 8 * SECOND),
@@ -90,7 +90,7 @@ def result(
     runs: tuple[PastRun, ...] | None = None,
     **changes: Any,
 ) -> PastScenario:
-    """One scenario in one invocation, so many hours ago."""
+    """Build the result of one scenario in an invocation that ran ``hours`` hours ago."""
     at = NOW - int(hours * HOUR)
     held = (one_run(verdict),) if runs is None else runs
     return PastScenario(
@@ -110,7 +110,7 @@ def result(
 
 
 def invocation(results: list[PastScenario], *more: str) -> PastInvocation:
-    """The invocation that a list of results is of; ``more``: scenarios that it announced besides."""
+    """Build the invocation that ``results`` belong to. ``more`` lists scenarios that it announced but has no result for."""
     first = results[0]
     return PastInvocation(
         invocation=first.invocation,
@@ -126,7 +126,7 @@ def invocation(results: list[PastScenario], *more: str) -> PastInvocation:
 
 
 def history(*results: PastScenario) -> MemoryHistory:
-    """A history of results; those with the same invocation are of one."""
+    """Build an in-memory history from results, grouped by their invocation ids."""
     grouped: dict[str, list[PastScenario]] = {}
     for one in results:
         grouped.setdefault(one.invocation, []).append(one)
@@ -136,6 +136,6 @@ def history(*results: PastScenario) -> MemoryHistory:
 def decided(
     reader: HistoryReader, about: Policy | None = None, file: Overrides | None = None, subject: Subject = SUBJECT
 ) -> Decision:
-    """The decision about the usual subject, now."""
+    """Evaluate the gate at ``NOW``, by default for ``SUBJECT`` with the commit policy."""
     rules = about or policy()
     return decide(rules, gather_evidence(reader, rules, subject, now=NOW), subject=subject, now=NOW, overrides=file)

@@ -1,7 +1,8 @@
-"""Seeded sequences of events in the life of a real git repository with a history, checked against ``life_oracle``.
+"""A model-based test driver: seeded random events in a real git repository with a history, checked against ``life_oracle``.
 
-python tests/gate/life_model.py 0 2000    checks a range of seeds
-python tests/gate/life_model.py 17        prints the commands of one seed
+``python tests/gate/life_model.py 0 2000`` checks a range of seeds.
+
+``python tests/gate/life_model.py 17`` prints the commands of one seed.
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ def write_files(commit: Commit) -> None:
 
 
 class Repository:
-    """Acts in the working directory. ``origin/*`` are plain refs, so a push costs nothing."""
+    """A git repository in the working directory that random events act on. ``origin/*`` are plain refs, so pushing is free."""
 
     def __init__(self, seed: int, findings: Findings, *, echo: bool, advice: bool) -> None:
         self.seed, self.findings, self.echo, self.advice = seed, findings, echo, advice
@@ -203,7 +204,7 @@ class Repository:
         self.check_out(self.rng.choice(["main", *BRANCHES]))
 
     def merge(self) -> None:
-        """Merge or squash a branch into main, which takes over its code and scenarios, or keeps its own."""
+        """Merge or squash a branch into main, which either takes the branch's code and scenarios or keeps its own."""
         if self.branch != "main":
             other = self.tip
             self.check_out("main")
@@ -211,7 +212,7 @@ class Repository:
             self.save(replace(content, parents=self.rng.choice([(self.tip,), (self.tip, other)])))
 
     def lose_branch(self) -> None:
-        """A release branch is missing from the clone for one decision."""
+        """Check the gate while a release branch is missing from the clone."""
         for name in sorted(self.life.branches.keys() & BRANCHES[1:]):
             self.git("update-ref", "-d", f"refs/remotes/origin/{name}")
             if self.life.measured[-1].commit == self.life.branches[name] and self.labels[-1] == name:
@@ -223,7 +224,7 @@ class Repository:
         self.git("tag", "-f", "rc")
 
     def test(self) -> None:
-        """A nightly, a lost shard, a manual run of one scenario, or a run in a slow cluster."""
+        """Run a nightly, a single shard, one scenario, or all scenarios in a slow cluster."""
         one = self.rng.choice(self.next_commit.scenarios).id
         shard = ["--shard", "1/2"] if len(self.next_commit.scenarios) > 1 else []
         part = self.rng.choice([[], [], [], [], shard, [one], ["--env", "slow-cluster.yaml"]])
@@ -237,7 +238,7 @@ class Repository:
             self.reproduce(out)
 
     def test_other_project(self) -> None:
-        """A fork with a healthy mesh writes to the same history, and its commits have the same hashes."""
+        """Import a passing run from a fork that shares the history and has the same commit hashes."""
         with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
             write_files(replace(self.next_commit, takes=FAST, layout=Layout()))
             Path("chaos-notify.yaml").write_text(ROUTES % "beta")
@@ -245,7 +246,7 @@ class Repository:
             self.tool("history", "import", "out")
 
     def test_in_wrong_checkout(self) -> None:
-        """Someone tests main's tip, and records the result for its parent."""
+        """Test the tip of main, but record the result for its parent commit."""
         tip = self.life.commits[self.tip]
         if self.branch == "main" and tip.parents and self.life.commits[tip.parents[0]].layout == tip.layout:
             before = len(self.life.measured)
@@ -256,7 +257,7 @@ class Repository:
                 self.life.measured[before:] = (replace(one, took=0, hold=0) for one in self.life.measured[before:])
 
     def override(self) -> None:
-        """For the current commit, by its hash or a tag. Only an override on main was reviewed."""
+        """Add an override for the current commit, by hash or by tag. Only an override on main counts as reviewed."""
         commit, one, home = self.tip, self.rng.choice(self.next_commit.scenarios), self.branch
         name = "rc" if self.tagged == commit else commit
         self.check_out(self.rng.choice(["main", "main", home]))
@@ -278,7 +279,7 @@ class Repository:
     # Checks
 
     def run(self, commit: str, *words: str) -> tuple[int, str]:
-        """Run and import, and note what was really measured."""
+        """Run and import an invocation, and record for the oracle what was really measured."""
         out = f"chaos-results/{len(list(Path('chaos-results').glob('*')))}"
         code, _ = self.tool(*words, "--out", out)
         self.labels.append(words[-1].removeprefix("branch="))
@@ -302,7 +303,7 @@ class Repository:
         return decision
 
     def follow(self, commit: str, decision: dict) -> None:
-        """Do what the gate says until it opens."""
+        """Follow the gate's advice until it opens, and record a finding if it never does."""
         home, stated = self.branch, ()
         self.findings.counts["followed"] += 1
         for _ in range(MOST_ADVICE):
@@ -343,7 +344,7 @@ class Repository:
                 self.run(commit, *words)
 
     def reproduce(self, out: str) -> None:
-        """The command in each message about a failed run must fail as well."""
+        """Check that the command in each message about a failed run reproduces the failure."""
         for line in re.findall(r'"command": ?"([^"]+)"', self.tool("notify", "preview", out)[1]):
             self.findings.counts["reproduced"] += 1
             if self.tool(*shlex.split(line)[1:], "--out", f"{out}-again-{self.findings.counts['reproduced']}")[0] != 1:
@@ -366,7 +367,10 @@ class Repository:
 
 
 def check_seeds(seeds: range, *, echo: bool = False, advice: bool = True) -> Findings:
-    """Without ``advice``, only the first law is checked, which works with earlier releases as well."""
+    """Run the model for each seed and return the findings.
+
+    Without ``advice``, it checks only that the gate never opens wrongly, which also works with earlier releases.
+    """
     findings = Findings()
     people = {f"GIT_{who}_{what}": "x@example" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")}
     for seed in seeds:

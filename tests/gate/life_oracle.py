@@ -1,6 +1,7 @@
-"""Whether a commit may be released, from what really happened in a repository. This module imports nothing from the product.
+"""An independent model of whether a commit may be released, based on what really happened in a repository.
 
-A scenario is known by its *lineage*, a number that a rename does not change. Times are seconds.
+This module imports nothing from the product. A scenario is identified by its *lineage*, a number that a rename does not change.
+Times are in seconds.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ class Scenario:
 
 @dataclass(frozen=True)
 class Layout:
-    """Where a commit keeps its files, and what its environment offers. ``second_metric``: its scenarios use one."""
+    """A commit's file locations and environment features. ``second_metric`` is whether its scenarios use a second metric."""
 
     scenario_file: str = "chaos-scenarios.yaml"
     environment_file: str = "mesh.yaml"
@@ -29,7 +30,7 @@ class Layout:
 
 @dataclass(frozen=True)
 class Commit:
-    """``takes``: how long its mesh needs to recover."""
+    """A commit in the model. ``takes`` is the time that its system needs to recover."""
 
     parents: tuple[str, ...]
     scenarios: tuple[Scenario, ...]
@@ -39,7 +40,7 @@ class Commit:
 
 @dataclass(frozen=True)
 class Measured:
-    """A run of this project that really tested ``commit``, and the limit that it was judged by."""
+    """A run of this project that really tested ``commit``, with the limit that it was evaluated against."""
 
     commit: str
     lineage: int
@@ -50,7 +51,10 @@ class Measured:
 
 @dataclass
 class Life:
-    """``listed``: whether the policy lists ``release/*``. ``accepted``: the commit and lineage of each merged override."""
+    """The true state of a repository.
+
+    ``listed`` is whether the policy lists ``release/*``. ``accepted`` holds the commit and lineage of each merged override.
+    """
 
     listed: bool
     commits: dict[str, Commit] = field(default_factory=dict)
@@ -59,7 +63,7 @@ class Life:
     accepted: set[tuple[str, int]] = field(default_factory=set)
 
     def ancestors(self, commit: str) -> set[str]:
-        """Including the commit itself."""
+        """Return the commit and all its ancestors."""
         found, fresh = set(), {commit}
         while fresh:
             found |= fresh
@@ -70,7 +74,10 @@ class Life:
         return any(all(self._proved(commit, one) for one in required) for required in self._requirements(commit))
 
     def _requirements(self, commit: str) -> list[tuple[Scenario, ...]]:
-        """What each branch that the commit may belong to requires. A hotfix belongs only to its release branches."""
+        """Return the scenarios required by each branch that the commit may belong to.
+
+        A hotfix belongs only to its release branches.
+        """
         on_main, found = self.ancestors(self.branches["main"]), []
         for name, tip in self.branches.items():
             own = self.ancestors(commit) - self.ancestors(tip)

@@ -1,4 +1,4 @@
-"""A repository whose scenario files are in git, with ``origin/*`` refs, for tests of the gate's commands."""
+"""A git repository with committed scenario files and ``origin/*`` refs, for tests of the gate commands."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PEOPLE = ("--reason", "r", "--ticket", "t", "--author", "ann", "--approver", "bo
 
 
 def start(folder, monkeypatch, policy=""):
-    """Returns the first commit, which has the scenario ``a``."""
+    """Create the repository and return its first pushed commit, which has the scenario ``a``."""
     begun(folder, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY + policy)
     Path("mesh.yaml").write_text(MESH % FAST)
@@ -24,13 +24,14 @@ def start(folder, monkeypatch, policy=""):
 
 
 def write(*ids, limit=STRICT, file="chaos-scenarios.yaml", more=""):
-    """``more`` is added to the last scenario."""
+    """Write a scenario file with the given ids. ``more`` is YAML that is appended to the last scenario."""
     Path(file).parent.mkdir(exist_ok=True)
     head = SCENARIOS.replace("mesh.yaml", "../" * file.count("/") + "mesh.yaml")
     Path(file).write_text(head + "".join(SCENARIO.format(one=Scenario(0, name, limit)) for name in ids) + more)
 
 
 def pushed():
+    """Commit all changes, update the branch's ``origin`` ref and return the commit hash."""
     git("add", "-A")
     git("commit", "-q", "--allow-empty", "-m", f"after {git('rev-parse', 'HEAD')}")
     git("update-ref", f"refs/remotes/origin/{git('branch', '--show-current')}", "HEAD")
@@ -38,7 +39,7 @@ def pushed():
 
 
 def imported_run(*words, commit="HEAD", branch="main"):
-    """Run and import. Returns the results folder."""
+    """Run the scenarios, import the results and return the results directory."""
     out = f"results/{len(list(Path('results').glob('*')))}"
     ran = command("run", *words, "--out", out, "--subject", f"commit={commit}", "--subject", f"branch={branch}")
     assert ran.code in {0, 1}, ran
@@ -47,11 +48,12 @@ def imported_run(*words, commit="HEAD", branch="main"):
 
 
 def decision(commit="HEAD", refs=REFS):
+    """Run ``gate check`` for a commit and return its JSON output."""
     ended = command("gate", "check", *refs, "--subject", f"commit={commit}", "--format", "json")
     assert ended.out, ended.err
     return json.loads(ended.out)
 
 
 def blocking(commit="HEAD"):
-    """The code of each scenario that keeps the gate closed."""
+    """Return the code of each scenario that blocks the gate, by scenario id."""
     return {one["scenario"]: one["code"] for one in decision(commit)["items"] if one["code"] not in {"passed", "waived"}}

@@ -1,4 +1,4 @@
-"""Following the gate's advice opens it, also for failed nights and for clusters."""
+"""Tests that following the gate's advice opens the gate, also after failed nightly runs and with clusters."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NO_FAILED_NIGHT = "failures: {at_most: 0, nights: 10}\n"
 
 
 def accept(build):
-    """Write and merge the suggested override."""
+    """Write and merge the override that the gate suggests."""
     line = next(one for one in decision(build)["items"][0]["commands"] if " gate override " in one)
     assert command(*shlex.split(line.partition(" --reason")[0])[1:], *PEOPLE, "--second-approver", "cy").code == 0
     pushed()
@@ -25,13 +25,13 @@ def accept(build):
 
 @pytest.mark.parametrize(("policy", "options"), [(NO_FAILED_NIGHT, ()), ("", ("--spread", "3s"))])
 def test_an_override_for_a_failed_night_does_not_accept_a_later_failure(tmp_path, monkeypatch, policy, options):
-    """A new override does."""
+    """An override for a failed nightly run does not cover a later failure, which needs a new override."""
     start(tmp_path, monkeypatch, policy)
     Path("slow.yaml").write_text(MESH % SLOW)
     imported_run("--env", "slow.yaml", *options)
     build = pushed()
     imported_run(*options)
-    time.sleep(1)  # an override is dated in whole seconds
+    time.sleep(1)  # override timestamps have a resolution of one second
     accept(build)
     assert decision(build)["open"]
     imported_run("--env", "slow.yaml", *options, commit=build)
@@ -43,7 +43,7 @@ def test_an_override_for_a_failed_night_does_not_accept_a_later_failure(tmp_path
 
 
 def test_a_failure_that_is_also_a_failed_night_can_be_accepted(tmp_path, monkeypatch):
-    """One override accepts the time, and another one the night."""
+    """A failure that also exceeds the limit of failed nights needs two overrides: one for the time and one for the night."""
     start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     Path("mesh.yaml").write_text(MESH % SLOW)
     build = pushed()
@@ -76,7 +76,9 @@ def follow_and_import(build):
 def test_the_advice_tests_a_build_with_its_own_settings(
     tmp_path, monkeypatch, moved_to, scenarios, more, old_file_stays, own, later, exit_code
 ):
-    """Main has since moved or copied the environment file, and changed the election time in it."""
+    """The suggested commands use the build's own environment, although main has since moved or copied the
+    file and changed it.
+    """
     start(tmp_path, monkeypatch)
     imported_run()
     Path("mesh.yaml").write_text(MESH % own)
@@ -99,7 +101,9 @@ def test_the_advice_tests_a_build_with_its_own_settings(
 def test_a_new_scenario_file_with_its_own_environment_tests_the_builds_settings(
     tmp_path, monkeypatch, folder, own, later, code
 ):
-    """Main keeps its old files, and adds a second environment of the same system."""
+    """If main adds a scenario file with a second environment of the same system, the advice still tests the
+    build's settings.
+    """
     start(tmp_path, monkeypatch)
     imported_run()
     Path("mesh.yaml").write_text(MESH % own)
@@ -116,7 +120,7 @@ def test_a_new_scenario_file_with_its_own_environment_tests_the_builds_settings(
 
 @pytest.mark.parametrize(("own", "later", "exit_code"), [(SLOW, FAST, 1), (FAST, SLOW, 0)])
 def test_a_stricter_environment_with_other_settings_is_copied_by_hand(tmp_path, monkeypatch, own, later, exit_code):
-    """Main has since added members and changed the election time. Only the members are to be copied."""
+    """If main has added members and changed the election time, the advice is to copy only the members."""
     start(tmp_path, monkeypatch)
     imported_run()
     Path("mesh.yaml").write_text(MESH % own)
@@ -131,7 +135,7 @@ def test_a_stricter_environment_with_other_settings_is_copied_by_hand(tmp_path, 
 
 
 def test_the_advice_covers_each_required_cluster(tmp_path, monkeypatch):
-    """A cluster that never ran gets no command, because its environment is not known."""
+    """Each required cluster gets a command, except one that never ran, because its environment is unknown."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
     for cluster in ("eu", "us"):
@@ -152,7 +156,7 @@ def test_the_advice_covers_each_required_cluster(tmp_path, monkeypatch):
 @pytest.mark.parametrize("label", ["feature", "release/1.0", "refs/tags/v1"])
 @pytest.mark.parametrize("fetched", [True, False])
 def test_a_scenario_file_of_another_branch_does_not_block_main(tmp_path, monkeypatch, label, fetched):
-    """It ran once, and its result is in the history."""
+    """A scenario file that exists only on another branch is not required of main, even if the history has a result for it."""
     start(tmp_path, monkeypatch)
     imported_run()
     git("checkout", "-qb", "other")
@@ -163,7 +167,7 @@ def test_a_scenario_file_of_another_branch_does_not_block_main(tmp_path, monkeyp
 
 @pytest.mark.parametrize("change", ["move", "split", "rename"])
 def test_a_repeated_run_uses_a_file_that_the_build_has(tmp_path, monkeypatch, change):
-    """Main has reorganised its scenarios since the build's first run."""
+    """The suggested rerun uses the build's own scenario file, although main has since reorganised its scenarios."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], runs: 2'))
     write("a", "b")
@@ -182,7 +186,7 @@ def test_a_repeated_run_uses_a_file_that_the_build_has(tmp_path, monkeypatch, ch
 
 
 def test_failed_nights_can_be_accepted_after_the_objective_got_another_id(tmp_path, monkeypatch):
-    """The override names the objective as it was called in those nights."""
+    """The suggested override uses the id that the objective had in the failed nightly run."""
     start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     Path("slow.yaml").write_text(MESH % SLOW)
     imported_run("--env", "slow.yaml")
@@ -196,7 +200,7 @@ def test_failed_nights_can_be_accepted_after_the_objective_got_another_id(tmp_pa
 
 @pytest.mark.slow
 def test_a_regression_stays_one_after_a_rename_and_can_be_accepted(tmp_path, monkeypatch):
-    """The baseline holds the runs under the old id."""
+    """The baseline includes runs under the scenario's old id, so a regression is still detected and can be overridden."""
     start(tmp_path, monkeypatch)
     rules = "regression: {baseline: {subject: {branch: main}, lag: 0s}, until_baseline: absolute-only}\n"
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], regression: on, runs: 5') + rules)
@@ -215,7 +219,7 @@ def test_a_regression_stays_one_after_a_rename_and_can_be_accepted(tmp_path, mon
 @pytest.mark.parametrize("then", ["nothing", "prune", "a second requirement"])
 @pytest.mark.parametrize("subject", [(), ("--subject", "branch=main")], ids=["no branch", "main"])
 def test_a_failed_night_of_main_counts(tmp_path, monkeypatch, subject, then):
-    """Also if its run named no branch, or it was pruned."""
+    """A failed nightly run of main blocks the gate, even if it named no branch or has been pruned."""
     start(tmp_path, monkeypatch)
     second = ", {id: other, scenarios: [a]}" * (then == "a second requirement")
     Path("chaos-gate.yaml").write_text(POLICY.replace("]}]", f"], {NO_FAILED_NIGHT.strip()}}}{second}]"))
@@ -232,7 +236,7 @@ def test_a_failed_night_of_main_counts(tmp_path, monkeypatch, subject, then):
 
 
 def test_a_shard_that_one_cluster_lost_gets_a_command(tmp_path, monkeypatch):
-    """The cluster's other shard shows its environment."""
+    """The gate suggests a command for a cluster's missing shard, using the environment of that cluster's other shard."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
     Path("eu.yaml").write_text(MESH % FAST)
@@ -249,7 +253,7 @@ def test_a_shard_that_one_cluster_lost_gets_a_command(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("lacks", ["runs", "a longer hold", "a shorter limit"])
 def test_each_file_of_one_id_needs_its_own_evidence(tmp_path, monkeypatch, lacks):
-    """The file that lacks it did not run last."""
+    """If two files define the same scenario id, a later run of one file does not supply evidence that the other lacks."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', f'["*"], runs: {1 + (lacks == "runs")}'))
     Path("big.yaml").write_text(MESH % SLOW)
@@ -271,7 +275,7 @@ def test_each_file_of_one_id_needs_its_own_evidence(tmp_path, monkeypatch, lacks
 
 
 def test_a_file_of_another_environment_class_is_not_asked_for_again(tmp_path, monkeypatch):
-    """Its first run shows that the requirement is not about it."""
+    """Once a file has run in an environment class that the requirement excludes, the gate does not require it again."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], environment_class: "big*"'))
     Path("big.yaml").write_text(MESH % FAST + "class: big\n")
@@ -299,7 +303,7 @@ def failed_night(*subject):
 
 @pytest.mark.parametrize("renames", [("b", "c"), ("b", "c", "d"), ("b", "b")], ids=["twice", "three times", "was is removed"])
 def test_a_failed_night_follows_renames_without_a_run(tmp_path, monkeypatch, renames):
-    """Only git knows the ids in between."""
+    """A failed nightly run still blocks after several renames, although only git knows the intermediate ids."""
     start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     failed_night("branch=main")
     for old, new in pairwise(("a", *renames)):
@@ -321,7 +325,7 @@ def test_a_failed_night_follows_renames_without_a_run(tmp_path, monkeypatch, ren
     ],
 )
 def test_a_failed_night_of_an_ancestor_counts(tmp_path, monkeypatch, label, branch, golden):
-    """However its run was labelled."""
+    """A failed nightly run of an ancestor commit blocks the gate, whatever branch or tag it was labelled with."""
     start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     failed_night(label)
     git("checkout", "-qB", branch)
@@ -332,7 +336,7 @@ def test_a_failed_night_of_an_ancestor_counts(tmp_path, monkeypatch, label, bran
 
 
 def test_a_spread_that_main_shortened_can_show_that_a_defect_is_gone(tmp_path, monkeypatch):
-    """No option can widen the window of the file."""
+    """The advice works after main has shortened the injection window, although no option can widen the file's window."""
     start(tmp_path, monkeypatch)
     write("a", more="    spread: 10s\n")
     pushed()
@@ -346,7 +350,7 @@ def test_a_spread_that_main_shortened_can_show_that_a_defect_is_gone(tmp_path, m
 
 
 def test_each_cluster_must_pass_each_file_of_one_id(tmp_path, monkeypatch):
-    """The stricter file ran in one cluster only."""
+    """If the stricter of two files with the same id ran in only one cluster, the gate requires it in the other as well."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
     write("a", limit=LAX)
@@ -363,7 +367,7 @@ def test_each_cluster_must_pass_each_file_of_one_id(tmp_path, monkeypatch):
 
 
 def test_the_advice_has_an_env_option_if_the_scenario_file_names_no_environment(tmp_path, monkeypatch):
-    """Its value is known once any scenario of the build has run."""
+    """The suggested command has a placeholder for ``--env`` until any scenario of the build has run."""
     start(tmp_path, monkeypatch)
     imported_run()
     write("a", "b")
@@ -378,7 +382,7 @@ def test_the_advice_has_an_env_option_if_the_scenario_file_names_no_environment(
 
 @pytest.mark.parametrize("passed", ["the build", "an earlier build"])
 def test_the_advice_does_not_repeat_a_stray_run_that_gives_no_verdict(tmp_path, monkeypatch, passed):
-    """The election on that laptop is too quick to be seen."""
+    """The advice does not reuse a laptop environment whose election is too quick to be observed."""
     start(tmp_path, monkeypatch)
     imported_run()
     if passed != "the build":
@@ -392,7 +396,7 @@ def test_the_advice_does_not_repeat_a_stray_run_that_gives_no_verdict(tmp_path, 
 
 @pytest.mark.parametrize("digits", [4, 6, 7, 12])
 def test_a_failure_under_a_short_hash_stays(tmp_path, monkeypatch, digits):
-    """The retry has the full hash."""
+    """A failure that was recorded under an abbreviated hash is not hidden by a passing retry under the full hash."""
     build = start(tmp_path, monkeypatch)
     Path("slow.yaml").write_text(MESH % SLOW)
     imported_run("--env", "slow.yaml", commit=build[:digits])
@@ -402,7 +406,7 @@ def test_a_failure_under_a_short_hash_stays(tmp_path, monkeypatch, digits):
 
 @pytest.mark.parametrize("file", ["more.YAML", "chaos/More.Yml"])
 def test_the_suffix_of_a_scenario_file_may_have_capitals(tmp_path, monkeypatch, file):
-    """Its scenario is required."""
+    """Scenarios in a file with an upper-case or mixed-case suffix are required like any others."""
     start(tmp_path, monkeypatch)
     write("b", file=file)
     pushed()
@@ -413,7 +417,7 @@ def test_the_suffix_of_a_scenario_file_may_have_capitals(tmp_path, monkeypatch, 
 @pytest.mark.parametrize("change", ["renamed", "added"])
 @pytest.mark.parametrize("mesh", [FAST, SLOW])
 def test_main_changes_an_objective_that_the_policy_names(tmp_path, monkeypatch, change, mesh):
-    """A build that passed must run again. A build that failed stays blocked until an override."""
+    """After the change, a build that passed must run again, and a build that failed stays blocked until an override."""
     start(tmp_path, monkeypatch)
     policy, scenarios = Path("chaos-gate.yaml"), Path("chaos-scenarios.yaml")
     policy.write_text(POLICY.replace('["*"]', '["*"], objectives: [converge-one-leader]'))
@@ -437,7 +441,7 @@ def test_main_changes_an_objective_that_the_policy_names(tmp_path, monkeypatch, 
 
 @pytest.mark.parametrize("moved_to", ["chaos/all.yaml", "other.yml"])
 def test_a_failed_night_follows_a_renamed_scenario_into_another_file(tmp_path, monkeypatch, moved_to):
-    """The ``was`` is removed before the file moves."""
+    """A failed nightly run still blocks if ``was`` is removed and the scenario then moves to another file."""
     start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     Path("slow.yaml").write_text(MESH % SLOW)
     pushed()
@@ -453,7 +457,7 @@ def test_a_failed_night_follows_a_renamed_scenario_into_another_file(tmp_path, m
 
 
 def test_a_scenario_of_two_requirements_is_counted_once(tmp_path, monkeypatch, golden):
-    """It has passed only when both are met."""
+    """A scenario in two requirements is counted once, and as passed only when both are met."""
     start(tmp_path, monkeypatch)
     head = POLICY.partition("requirements:")[0]
     Path("chaos-gate.yaml").write_text(
@@ -470,7 +474,7 @@ def test_a_scenario_of_two_requirements_is_counted_once(tmp_path, monkeypatch, g
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
 def test_the_scenarios_of_a_file_in_another_encoding_are_required(tmp_path, monkeypatch, encoding):
-    """Windows PowerShell 5 writes UTF-16."""
+    """Scenario files in other encodings are also read from git, because Windows PowerShell 5 writes UTF-16."""
     start(tmp_path, monkeypatch)
     write("b", file="more.yaml")
     Path("more.yaml").write_text(Path("more.yaml").read_text(), encoding=encoding)
@@ -480,7 +484,7 @@ def test_the_scenarios_of_a_file_in_another_encoding_are_required(tmp_path, monk
 
 
 def test_the_advice_does_not_repeat_a_run_of_another_class_in_a_cluster(tmp_path, monkeypatch):
-    """It names the class instead."""
+    """If a cluster ran in the wrong environment class, the remedy names the required class and suggests no command."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us], environment_class: "sim-*"'))
     Path("tiny.yaml").write_text((MESH % FAST).replace("name: sim", "name: tiny"))
@@ -492,7 +496,7 @@ def test_the_advice_does_not_repeat_a_run_of_another_class_in_a_cluster(tmp_path
 
 
 def test_the_suggested_override_covers_an_earlier_slower_pass_of_the_build(tmp_path, monkeypatch):
-    """The build passed a lax limit in about 4 s. Main then tightened the limit, and the build failed it in about 3 s."""
+    """The override must also cover a 4 s pass under a lax limit, although the later failure under a strict limit took 3 s."""
     start(tmp_path, monkeypatch)
     write("a", limit=LAX)
     build = pushed()

@@ -1,4 +1,4 @@
-"""A build answers for the scenarios of the protected branch that it belongs to, and for no others."""
+"""Tests that a build must pass the scenarios of the protected branch that it belongs to, and no others."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def of(branch: str, commit: str, scenario: str, hours: float, verdict: VerdictNa
 
 
 def asked(commit: str, *results: PastScenario, whole: bool = True, select: str = '"*"') -> Decision:
-    """What the gate says where no repository can be read. ``whole``: each run was of the whole document."""
+    """Evaluate the gate without a readable repository. ``whole`` is whether each run covered the whole scenario file."""
     forms = ScenarioSources(lambda _: RecordedScenarios(file="chaos-scenarios.yaml", scenarios={}, whole=whole))
     return evaluate_gate(
         history(*results), policy(EVERY % select), Subject(pairs={"commit": commit}), NOW, Overrides(), sources=forms
@@ -41,7 +41,7 @@ def asked(commit: str, *results: PastScenario, whole: bool = True, select: str =
 
 
 def test_a_new_scenario_on_main_closes_no_release_branch(golden) -> None:
-    """Main's own builds need it from then on; a build of the release branch needs what that branch has."""
+    """Builds of main require the new scenario, but a build of a release branch requires only that branch's scenarios."""
     past = (of("release/1.1", "r1", "a", 5), of("main", "m0", "a", 4), of("main", "m1", "a", 2), of("main", "m1", "new", 2))
     decision = asked("r1", *past)
     assert decision.open, decision
@@ -50,7 +50,7 @@ def test_a_new_scenario_on_main_closes_no_release_branch(golden) -> None:
 
 
 def test_a_build_drops_no_scenario_of_its_branch(golden) -> None:
-    """Neither a branch that is not protected nor a run of a part of the document takes anything out."""
+    """Neither a run on an unprotected branch nor a run of part of the file removes a required scenario."""
     before = (
         of("release/1.1", "r0", "a", 9),
         of("release/1.1", "r0", "b", 9),
@@ -65,21 +65,21 @@ def test_a_build_drops_no_scenario_of_its_branch(golden) -> None:
 
 @pytest.mark.parametrize("verdict", ["pass", "fail"])
 def test_a_retired_scenario_is_not_asked_for(verdict: VerdictName) -> None:
-    """A later run of the whole document on that branch no longer announced it. What the build itself failed still counts."""
+    """A scenario is retired once a full run on its branch omits it, but it still blocks a build that failed it."""
     past = (of("main", "m0", "a", 9), of("main", "m0", "old", 9, verdict), of("main", "m1", "a", 2))
     assert asked("m1", *past).open
     assert asked("m0", *past).exit_code == (1 if verdict == "fail" else 0)
 
 
 def test_a_replay_asks_for_what_the_branch_had_then() -> None:
-    """Nights after a scenario was retired are not blocked for want of it."""
+    """In a backtest, nightly runs after a scenario was retired are not blocked for lacking it."""
     past = history(of("main", "m0", "a", 9), of("main", "m0", "old", 9), of("main", "m1", "a", 2))
     found = run_backtest(past, policy(EVERY % '"*"'), since=None, before=None, sources=WHOLE)
     assert (len(found.replayed), found.blocked) == (2, ())
 
 
 def test_a_policy_that_names_a_retired_scenario_is_told(golden) -> None:
-    """What is named is needed: only the policy can leave it out."""
+    """A scenario that the policy names is required until the policy changes, and the remedy explains this."""
     past = (of("main", "m0", "old", 9), of("main", "m1", "a", 2))
     (item,) = asked("m1", *past, select="old").items
     assert item.code == "other-subject"
@@ -88,7 +88,7 @@ def test_a_policy_that_names_a_retired_scenario_is_told(golden) -> None:
 
 @pytest.mark.parametrize("select", ["lost", "killed", "'*'"])
 def test_a_renamed_scenario_is_asked_for_by_the_name_that_the_branch_has(select: str) -> None:
-    """Main renamed it, a release branch did not: each is asked for its own, whichever name the policy uses."""
+    """If only main renamed a scenario, each branch requires its own id, whichever id the policy uses."""
     new = structs.replace(of("main", "m1", "lost", 2), was="killed")
     past = (of("main", "m0", "killed", 9), of("release/1.1", "r1", "killed", 5), new)
     for commit in ("r1", "m1"):
@@ -98,7 +98,7 @@ def test_a_renamed_scenario_is_asked_for_by_the_name_that_the_branch_has(select:
 
 
 def test_where_nothing_tells_the_gate_says_how_to_tell_it(golden) -> None:
-    """It may be that it cannot be run any more."""
+    """If the gate cannot determine whether a scenario was retired, the remedy allows that it may no longer be runnable."""
     past = (of("main", "m0", "a", 9), of("main", "m0", "old", 9), of("main", "m1", "a", 2))
     remedy = next(item.remedy for item in asked("m1", *past, whole=False).items if item.scenario == "old")
     assert remedy == golden
@@ -116,7 +116,7 @@ def ran(name: str, branch: str, text: str, *selection: str, code: int = 0) -> No
 
 
 def test_git_tells_what_a_branch_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Even where only a part was run: what was retired, what is new elsewhere, and what only moved to another document."""
+    """Even after partial runs, git shows which scenarios were retired, added on another branch, or moved to another file."""
     begun(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace("leader-killed", '"*"'), encoding="utf-8")
     ran("m0", "main", scenarios("a", "b"))
@@ -135,7 +135,7 @@ def test_git_tells_what_a_branch_has(tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 
 def test_the_dashboard_lets_go_of_what_was_retired(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """A scenario that failed last and is gone from the document keeps main back no longer."""
+    """A scenario that failed and was then removed from the file no longer blocks main on the dashboard."""
     begun(tmp_path, monkeypatch)
     slow = scenario_text(head=SCENARIO.replace("leader-killed", "old"), objectives="[{converge: one-leader, within: 500ms}]")
     ran("m0", "main", document(scenario_text(), slow), code=1)

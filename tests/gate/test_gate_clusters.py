@@ -1,4 +1,4 @@
-"""A requirement that names clusters wants a pass from each of them."""
+"""Tests that a requirement with a list of clusters needs a pass from each of them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def decided(policy: Policy, world: SyntheticHistory) -> Decision:
 
 
 def test_it_opens_with_the_last_cluster(policy: Policy, golden) -> None:
-    """Before, it names those that are missing."""
+    """The gate stays closed and names the missing clusters until all of them have passed."""
     world = build_passing_history(policy, now=NOW)
     early = decided(policy, world.with_clusters(CLUSTERS[2:]))
     assert not early.open
@@ -47,7 +47,7 @@ def test_it_opens_with_the_last_cluster(policy: Policy, golden) -> None:
     ("verdict", "hours", "code"), [("invalid", 1, "invalid"), ("pass", 48, "stale"), ("fail", 1, "failed")]
 )
 def test_newer_passes_elsewhere_make_up_for_nothing(policy: Policy, verdict: VerdictName, hours: int, code: str) -> None:
-    """One cluster's result is older than the passes of all the others."""
+    """One cluster's invalid, stale or failed result blocks the gate, although all other clusters passed later."""
     world = build_passing_history(policy, now=NOW).with_clusters(CLUSTERS)
     *others, (invocation, (result,)) = world.before
     older = structs.replace(with_verdict(result, verdict), at=result.at - hours * 3600 * SECOND)
@@ -56,7 +56,7 @@ def test_newer_passes_elsewhere_make_up_for_nothing(policy: Policy, verdict: Ver
 
 
 def test_the_self_test_leaves_a_cluster_out(policy: Policy, golden) -> None:
-    """Besides all else that it plants."""
+    """The gate's self-test also checks that the gate stays closed when one cluster is missing."""
     tried = run_self_test(policy, now=NOW)
     assert (tried.control.open, tried.opened) == (True, ())
     assert tried.planted[-1].situation == golden

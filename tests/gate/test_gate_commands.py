@@ -1,4 +1,4 @@
-"""The gate's commands as people and pipelines type them: real runs, a real git repository, every exit code."""
+"""Tests of the gate commands as users and pipelines call them, with real runs, a real git repository and every exit code."""
 
 from __future__ import annotations
 
@@ -17,12 +17,15 @@ BY_DIGEST = POLICY.replace("match: commit\n", "")
 
 @pytest.fixture(autouse=True)
 def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A repository of its own, with a policy on its main branch, as the working folder."""
+    """Create a git repository with a policy on its main branch, and change into it."""
     return begun(tmp_path, monkeypatch)
 
 
 def test_open_blocked_and_unproven() -> None:
-    """A pass of the subject opens; of another it does not; a failure blocks: 0, 2 and 1, and the first line says it."""
+    """The gate exits with 0 for a pass, 1 for a failure and 2 if only another build passed.
+
+    The first line gives the decision.
+    """
     put("other", commit="c0")
     assert (check().code, check().out.partition(":")[0]) == (2, "BLOCKED")
     put("one")
@@ -35,7 +38,7 @@ def test_open_blocked_and_unproven() -> None:
 
 @pytest.mark.parametrize("form", ["json", "markdown", "junit"])
 def test_data_goes_to_stdout_and_the_answer_to_stderr(form: str, golden) -> None:
-    """Whatever the format, standard output is one document and the answer is on standard error."""
+    """In every format, stdout has only the report and stderr has the decision's headline."""
     put("one")
     ended = check("--format", form)
     assert ended.code == 0
@@ -44,7 +47,9 @@ def test_data_goes_to_stdout_and_the_answer_to_stderr(form: str, golden) -> None
 
 
 def test_no_policy_or_a_bad_one_is_4(repository: Path, golden) -> None:
-    """Without a policy nothing is decided: usage errors and wrong documents end with 4."""
+    """Usage errors and invalid or missing files exit with code 4, but a missing history is missing evidence
+    and exits with 2.
+    """
     assert check("--policy", "none.yaml").code == 4
     (repository / "bad.yaml").write_text(POLICY.replace("scenarios", "scenarioss"), encoding="utf-8")
     ended = check("--policy", "bad.yaml")
@@ -58,7 +63,7 @@ def test_no_policy_or_a_bad_one_is_4(repository: Path, golden) -> None:
 
 
 def test_by_digest_the_binaries_decide(repository: Path) -> None:
-    """With ``match: digest`` a result is of the subject if it deployed just these binaries, whatever it calls itself."""
+    """With ``match: digest``, a result counts if it deployed exactly the given binaries, whatever commit it names."""
     (repository / "chaos-gate.yaml").write_text(BY_DIGEST, encoding="utf-8")
     put("one")
     decision = json.loads(command("gate", "check", "--digest", "node-1=0", "--format", "json").out)
@@ -72,7 +77,7 @@ def test_by_digest_the_binaries_decide(repository: Path) -> None:
 
 
 def test_an_override_counts_once_it_is_on_the_protected_branch(repository: Path) -> None:
-    """Written by command it is refused; merged it opens, and log and summary say by whom; the policy comes from there, too."""
+    """A new override is rejected until it is merged. It then opens the gate, is logged, and is shown with its approver."""
     put("one", TOO_STRICT)
     ended = accepted("--log", "gate.jsonl")
     assert ended.code == 0, ended.err
@@ -89,7 +94,7 @@ def test_an_override_counts_once_it_is_on_the_protected_branch(repository: Path)
 
 
 def test_an_override_from_the_commit_under_test_is_refused() -> None:
-    """A commit does not bring its own exception, even if it is the head of the protected branch."""
+    """A commit cannot carry its own override, even if it is the head of the protected branch."""
     put("one", TOO_STRICT)
     assert accepted().code == 0
     own = committed("code and its own exception")
@@ -99,7 +104,7 @@ def test_an_override_from_the_commit_under_test_is_refused() -> None:
 
 
 def test_a_bad_override_is_not_written(repository: Path) -> None:
-    """What is not well-formed leaves the file as it was: no reason, self-approved, a glob, too long, no build."""
+    """An invalid override, such as one that is self-approved, lasts too long or has no reason, leaves the file unchanged."""
     place = repository / "chaos-overrides.yaml"
     assert accepted().code == 0
     before = place.read_bytes()
@@ -119,7 +124,7 @@ def test_a_bad_override_is_not_written(repository: Path) -> None:
 
 
 def test_the_third_of_its_kind_needs_a_second_approver(repository: Path) -> None:
-    """The second renewal without another person is refused by the command that would write it."""
+    """``gate override`` rejects the second renewal unless it has a second approver."""
     for number in range(2):
         assert accepted("--id", f"n{number}").code == 0
     ended = accepted("--id", "n2")
@@ -130,7 +135,7 @@ def test_the_third_of_its_kind_needs_a_second_approver(repository: Path) -> None
 
 
 def test_a_statement_can_be_signed() -> None:
-    """What an approver signs is printed, and is the same whenever it is printed."""
+    """``--statement`` prints the text that an approver signs, and it is identical every time."""
     assert accepted("--id", "a").code == 0
     ask = ("gate", "override", "leader-killed", "converge-one-leader", "--statement", "--id")
     first, again = command(*ask, "a"), command(*ask, "a")
@@ -140,7 +145,7 @@ def test_a_statement_can_be_signed() -> None:
 
 
 def test_a_log_that_was_changed_is_told(repository: Path, golden) -> None:
-    """``gate log --verify`` ends with 1 for a changed log, and nothing is decided on top of one."""
+    """``gate log --verify`` exits with code 1 for a modified log, and the gate does not append decisions to it."""
     put("one")
     assert check("--log", "gate.jsonl").code == 0
     assert command("gate", "log", "--log", "gate.jsonl", "--verify").code == 0
@@ -156,7 +161,7 @@ def test_a_log_that_was_changed_is_told(repository: Path, golden) -> None:
 
 
 def test_backtest_says_what_would_have_been_blocked() -> None:
-    """Of three nightlies one failed: it would have been blocked by evidence. Nothing to replay is no answer."""
+    """A backtest reports that one of three nightly runs would have been blocked. Without a history, it exits with code 2."""
     assert command("gate", "backtest").code == 2, "no history"
     put("one")
     put("two", TOO_STRICT, commit="c2")
@@ -170,7 +175,7 @@ def test_backtest_says_what_would_have_been_blocked() -> None:
 
 
 def test_self_test_of_the_policy(repository: Path) -> None:
-    """All that is planted blocks: 0. A policy that never opens proves nothing: 2."""
+    """The self-test exits with 0 if all its bad cases block, and with 2 for a policy that never opens."""
     ended = command("gate", "self-test")
     assert (ended.code, "OPENED" in ended.out) == (0, False)
     assert command("gate", "self-test", "--format", "json").data["control"]["open"] is True
@@ -179,7 +184,7 @@ def test_self_test_of_the_policy(repository: Path) -> None:
 
 
 def test_lint_and_schema_know_the_documents(repository: Path) -> None:
-    """``lint`` tells both documents by their names or shapes, ``schema`` prints all three schemas."""
+    """``lint`` recognises policy and override files by name or content, and ``schema`` prints all three gate schemas."""
     assert command("lint", "chaos-gate.yaml").code == 0
     (repository / "any.yaml").write_text("version: 1\noverrides: [{}]\n", encoding="utf-8")
     assert "MC012" in command("lint", "any.yaml").out
@@ -188,7 +193,7 @@ def test_lint_and_schema_know_the_documents(repository: Path) -> None:
 
 
 def test_who_has_no_policy_yet_is_shown_a_first_one(golden) -> None:
-    """A gate without a policy stays closed, and the hint is one that lints clean."""
+    """Without a policy the gate stays closed, and the minimal policy in the hint passes lint."""
     Path("chaos-gate.yaml").unlink()
     ended = check()
     assert ended.code == 4
@@ -198,7 +203,7 @@ def test_who_has_no_policy_yet_is_shown_a_first_one(golden) -> None:
 
 
 def test_every_objective_that_failed_is_named() -> None:
-    """Who overrides one must not learn only then that another failed, too."""
+    """The output names all failed objectives, so that nobody overrides one and only then learns of another."""
     objectives = "[{converge: one-leader, within: 500ms}, {id: again, converge: one-leader, within: 400ms}]"
     put("strict", document(scenario_text(objectives=objectives)))
     told = check().out
@@ -207,7 +212,7 @@ def test_every_objective_that_failed_is_named() -> None:
 
 
 def test_instants_are_told_alike() -> None:
-    """A person reads minutes everywhere, and a decision without a log is no head of one."""
+    """Timestamps are shown to the minute, and a decision without ``--log`` states that it has no log head."""
     put("other", commit="c0")
     told = check().out
     assert re.search(r"the newest result is for commit=c0, branch=main, from \d{4}-\d\d-\d\d \d\d:\d\dZ\n", told)
@@ -215,7 +220,7 @@ def test_instants_are_told_alike() -> None:
 
 
 def test_a_policy_that_cannot_be_looked_for_is_the_operators() -> None:
-    """A path below a file, or one that no file system takes, is told as such and is no defect of ours."""
+    """A path below a file, or one that is too long, exits with code 4 and is not an internal error."""
     for place in ("chaos-gate.yaml/below", "x" * 5000):
         ended = command("gate", "check", "--policy", place, "--subject", "commit=c0ffee")
         assert ended.code == 4
@@ -223,7 +228,7 @@ def test_a_policy_that_cannot_be_looked_for_is_the_operators() -> None:
 
 
 def test_a_waiver_on_the_builds_own_branch_does_not_count(repository: Path) -> None:
-    """Only branches that the policy protects count, by whatever ref they are read; the decision says where it was read."""
+    """Overrides count only on branches that the policy protects, through any ref, and the decision names the branch."""
     put("one", TOO_STRICT)
     git("switch", "-q", "-c", "feature")
     accepted()
@@ -237,7 +242,7 @@ def test_a_waiver_on_the_builds_own_branch_does_not_count(repository: Path) -> N
 
 
 def test_what_was_approved_in_the_run_stands_on_top_of_the_protected_branch(repository: Path) -> None:
-    """A commit that adds nothing but an entry with its approval counts; without that, or with anything besides, it does not."""
+    """A commit on top of the protected branch counts if it adds only an override with its approval, and not otherwise."""
     put("one", TOO_STRICT)
     committed("what is reviewed")
     git("checkout", "-q", "--detach")
@@ -253,7 +258,7 @@ def test_what_was_approved_in_the_run_stands_on_top_of_the_protected_branch(repo
 
 
 def test_a_branch_of_another_name_is_protected_where_the_policy_comes_from_it(repository: Path) -> None:
-    """Who calls it trunk, and says nothing more, goes on as before; once the policy names branches, only those count."""
+    """The branch that the policy is read from is protected whatever its name, unless the policy lists its branches."""
     put("one", TOO_STRICT)
     accepted()
     committed("an exception")
@@ -271,7 +276,7 @@ def test_a_branch_of_another_name_is_protected_where_the_policy_comes_from_it(re
 
 
 def test_renewals_are_counted_although_the_old_ones_are_gone(repository: Path) -> None:
-    """Deleted, they are in the branch's past; forced away, they are in the gate's log."""
+    """Deleted overrides are found in the branch's history, or in the gate's log after a force push."""
     put("one", TOO_STRICT)
     base = committed("what is reviewed")
     for name in ("first", "second"):
@@ -293,7 +298,9 @@ def test_renewals_are_counted_although_the_old_ones_are_gone(repository: Path) -
 
 
 def test_the_command_that_is_printed_works_once_it_is_merged(repository: Path) -> None:
-    """Overrides that were deleted are counted before one is written, too, and the command asks for who is needed."""
+    """``gate override`` also counts deleted overrides, and the suggested command includes the second approver
+    that is needed.
+    """
     put("one", TOO_STRICT)
     for name in ("first", "second"):
         accepted("--id", name, "--reason", f"known, for the {name} time")
@@ -317,7 +324,7 @@ def test_the_command_that_is_printed_works_once_it_is_merged(repository: Path) -
 
 
 def test_an_override_is_revoked(repository: Path) -> None:
-    """One person ends it, by its name; nothing is taken out of the file."""
+    """One person can revoke an override by its id, and the original entry stays in the file."""
     put("one", TOO_STRICT)
     accepted("--id", "slow")
     assert command("gate", "revoke", "slwo", "--reason", "it loses writes", "--by", "cy").code == 4
@@ -329,7 +336,7 @@ def test_an_override_is_revoked(repository: Path) -> None:
 
 
 def test_a_failure_is_known_by_any_name_of_its_commit(repository: Path) -> None:
-    """Neither a tag nor the short hash nor pruning hides it."""
+    """Neither a tag, an abbreviated hash nor pruning hides a failure."""
     commit = git("rev-parse", "HEAD")
     git("tag", "v1")
     put("one", TOO_STRICT, commit=commit)
@@ -344,7 +351,7 @@ def test_a_failure_is_known_by_any_name_of_its_commit(repository: Path) -> None:
 
 
 def test_a_build_does_not_loosen_its_own_limit() -> None:
-    """What decides is the scenario on the protected branch, until the change has landed there, or somebody accepts it."""
+    """The limit on the protected branch applies until the change is merged there or an override accepts it."""
     file = write_documents(Path("lab"), document(scenario_text(objectives="[{converge: one-leader, within: 5s}]")))
     committed("a limit")
     file.write_text(file.read_text("utf-8").replace("within: 5s}", "within: 6s}"), encoding="utf-8")
@@ -361,7 +368,7 @@ def test_a_build_does_not_loosen_its_own_limit() -> None:
 
 @pytest.mark.parametrize(("limit", "code"), [("4900ms", 0), ("500ms", 2)])
 def test_a_limit_that_became_stricter_judges_what_was_measured(limit: str, code: int) -> None:
-    """An older build that keeps the new limit passed; one that does not is to be tested by it."""
+    """An older pass still counts if its time meets the new limit. Otherwise the build must be tested again."""
     file = write_documents(Path("lab"), document(scenario_text(objectives="[{converge: one-leader, within: 5s}]")))
     for name in ("c0", "c1"):
         command("run", "--file", file, "--out", f"results/{name}", "--subject", f"commit={name}", "--subject", "branch=main")
@@ -372,7 +379,7 @@ def test_a_limit_that_became_stricter_judges_what_was_measured(limit: str, code:
 
 
 def test_an_invalid_result_says_why() -> None:
-    """The record knows that a metric is gone: so do the gate and the history."""
+    """The gate and ``history show`` both report that a run was invalid because its metric was missing."""
     put("one", document().replace("is_leader", "renamed"))
     why = "one-leader was unknown: the query returned nothing"
     assert why in check().out
@@ -380,14 +387,14 @@ def test_an_invalid_result_says_why() -> None:
 
 
 def test_the_log_says_which_build_it_was_about() -> None:
-    """Each decision is a line with the build and the answer."""
+    """``gate log`` prints one line per decision, with the build and the outcome."""
     put("one")
     check("--log", "state/gate.jsonl")
     assert "decision commit c1: OPEN: 1 required scenario passed" in command("gate", "log", "--log", "state/gate.jsonl").out
 
 
 def test_a_record_that_is_not_at_hand_is_told(golden) -> None:
-    """What a build demanded of itself stands in its record: where that is not found, the decision says so."""
+    """The limits that a run used are in its record, so the decision states that they were not checked if it is missing."""
     put("one")
     assert "were not checked, because" not in check().out
     Path("chaos-history/artifacts").rename("results/far")

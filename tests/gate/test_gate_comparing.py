@@ -1,4 +1,4 @@
-"""A subject against earlier releases: what is worse is blamed with its numbers, what cannot be told is said to be so."""
+"""Tests of comparing a build with earlier releases: regressions are reported with numbers, and so is a lack of data."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ FAST = (900, 950, 1000, 1050, 1100, 980, 1020, 940)
 
 def runs_of(*ms: int, verdict: str = "pass", prefix: str = "N") -> tuple[PastRun, ...]:
     return tuple(
-        one_run(verdict, number, time=(one * 10**6, (one + 20) * 10**6), prefix=prefix)  # type: ignore[arg-type]  # two words
+        one_run(verdict, number, time=(one * 10**6, (one + 20) * 10**6), prefix=prefix)  # type: ignore[arg-type]  # verdict is "pass" or "fail"
         for number, one in enumerate(ms)
     )
 
 
 def release(version: str, days: float, ms: tuple[int, ...] = FAST, *, failing: int = 0, **changes: Any) -> PastScenario:
-    """An earlier release, measured so many days ago; ``failing`` more of its runs failed."""
+    """Build the result of an earlier release, measured ``days`` days ago, with ``failing`` additional failed runs."""
     held = (*runs_of(*ms, prefix=version), *runs_of(*(8000 for _ in range(failing)), verdict="fail", prefix=f"{version}f"))
     subject = {"commit": f"c{version}", "branch": "main", "version": version}
     one = result("pass", hours=24 * days, runs=held, subject=subject)
@@ -48,12 +48,13 @@ def new(*ms: int, flaky: int = 0) -> PastScenario:
 
 
 def about(*results: PastScenario, rules: Any = CLOSED, file: Overrides | None = None) -> tuple[Decision, Item]:
+    """Evaluate the gate on the results, and return the decision and its scenario item."""
     decision = decided(history(*results), rules, file)
     return decision, next(item for item in decision.items if item.scenario)
 
 
 def test_a_subject_that_is_as_good_passes(golden) -> None:
-    """Times like those of the release before it open the gate, and the numbers are there."""
+    """Times like those of the previous release open the gate, and the decision includes the test statistics."""
     decision, item = about(new(960, 1010, 1040), release("1.4.1", 20))
     assert (decision.exit_code, item.code) == (0, "passed")
     assert {(one.kind, one.release, one.worse) for one in item.comparisons} == {
@@ -65,7 +66,7 @@ def test_a_subject_that_is_as_good_passes(golden) -> None:
 
 
 def test_a_slower_subject_is_blamed_within_its_limit(golden) -> None:
-    """Twice as slow is a regression although the limit of 5 s is kept; the sentence says how much and how sure."""
+    """Twice as slow is a regression although the 5 s limit is met, and the reason gives its size and significance."""
     decision, item = about(new(2000, 2100, 1900), release("1.4.1", 20))
     assert (decision.exit_code, item.code) == (1, "regression")
     assert item.sentence == golden
@@ -73,7 +74,7 @@ def test_a_slower_subject_is_blamed_within_its_limit(golden) -> None:
 
 
 def test_a_significant_little_is_no_news() -> None:
-    """Below the effect floor of 20 % even the least p blames nobody."""
+    """A slowdown below the minimum effect of 20 % does not block, even with the smallest possible p-value."""
     decision, item = about(new(1130, 1140, 1150), release("1.4.1", 20))
     assert decision.open
     time = next(one for one in item.comparisons if one.kind == "time")
@@ -81,7 +82,7 @@ def test_a_significant_little_is_no_news() -> None:
 
 
 def test_creep_is_seen_against_the_best_release() -> None:
-    """Each release a little slower than the one before: against the last it is no news, against the best it is."""
+    """A build that is only slightly slower than the last release is still a regression against the faster ones before it."""
     slow = tuple(int(one * 1.9) for one in FAST)
     middle = tuple(int(one * 1.4) for one in FAST)
     decision, item = about(new(2000, 1950, 2050), release("1.4.1", 12, slow), release("1.4.0", 20, middle), release("1.3", 30))
@@ -91,7 +92,7 @@ def test_creep_is_seen_against_the_best_release() -> None:
 
 
 def test_the_baseline_is_lagged_of_its_class_and_of_its_branch(golden) -> None:
-    """What is younger than the lag, of another class or of another branch is no baseline; then the gate stays closed."""
+    """Runs that are too recent, too few, or of another class or branch are no baseline, so ``until_baseline`` decides."""
     young, elsewhere = release("1.4.1", 9), release("1.4.1", 20, environment_class="lab-2")
     apart = release("1.4.1", 20, subject={"commit": "x", "branch": "topic", "version": "1.4.1"})
     few = release("1.4.1", 20, FAST[:4])
@@ -104,7 +105,7 @@ def test_the_baseline_is_lagged_of_its_class_and_of_its_branch(golden) -> None:
 
 
 def test_too_little_history_says_whose_runs_lack(golden) -> None:
-    """Runs of this build, or earlier ones, and how many would do."""
+    """The reason states whether the build or the baseline has too few runs, and how many would be enough."""
     one_is_enough = (POLICY % "closed").replace("runs: 3", "runs: 1").replace("5%", "3.5%")
     earlier = release("1.4.1", 20, FAST * 3), release("1.4.0", 30, FAST * 3)
     _, item = about(new(2000), earlier[0], rules=policy(one_is_enough))
@@ -115,7 +116,7 @@ def test_too_little_history_says_whose_runs_lack(golden) -> None:
 
 
 def test_failing_runs_do_not_make_the_baseline_slow() -> None:
-    """A release with slow failures is no slower for it: they count as failures, not as times."""
+    """A release's failed runs count as failures, and their times are left out of the baseline."""
     decision, item = about(new(2000, 2100, 1900), release("1.4.1", 20, failing=6))
     assert (decision.exit_code, item.code) == (1, "regression")
     time = next(one for one in item.comparisons if one.kind == "time")
@@ -123,7 +124,7 @@ def test_failing_runs_do_not_make_the_baseline_slow() -> None:
 
 
 def test_a_pass_that_fails_more_often_is_a_regression(golden) -> None:
-    """A result that passed by its repeat plan, with failures that the release before it never had, is worse."""
+    """A flaky pass is a regression if it has significantly more failed runs than the previous release."""
     decision, item = about(new(1000, 980, 1020, 990, flaky=4), release("1.4.1", 20, FAST * 3))
     assert (decision.exit_code, item.code) == (1, "regression")
     assert item.sentence == golden
@@ -131,7 +132,7 @@ def test_a_pass_that_fails_more_often_is_a_regression(golden) -> None:
 
 
 def test_every_result_of_the_subject_counts_where_it_is_compared(golden) -> None:
-    """A result that neither passed nor failed cannot be made up for here: losing the slow one must not open the gate."""
+    """A later pass cannot make up for an inconclusive result here, because losing a slow result must not open the gate."""
     silent = result("inconclusive", hours=5)
     decision, item = about(new(960, 1010, 1040), silent, release("1.4.1", 20))
     assert (decision.exit_code, item.code) == (2, "inconclusive")
@@ -139,7 +140,7 @@ def test_every_result_of_the_subject_counts_where_it_is_compared(golden) -> None
 
 
 def test_an_override_of_the_time_accepts_being_slower() -> None:
-    """Who accepts up to 9 s accepts 2 s, too, although it is slower than before; one for less does not."""
+    """An override up to 9 s accepts a regression to about 2 s, but an override below the measured time does not."""
     fair = overrides(ACCEPT % "{within: 9s}")
     decision, item = about(new(2000, 2100, 1900), release("1.4.1", 20), file=fair)
     assert (decision.exit_code, item.code, item.overrides) == (0, "waived", ("a",))
@@ -155,7 +156,7 @@ def spread(one: PastScenario, window: int = 10 * 10**9) -> PastScenario:
 
 
 def test_only_runs_that_struck_alike_are_compared(golden) -> None:
-    """The first build whose strikes are spread is slower at some of the new moments: no regression. The next one's is."""
+    """The first build with an injection window is not compared with earlier ones, because new offsets can be slower."""
     slow, before = new(2000, 2100, 1900), release("1.4.1", 20)
     assert about(slow, before)[1].code == "regression"
     decision, item = about(spread(slow), before, rules=OPEN)

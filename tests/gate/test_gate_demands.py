@@ -1,4 +1,4 @@
-"""Which edits of a scenario let a mesh through that it would have failed: found by going through the grammar key by key."""
+"""Tests of which edits to a scenario or environment count as relaxing it, covering the grammar key by key."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ HARDER = {
 
 
 def scenario(*edit: str) -> Scenario:
-    text = TEXT.replace(*edit, 1) if edit else TEXT  # type: ignore[arg-type,call-arg]  # two texts
+    text = TEXT.replace(*edit, 1) if edit else TEXT  # type: ignore[arg-type,call-arg]  # edit is an (old, new) pair
     assert not edit or text != TEXT, edit
     loaded = load_scenarios(text.encode(), path="chaos-scenarios.yaml")
     assert loaded.value is not None, loaded.problems
@@ -92,18 +92,18 @@ def scenario(*edit: str) -> Scenario:
 
 @pytest.mark.parametrize("edit", EASIER.values(), ids=EASIER)
 def test_an_edit_that_asks_less_is_told(edit: tuple[str, str]) -> None:
-    """Whatever key it is at; and taking it back asks no less than before, where one of the two is known to be harder."""
+    """Each edit that could let a failing system pass is reported as a relaxation."""
     assert find_relaxations(scenario(), scenario(*edit))
 
 
 @pytest.mark.parametrize("edit", HARDER.values(), ids=HARDER)
 def test_who_demands_more_is_let_through(edit: tuple[str, str]) -> None:
-    """A build may always ask more of itself."""
+    """A build may always make a scenario stricter or change its labels."""
     assert find_relaxations(scenario(), scenario(*edit)) == ()
 
 
 def test_it_is_told_in_the_words_of_the_document() -> None:
-    """The objective, its key, and both values."""
+    """The description names the objective, the key, and the old and new values."""
     told = find_relaxations(scenario(), scenario(*EASIER["a limit"]))
     assert [(one.sentence, one.objective) for one in told] == [
         ("converge-one-leader, within: 5 s → 60 s", "converge-one-leader")
@@ -135,7 +135,7 @@ GENTLER_PLACES = {
 
 
 def place(*edit: str) -> EnvironmentDescription:
-    text = ENVIRONMENT.replace(*edit, 1) if edit else ENVIRONMENT  # type: ignore[arg-type,call-arg]  # two texts
+    text = ENVIRONMENT.replace(*edit, 1) if edit else ENVIRONMENT  # type: ignore[arg-type,call-arg]  # edit is an (old, new) pair
     assert not edit or text != ENVIRONMENT, edit
     loaded = load_environment(text.encode(), path="lab.yaml")
     assert loaded.value is not None, loaded.problems
@@ -144,12 +144,12 @@ def place(*edit: str) -> EnvironmentDescription:
 
 @pytest.mark.parametrize("edit", GENTLER_PLACES.values(), ids=GENTLER_PLACES)
 def test_an_environment_that_asks_less_is_told(edit: tuple[str, str]) -> None:
-    """Whom a fault hits, where the numbers come from and what load there is decide as much as a limit does."""
+    """Changes to the members, roles, metrics source, load or class are relaxations, because they matter as much as a limit."""
     assert find_environment_relaxations(place(), place(*edit))
 
 
 def test_the_mesh_under_test_may_change() -> None:
-    """Its own settings are what a build is about, and one more member is no relief."""
+    """Changing the system's own settings is the purpose of a build, and adding members is not a relaxation."""
     for edit in (('"8"', '"12"'), ("count: 3", "count: 5"), ("--lease", "--other")):
         assert find_environment_relaxations(place(), place(*edit)) == ()
 
@@ -161,11 +161,11 @@ COMPARED_WHOLE = {
     "MembershipList", "NamedLeverDescription", "NetworkSettings", "ObserveSettings", "Probe", "Ramp", "ReadinessCheck",
     "Repeats", "SecretRef", "SecretSource", "ServerAccess", "SimulatedMesh", "StateCheck", "TcpCheck", "TlsFiles",
 }  # fmt: skip
-"""Parts of which any change counts, or none: a key more in them needs no rule."""
+"""Types in which either every change or no change counts, so that a new key needs no strictness rule."""
 
 
 def parts(kind: Any, seen: set[type]) -> set[type]:
-    """Every part that a document can hold, at any depth."""
+    """Return every struct type that ``kind`` can contain, at any depth."""
     if isinstance(kind, type) and issubclass(kind, Struct) and kind not in seen:
         seen.add(kind)
         for held in get_type_hints(kind).values():
@@ -176,7 +176,7 @@ def parts(kind: Any, seen: set[type]) -> set[type]:
 
 
 def test_every_key_of_the_grammar_has_a_rule() -> None:
-    """Who adds a key to scenarios or environments says here whether a build can ask less of itself by it."""
+    """Every key of scenarios and environments has a rule that determines whether changing it is a relaxation."""
     found = parts(EnvironmentDescription, parts(Scenario, set()))
     assert {part.__name__ for part in found - STRICTNESS_RULES.keys()} == COMPARED_WHOLE
     for part, rules in STRICTNESS_RULES.items():
@@ -184,7 +184,7 @@ def test_every_key_of_the_grammar_has_a_rule() -> None:
 
 
 def numbers(value: Any, place: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
-    """Where a scenario holds a span of time."""
+    """Return the path of every non-zero duration in a scenario."""
     if isinstance(value, Struct):
         return [one for name in value.__struct_fields__ for one in numbers(getattr(value, name), (*place, name))]
     if isinstance(value, tuple):
@@ -204,7 +204,7 @@ def changed(value: Any, place: tuple[Any, ...], factor: float) -> Any:
 @settings(max_examples=40, deadline=None)
 @given(st.data())
 def test_of_two_spans_one_is_easier_or_it_makes_no_difference(data: st.DataObject) -> None:
-    """Turning any number up and down again: no edit is harder both ways, and nothing is easier than itself."""
+    """Halving or doubling any duration except ``timeout`` is a relaxation in at least one direction."""
     before = scenario()
     assert find_relaxations(before, before) == ()
     place = data.draw(st.sampled_from(numbers(before)))

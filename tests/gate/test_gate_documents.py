@@ -1,4 +1,4 @@
-"""Policies and overrides as documents: good ones load, bad ones are told with their place, and the schemas agree."""
+"""Tests of policy and override files: valid ones load, invalid ones are reported with a position, and the schemas agree."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def schema_problems(file: Path) -> list[Any]:
 
 @pytest.mark.parametrize("file", GOOD, ids=lambda file: file.stem)
 def test_a_good_document_loads_without_a_word(file: Path) -> None:
-    """A good document gives its value, no problem at all, and fits the schema; its value can be written and read back."""
+    """A valid file loads without problems, matches the JSON Schema, and survives an encode and decode round trip."""
     loaded = load(file)
     assert render_problems(loaded.problems, {file.name: file.read_bytes()}) == ""
     assert schema_problems(file) == []
@@ -52,7 +52,7 @@ def test_a_good_document_loads_without_a_word(file: Path) -> None:
 
 @pytest.mark.parametrize("file", BAD, ids=lambda file: file.stem)
 def test_a_bad_document_is_told_at_its_place(file: Path) -> None:
-    """A bad document gives the problems that are written beside it, with line, column, caret and hint."""
+    """An invalid file gives the problems in its golden file, with line, column, caret and hint."""
     loaded = load(file)
     check_golden(file.with_suffix(".txt"), render_problems(loaded.problems, {file.name: file.read_bytes()}))
     assert (loaded.value is not None) == ("warning" in file.name)
@@ -60,7 +60,7 @@ def test_a_bad_document_is_told_at_its_place(file: Path) -> None:
 
 
 def test_names_that_the_scenarios_write_otherwise_are_asked_about() -> None:
-    """A requirement about a module that nobody bears selects nothing, and may be a slip."""
+    """A module that no scenario has, but that resembles one that exists, is flagged because it would select nothing."""
     text = b"version: 1\nrequirements:\n  - {id: a, modules: [Leader Ship]}\n  - {id: b, tags: [NIGHTLY]}\n"
     labels = ScenarioLabels(modules=("leadership",), tags=("nightly",))
     (told,) = load_policy(text, path="chaos-gate.yaml", labels=labels).problems
@@ -68,7 +68,7 @@ def test_names_that_the_scenarios_write_otherwise_are_asked_about() -> None:
 
 
 def test_a_requirement_selects_in_any_spelling() -> None:
-    """By tag and by module, as people read them; signs make another name."""
+    """Tags and modules match regardless of case and whitespace, but punctuation makes a different name."""
     known = [result("pass", modules=("Leadership",), tags=("Nightly Run",))]
     for wanted, found in (("modules: [LEADERSHIP]", 1), ('tags: ["nightly  run"]', 1), ("tags: [nightly-run]", 0)):
         rules = policy(f"version: 1\nrequirements: [{{id: a, {wanted}}}]\n")
@@ -76,7 +76,7 @@ def test_a_requirement_selects_in_any_spelling() -> None:
 
 
 def test_every_rule_of_the_gate_is_broken_by_a_document() -> None:
-    """Each rule about policies and overrides has a bad document here."""
+    """Each lint rule about policies and overrides is triggered by one of the invalid example files."""
     told = {problem.rule for file in BAD for problem in load(file).problems}
     assert {rule for rule in RULES if rule.startswith("MC3")} <= told
 
@@ -85,13 +85,13 @@ def test_every_rule_of_the_gate_is_broken_by_a_document() -> None:
     "file", [file for file in BAD if file.stem[:5] in ("mc011", "mc012", "mc014")], ids=lambda file: file.stem
 )
 def test_the_schema_refuses_what_is_structurally_bad(file: Path) -> None:
-    """Unknown and missing keys, wrong kinds and values are refused by the schema too."""
+    """The JSON Schema also rejects unknown keys, missing keys, and wrong types or values."""
     assert schema_problems(file)
 
 
 @pytest.mark.parametrize("document", DOCUMENTS)
 def test_every_key_is_described(document: GateDocument) -> None:
-    """Each key of each mapping says what it means, the schema is draft 7, and its examples fit it."""
+    """The schema is valid draft 7, every key has a description, and all examples and defaults validate."""
     schema = gate_schema(document)
     Draft7Validator.check_schema(schema)
     for name, definition in {"document": schema, **schema["definitions"]}.items():
@@ -104,7 +104,7 @@ def test_every_key_is_described(document: GateDocument) -> None:
 
 
 def test_the_committed_reference_is_current() -> None:
-    """docs/reference says what the grammar says today."""
+    """The checked-in ``docs/reference/gate.md`` matches the reference that is generated from the grammar."""
     assert (ROOT / "docs" / "reference" / "gate.md").read_text("utf-8") == gate_reference()
 
 
@@ -113,13 +113,13 @@ def test_the_committed_reference_is_current() -> None:
     [("1970-01-02", 86_400 * 10**9), ("1970-01-01T01:00:00+01:00", 0), ("1970-01-01T00:00:01.5Z", 1_500_000_000)],
 )
 def test_instants_are_exact(text: str, ns: int) -> None:
-    """A day is its start in UTC; an instant needs its zone."""
+    """A date means midnight UTC, and a timestamp is converted by its time zone without losing fractions."""
     assert parse_instant_ns(text) == ns
 
 
 @pytest.mark.parametrize("text", ["2026-13-01", "2026-11-24T10:00", "24.11.2026", "", "2026-11-24 10:00", "tomorrow"])
 def test_what_is_no_instant_is_refused(text: str, golden) -> None:
-    """No zone, no such month, another order: refused with what was expected."""
+    """A missing zone, an invalid month or another format is rejected, and the error states the expected format."""
     with pytest.raises(ValueError) as raised:
         parse_instant_ns(text)
     assert str(raised.value) == golden
@@ -129,7 +129,7 @@ def test_what_is_no_instant_is_refused(text: str, golden) -> None:
     "approver", ["ann  lee", "Ann\N{NO-BREAK SPACE}Lee", "ANN LEE", "Ａnn Lee", "Ann Le\N{ZERO WIDTH JOINER}e"]
 )
 def test_nobody_approves_an_own_override_by_another_spelling(approver: str) -> None:
-    """Case, the form of a letter and the kind or number of blanks make no second person."""
+    """Case, Unicode variants, whitespace and invisible characters do not make the author a different person."""
     text = (HERE / "bad" / "mc312-self-overrides.yaml").read_text(encoding="utf-8")
     text = text.replace("author: ann, approver: Ann", f'author: Ann Lee, approver: "{approver}"')
     assert "MC312" in {problem.rule for problem in load_overrides(text.encode(), path="x.yaml", now=NOW).problems}
@@ -137,5 +137,5 @@ def test_nobody_approves_an_own_override_by_another_spelling(approver: str) -> N
 
 @pytest.mark.parametrize("written", ["2026-12-01 18:00:00Z", "2026-12-01 19:00:00+01:00", "2026-12-01T19:00:00+0100"])
 def test_an_instant_is_read_as_other_programs_write_it(written: str) -> None:
-    """With a blank for the T, or a zone without its colon."""
+    """A timestamp may have a space instead of the ``T``, or a zone offset without a colon."""
     assert parse_instant_ns(written) == parse_instant_ns("2026-12-01T18:00:00Z")

@@ -1,4 +1,4 @@
-"""What a build demands of itself is looked at in each required cluster."""
+"""Tests that the gate checks for relaxed scenarios in each required cluster."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from virtual_runs import document, scenario_text
 
 
 def test_a_later_cluster_does_not_cover_for_one_that_was_asked_less(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The build raised a limit in the documents of the cluster that ran first."""
+    """A limit that the build raised for the cluster that ran first blocks the gate, although the next cluster is unchanged."""
     begun(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace("]}", "], clusters: [eu, us]}"), encoding="utf-8")
     write_documents(Path("eu"), TOO_STRICT)
@@ -29,7 +29,7 @@ def test_a_later_cluster_does_not_cover_for_one_that_was_asked_less(tmp_path: Pa
 @pytest.mark.slow
 @pytest.mark.parametrize("second", ["eu", "us"])
 def test_a_time_beyond_the_protected_limit_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, second: str) -> None:
-    """It passed by a raised limit. No honest pass makes up for that, there or elsewhere; an override does."""
+    """A run that passed only by a raised limit blocks until an override, despite a later proper pass in any cluster."""
     begun(tmp_path, monkeypatch)
     command("init", "--simulated", "mesh")
     file, mesh = Path("mesh/chaos-scenarios.yaml"), Path("mesh/simulated-mesh.yaml")
@@ -53,7 +53,7 @@ def test_a_time_beyond_the_protected_limit_stays(tmp_path: Path, monkeypatch: py
 
 @pytest.mark.slow
 def test_compare_shows_the_cluster_that_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Although another one passed with the same build afterwards."""
+    """``history compare`` shows a cluster's failure, although another cluster passed with the same build afterwards."""
     begun(tmp_path, monkeypatch)
     for cluster, text in (("eu", TOO_STRICT), ("us", None)):
         file = write_documents(Path("docs"), text)
@@ -64,7 +64,7 @@ def test_compare_shows_the_cluster_that_failed(tmp_path: Path, monkeypatch: pyte
 
 @pytest.mark.slow
 def test_an_accepted_failure_hides_no_dropped_objective(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The override is about the objective that is left."""
+    """An override for the remaining objective does not cover an objective that the build removed."""
     begun(tmp_path, monkeypatch)
     put("failed", TOO_STRICT)
     both = "[{converge: one-leader, within: 500ms}, {id: dropped, converge: one-leader, within: 1s}]"

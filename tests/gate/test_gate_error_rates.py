@@ -1,4 +1,4 @@
-"""The error rates of the gate's comparisons, by simulation: what is stated is kept, what is printed is so."""
+"""Simulation tests that the gate's comparisons keep their stated false-alarm rates and have the power that they print."""
 
 from __future__ import annotations
 
@@ -15,18 +15,20 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def rates() -> ModuleType:
-    """The bench script as a module."""
+    """Load ``bench/gate_error_rates.py`` as a module."""
     spec = importlib.util.spec_from_file_location("gate_error_rates", ROOT / "bench" / "gate_error_rates.py")
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules["gate_error_rates"] = module  # where dataclasses look for the annotations of their module
+    sys.modules["gate_error_rates"] = module  # dataclasses resolves annotations through sys.modules
     spec.loader.exec_module(module)
     return module
 
 
 def test_the_page_claims_what_was_simulated(rates: ModuleType, golden) -> None:
-    """Every exchangeable history keeps the stated rate, no drifting one is claimed to, and power is within two points."""
+    """Exchangeable histories keep the stated rate, drifting ones are marked as not guaranteed, and power is
+    within two points.
+    """
     false_alarms, power = rates.written().split("**Power.**")
     cells = [[cell.strip() for cell in line.split("|")[1:-1]] for line in false_alarms.splitlines() if line.startswith("|")]
     rows = [row for row in cells if row[3].endswith("%")]
@@ -47,7 +49,7 @@ def number(text: str) -> float:
 
 
 def test_a_few_histories_say_the_same(rates: ModuleType) -> None:
-    """A small simulation of the same kind: an unchanged subject is seldom blamed, a drifting one often."""
+    """In a small simulation, an unchanged build is rarely flagged as a regression, but one with drift often is."""
     alike = next(world for world in rates.WORLDS if world.name == "times, the worst of three releases")
     drifting = next(world for world in rates.WORLDS if "day" in world.name)
     assert rates.false_alarms(alike, histories=300) <= 12
@@ -57,5 +59,5 @@ def test_a_few_histories_say_the_same(rates: ModuleType) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_page_is_what_was_generated(rates: ModuleType) -> None:
-    """The page in the docs is the simulation of today's code, from the same seeds."""
+    """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
     assert rates.written() == rates.made(), "run: python bench/gate_error_rates.py --write"

@@ -1,4 +1,4 @@
-"""Ways in which somebody, or an accident, might get a gate open without evidence: each stays closed, or is told."""
+"""Tests of deliberate or accidental ways to open the gate without evidence. Each must be blocked or reported."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def file(*entries: str) -> str:
 
 @pytest.mark.parametrize("stated", ["c0ffee0", COMMIT, COMMIT.upper()])
 def test_a_commit_brings_no_exception_however_it_is_spelt(stated: str) -> None:
-    """The commit under test is recognized although the release names it in short or in capitals."""
+    """The commit under test is recognised even if the release gives its hash abbreviated or in upper case."""
     bad = history(result("fail", commit=stated))
     subject = Subject(pairs={"commit": stated}, digests=("aaa",))
     decision = decided(bad, file=overrides(file(entry(commit=stated)), commit=COMMIT), subject=subject)
@@ -57,13 +57,13 @@ def test_a_commit_brings_no_exception_however_it_is_spelt(stated: str) -> None:
 
 @pytest.mark.parametrize("approver", ["Ann", "\uff41nn", "a\u200bnn", " ann", "ann\u00ad"])
 def test_nobody_approves_in_a_disguise(approver: str) -> None:
-    """The author's name in other letter forms, or with characters that nobody sees, is still the author's."""
+    """The author's name with different case, Unicode variants or invisible characters still counts as the author."""
     decision = decided(history(result("fail")), file=overrides(file(entry(approver=f'"{approver}"'))))
     assert (decision.open, decision.overrides[0].refusal) == (False, "self-approved")
 
 
 def test_a_renewal_cannot_be_put_before_what_it_renews() -> None:
-    """What counts for renewals is when overrides were written, not the order in which they stand in the file."""
+    """Renewals are counted by when the overrides were created, not by their order in the file."""
     old = [entry(id=f"old-{day}", created=f"2026-11-0{day}", expires="2026-11-10") for day in (1, 2)]
     for entries in ((*old, entry()), (entry(), *old)):
         decision = decided(history(result("fail")), file=overrides(file(*entries)))
@@ -80,7 +80,7 @@ def of_branch(name: str, branch: str, **changes: str) -> str:
 
 
 def test_a_renewal_is_of_the_same_branch() -> None:
-    """One regression on three branches is three exceptions; where one names no branch, it may be of any."""
+    """One regression on three branches is three separate overrides. An override without a branch counts for all branches."""
     branches = ("main", "release/1.1", "release/1.0")
     assert renewals(*(of_branch(str(number), name) for number, name in enumerate(branches))) == [0, 0, 0]
     assert renewals(*(of_branch(str(number), "main") for number in range(3))) == [0, 1, 2]
@@ -88,7 +88,7 @@ def test_a_renewal_is_of_the_same_branch() -> None:
 
 
 def test_a_row_of_renewals_ends_90_days_after_the_last_one() -> None:
-    """Tickets of three years are three exceptions. A row with shorter gaps is one, however long it grows."""
+    """Overrides a year apart are not renewals, but a series with shorter gaps counts on, however long it gets."""
     years = [entry(id=f"y{year}", created=f"{year}-11-01", expires=f"{year}-11-08") for year in (2024, 2025, 2026)]
     assert renewals(*years) == [0, 0, 0]
     spans = {"2026-01-01": "2026-03-30", "2026-06-28": "2026-07-05", "2026-10-01": "2026-10-02", "2027-01-01": "2027-01-02"}
@@ -97,13 +97,13 @@ def test_a_row_of_renewals_ends_90_days_after_the_last_one() -> None:
 
 
 def test_no_new_branch_is_a_new_line_of_releases() -> None:
-    """A branch that is not protected is only another name, so it begins no row of its own."""
+    """Creating a new unprotected branch does not start a separate series of renewals."""
     held = overrides(file(*(of_branch(f"{number}", f"fix-{number}") for number in range(3))))
     assert [one.renewal for one in with_renewals(held, protects=policy().protects).entries] == [0, 1, 2]
 
 
 def test_an_override_of_a_branch_is_for_a_build_that_was_tested_there() -> None:
-    """Whoever names another branch to be asked for no second approver has no override."""
+    """An override that names another branch, for example to avoid a second approver, does not apply."""
     bad = history(result("fail"))
     assert decided(bad, file=overrides(file(entry(commit="c0ffee, branch: main")))).open
     refused = decided(bad, file=overrides(file(entry(commit="c0ffee, branch: release/9"))))
@@ -111,13 +111,13 @@ def test_an_override_of_a_branch_is_for_a_build_that_was_tested_there() -> None:
 
 
 def test_two_overrides_of_one_name_are_no_file_of_overrides() -> None:
-    """A signature of one of them would speak for both, so the file is refused."""
+    """A file with two overrides of the same id is invalid, because one signature would cover both."""
     loaded = parse_overrides(file(entry(), entry(commit="c1")).encode(), path="chaos-overrides.yaml")
     assert loaded.value is None or [problem.rule for problem in loaded.errors] == ["MC110"]
 
 
 def test_a_failure_is_not_buried_under_newer_results() -> None:
-    """By digest, too, every failure of the subject counts, whatever else ran since."""
+    """With ``match: digest``, every failure of the build counts, however many other results came after it."""
     rules = policy(COMMIT_POLICY.replace(b"match: commit", b"match: digest"))
     other = [
         result("pass", hours=1 + n / 100, commit=f"d{n}", runs=(one_run("pass", binaries={"node-1": "bbb"}),))
@@ -130,7 +130,7 @@ def test_a_failure_is_not_buried_under_newer_results() -> None:
 
 
 def test_a_clock_that_is_ahead_exercises_nothing() -> None:
-    """A result of the future does not say that a module was under a fault lately."""
+    """A result that is dated in the future does not satisfy ``exercised_within``."""
     rules = policy(COMMIT_POLICY + b"exercised_within: {leadership: 40d}\n")
     ahead = result("pass", hours=-24 * 400, commit="c9", modules=("leadership",))
     decision = decided(history(ahead, result("pass", modules=("leadership",), hours=2)), rules)
@@ -140,7 +140,9 @@ def test_a_clock_that_is_ahead_exercises_nothing() -> None:
 
 
 def test_a_waived_failure_that_grew_old_never_becomes_a_pass(golden) -> None:
-    """Only its age blocks, and the sentence says that it was accepted, not that it passed."""
+    """An old overridden failure blocks only because of its age, and the reason says that it was accepted, not
+    that it passed.
+    """
     accepted = overrides(file(entry()))
     assert decided(history(result("fail", hours=1)), file=accepted).open
     old = decided(history(result("fail", hours=72)), file=accepted)
@@ -151,7 +153,7 @@ def test_a_waived_failure_that_grew_old_never_becomes_a_pass(golden) -> None:
 
 
 def test_a_clock_that_was_ahead_is_told_with_what_helps(golden) -> None:
-    """Running it again helps only once its clock is set and the result of the future is set aside: then it opens."""
+    """A result from a clock that was ahead is reported with the ``history invalidate`` command that lets the gate open."""
     ahead, later = result("pass", hours=-48, runs=(one_run("pass", prefix="AHEAD"),)), result("pass", hours=1)
     item = decided(history(ahead, later)).items[0]
     assert item.code == "stale"
@@ -163,7 +165,7 @@ def test_a_clock_that_was_ahead_is_told_with_what_helps(golden) -> None:
 
 
 def test_nobody_sets_a_failure_aside_alone(golden) -> None:
-    """It takes what an override takes; who did it and the command that asks for an approval are told."""
+    """One person cannot clear a failure by invalidating it. The decision mentions this and suggests the override command."""
     spoilt = result("fail", hours=2, runs=(one_run("fail", invalidated="the lab lost a disk"),))
     decision = decided(history(spoilt, result("pass", hours=1)))
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
@@ -173,7 +175,7 @@ def test_nobody_sets_a_failure_aside_alone(golden) -> None:
 
 
 def test_what_proved_nothing_is_set_aside_by_anybody_and_told() -> None:
-    """An open gate says which results of the subject were marked as invalid, and why."""
+    """An open gate lists the build's results that were marked as invalid, with the reasons."""
     spoilt = result("invalid", hours=2, runs=(one_run("invalid", invalidated="the lab lost a disk"),))
     decision = decided(history(spoilt, result("pass", hours=1)))
     assert decision.open
@@ -181,7 +183,7 @@ def test_what_proved_nothing_is_set_aside_by_anybody_and_told() -> None:
 
 
 def test_a_failure_that_was_pruned_still_counts(golden) -> None:
-    """Only a line is left of it, and that says when it failed, and what."""
+    """A pruned failure still blocks, because the history keeps a summary of when and what failed."""
     gone = result("fail", hours=900)
     past = MemoryHistory([invocation([result("pass")])], [result("pass")], pruned=[gone, result("fail", commit="0ther")])
     decision = decided(past)
@@ -191,14 +193,14 @@ def test_a_failure_that_was_pruned_still_counts(golden) -> None:
 
 
 def built(commit: str, verdict: VerdictName, digest: str, *, hours: float, invalidated: str = "") -> PastScenario:
-    """A result of a build whose environment declares its binary."""
+    """Build a result whose environment declares a binary with the given digest."""
     facts = BinaryFacts(path="meshd", digest=digest, size=1, format="elf", binary_class="native", name="meshd")
     run = one_run(verdict, executables=(facts,), invalidated=invalidated)
     return result(verdict, commit=commit, hours=hours, runs=(run,))
 
 
 def test_the_same_bytes_are_the_same_build(golden) -> None:
-    """A new commit does not make the binaries good that failed under another one."""
+    """A new commit is blocked if its binaries are identical to those that failed under another commit."""
     past = history(built("002471e", "fail", "aaa", hours=30), built("c0ffee", "pass", "aaa", hours=1))
     decision = decided(past)
     assert decision.exit_code == 1
@@ -207,7 +209,7 @@ def test_the_same_bytes_are_the_same_build(golden) -> None:
 
 
 def test_a_new_commit_does_not_help_a_failure_that_one_person_set_aside(golden) -> None:
-    """Neither setting it aside nor another commit makes it undone, so both together do not: only an override does."""
+    """Invalidating a failure and retesting the same binaries under a new commit still needs an override."""
     past = history(built("002471e", "fail", "aaa", hours=30, invalidated="typo"), built("c0ffee", "pass", "aaa", hours=1))
     decision = decided(past)
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
@@ -223,7 +225,9 @@ def test_a_new_commit_does_not_help_a_failure_that_one_person_set_aside(golden) 
 def test_a_program_that_nobody_declared_is_the_same_with_the_same_settings(
     program: str, lease: str, same: bool, invalidated: str
 ) -> None:
-    """An interpreter tells nothing of what it runs, and another setting may be what mends it. Setting it aside does not."""
+    """An undeclared program is the same build, even if its failure was invalidated, unless it is an interpreter or a setting
+    changed.
+    """
     text = "version: 1\nname: lab\nkind: process\nclass: lab\nmembers: {count: 1, name: node}\n"
     text += "command: ['${var.program}', '--lease', '${var.lease}']\nvars: {program: %s, lease: '%s'}\n"
     places = {"old": load_environment((text % (program, "8")).encode(), path="lab.yaml").value}
@@ -264,7 +268,10 @@ def test_a_program_that_nobody_declared_is_the_same_with_the_same_settings(
     ],
 )
 def test_a_changed_configuration_file_makes_a_new_build(argument, changed, is_open) -> None:
-    """The server's binary is the same. ``changed`` lists the files that differ, and is None if git does not know."""
+    """With the same binary, only a change to a file in the command makes a new build.
+
+    ``changed`` is None if git cannot tell.
+    """
     text = "version: 1\nname: lab\nkind: process\nclass: lab\nmembers: {count: 1, name: node}\n"
     text += f"command: [/opt/meshd, '{argument}']\nvars: {{config: /checkout/deploy/meshd.toml}}\n"
     recorded = RecordedScenarios(
@@ -291,7 +298,7 @@ RENAMED = COMMIT_POLICY.replace(b"leader-killed", b"leader-lost")
     ],
 )
 def test_a_new_name_makes_no_failure_undone(failed: PastScenario, why: str) -> None:
-    """What failed under the old name counts for the new one, and the reverse, also where the name changed twice."""
+    """A failure under the old id counts for the new id and vice versa, also across two renames."""
     good = built("c0ffee", "pass", "aaa", hours=1)
     once = structs.replace(good, scenario="leader-lost", was="leader-killed")
     decision = decided(history(failed, once), policy(RENAMED))
@@ -307,7 +314,7 @@ def test_a_new_name_makes_no_failure_undone(failed: PastScenario, why: str) -> N
 
 
 def test_a_new_name_begins_no_new_count_of_nights() -> None:
-    """Nights in which it failed under the old name are nights in which it failed."""
+    """Nightly runs that failed under the old id count towards the limit of failed nights."""
     rules = policy(RENAMED.replace(b"lost]}", b"lost], failures: {at_most: 1, nights: 10}}"))
     nights = [result("fail", hours=24 * day, commit=f"build{day}") for day in (2, 3)]
     decision = decided(history(result("pass", scenario="leader-lost", was="leader-killed"), *nights), rules)
@@ -329,7 +336,7 @@ def test_a_lucky_night_keeps_no_promise() -> None:
 
 @pytest.mark.parametrize("digest", ["", " "])
 def test_an_empty_digest_is_none(digest: str) -> None:
-    """A member whose digest is not known is not released, whatever history says of it."""
+    """A member with an empty digest cannot be released, even if a result has the same empty digest."""
     rules = policy(COMMIT_POLICY.replace(b"match: commit", b"match: digest"))
     blank = result("pass", runs=(one_run("pass", binaries={"node-1": digest}),))
     for subject in (Subject(members={"node-1": digest}), Subject(digests=(digest,))):
@@ -338,6 +345,6 @@ def test_an_empty_digest_is_none(digest: str) -> None:
 
 @pytest.mark.parametrize("verdict", ["pass", "inconclusive", "invalid"])
 def test_a_result_from_the_future_must_be_set_aside(verdict):
-    """It stays the newest, so another run would not help."""
+    """The gate suggests ``history invalidate``, because a future result stays the newest and another run would not help."""
     (item,) = decided(history(result(verdict, hours=-3), result("pass", hours=1))).items
     assert (item.code, item.commands[0].split()[1:3]) == ("stale", ["history", "invalidate"])

@@ -1,4 +1,4 @@
-"""The exact tests against what they must be by hand, by symmetry, and by other people's programs."""
+"""Tests of the exact statistical tests against hand calculations, symmetry arguments and scipy."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ def wins(old: Sequence[TimeInterval], new: Sequence[TimeInterval]) -> int:
 
 @given(st.lists(SPANS, min_size=1, max_size=7), st.lists(SPANS, min_size=1, max_size=4))
 def test_sure_wins_are_pairs(old: list[TimeInterval], new: list[TimeInterval]) -> None:
-    """Counting in sorted ends gives what looking at each pair gives."""
+    """Counting with sorted endpoints gives the same result as comparing every pair."""
     assert count_slower_pairs(old, new) == wins(old, new)
 
 
 @given(st.permutations(range(9)), st.integers(1, 4))
 def test_the_rank_test_counts_every_choice(order: list[int], count: int) -> None:
-    """Without ties, p is what trying every choice of as many as there are new ones gives."""
+    """Without ties, the p-value equals the one from enumerating every way to choose the new runs."""
     spans = [TimeInterval(n, n) for n in order]
     new, old = spans[:count], spans[count:]
     seen = wins(old, new)
@@ -53,7 +53,7 @@ def test_the_rank_test_counts_every_choice(order: list[int], count: int) -> None
 
 @given(st.lists(SPANS, min_size=1, max_size=6), st.lists(SPANS, min_size=1, max_size=4), st.data())
 def test_what_is_not_sure_is_never_claimed(old: list[TimeInterval], new: list[TimeInterval], data: st.DataObject) -> None:
-    """Whatever the true times in the intervals are, their own p is not larger: ties and intervals only make it careful."""
+    """The p-value of the true times, wherever they lie in their intervals, is never larger than the reported one."""
 
     def truth(span: TimeInterval, number: int) -> TimeInterval:
         at = data.draw(st.integers(span.lo, span.hi if span.hi is not None else span.lo + 20)) + (span.hi is None)
@@ -66,7 +66,7 @@ def test_what_is_not_sure_is_never_claimed(old: list[TimeInterval], new: list[Ti
 
 @given(st.lists(SPANS, min_size=1, max_size=7), st.lists(SPANS, min_size=1, max_size=4), st.integers(0, 3))
 def test_a_longer_time_never_lowers_the_suspicion(old: list[TimeInterval], new: list[TimeInterval], which: int) -> None:
-    """Making a new time the longest of all never raises p, and nothing is below the least p."""
+    """Making a new time the longest of all never raises the p-value, which is never below its minimum."""
     longest = [*new]
     longest[which % len(new)] = TimeInterval(2**62, None)
     assert rank_test(old, longest).p <= rank_test(old, new).p
@@ -78,20 +78,20 @@ def test_a_longer_time_never_lowers_the_suspicion(old: list[TimeInterval], new: 
     [(3, 5, 0.018), (3, 10, 0.0035), (3, 20, 0.00056), (5, 10, 0.00033), (2, 20, 0.0043), (1, 20, 0.048)],
 )
 def test_the_least_p_is_known(new: int, old: int, least: float) -> None:
-    """Without ties the least p is one choice of all there are: one run against twenty can hardly say anything."""
+    """Without ties, the minimum p-value is one over the number of combinations, so one run against twenty shows little."""
     test = rank_test([TimeInterval(n, n) for n in range(old)], [TimeInterval(100 + n, 100 + n) for n in range(new)])
     assert test.p == test.least == pytest.approx(1 / comb(new + old, new))
     assert test.least == pytest.approx(least, rel=0.05)
 
 
 def test_fisher_by_hand() -> None:
-    """The lady tasting tea: three of four right, by chance in 17 of 70 cases."""
+    """In Fisher's lady-tasting-tea example, at least three of four correct has a probability of 17/70."""
     assert fisher_p_value(old_failures=1, old_runs=4, new_failures=3, new_runs=4) == pytest.approx(17 / 70)
 
 
 @given(st.integers(0, 20), st.integers(1, 8), st.data())
 def test_fisher_is_monotone(old_failures: int, new_runs: int, data: st.DataObject) -> None:
-    """One more failure never raises p; no failure at all gives one; all failures give the least."""
+    """One more failure never raises the p-value, no failures give 1, and the critical count agrees with the minimum p-value."""
     fails = data.draw(st.integers(0, new_runs - 1))
     numbers = {"old_failures": old_failures, "old_runs": 20, "new_runs": new_runs}
     assert fisher_p_value(new_failures=fails + 1, **numbers) <= fisher_p_value(new_failures=fails, **numbers) + 1e-12
@@ -102,7 +102,7 @@ def test_fisher_is_monotone(old_failures: int, new_runs: int, data: st.DataObjec
 
 
 def test_power_has_its_ends() -> None:
-    """What cannot be reached has no power; what is certain is seen; no change is blamed at most as often as the level says."""
+    """Power is 0 if significance is unreachable, 1 for a certain effect, and at most the level if nothing changed."""
     assert fisher_power(None, new_runs=3, failure_rate=0.5) == 0
     assert fisher_power(2, new_runs=3, failure_rate=1.0) == 1
     assert rank_critical_pairs(0.01, old_runs=20, new_runs=1) is None
@@ -112,7 +112,7 @@ def test_power_has_its_ends() -> None:
 
 
 def test_medians_are_careful() -> None:
-    """Of old times the upper ends and the higher middle count, of new ones the lower; a censored end is infinite."""
+    """Old times use upper bounds and the upper median, new times the lower ones, and a censored bound is infinite."""
     spans = [TimeInterval(1, 2), TimeInterval(3, 4), TimeInterval(5, 6), TimeInterval(7, None)]
     assert (interval_median(spans, upper=False), interval_median(spans, upper=True)) == (3, 6)
     assert interval_median(spans[3:], upper=True) == float("inf")
@@ -121,9 +121,9 @@ def test_medians_are_careful() -> None:
 @pytest.mark.slow
 def test_scipy_says_the_same() -> None:
     """Fisher's test and the rank test without ties agree with scipy's exact ones."""
-    import random  # noqa: PLC0415  # slow tests only
+    import random  # noqa: PLC0415  # needed only by slow tests
 
-    from scipy import stats  # noqa: PLC0415  # a requirement of slow tests only
+    from scipy import stats  # noqa: PLC0415  # installed only for slow tests
 
     chance = random.Random(7)
     for _ in range(200):
@@ -141,7 +141,7 @@ def test_scipy_says_the_same() -> None:
 
 
 def test_the_runs_of_hundreds_of_clusters_are_compared() -> None:
-    """Both distributions are symmetric, so half of each lies beyond its middle."""
+    """Both tests work with the runs of hundreds of clusters. By symmetry, the expected probabilities are exactly one half."""
     new = [TimeInterval(2 * time, 2 * time) for time in range(1101)]
     old = [TimeInterval(time, time) for time in (1, 1099, 2199)]
     assert rank_test(old, new).p == 0.5

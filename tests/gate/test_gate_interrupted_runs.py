@@ -1,4 +1,4 @@
-"""An override can accept the failure of an interrupted run, once the build has run to completion."""
+"""Tests that an override can accept the failure of an interrupted run, once the build has run to completion."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def accepting(runs):
 @pytest.mark.parametrize("how", INTERRUPTIONS)
 @pytest.mark.parametrize(("then", "failures"), [("fail", 2), ("pass", 1)])
 def test_the_suggested_override_opens_the_gate_after_a_complete_run(how, then, failures):
-    """The interrupted run is one of the failures that the override must accept."""
+    """The suggested override counts the interrupted run among the failures that it accepts."""
     held = history(interrupted(how, hours=3), result(then, hours=2))
     (line,) = decided(held).items[0].commands
     assert f"--failing-runs {failures} " in line
@@ -38,7 +38,7 @@ def test_the_suggested_override_opens_the_gate_after_a_complete_run(how, then, f
 @pytest.mark.parametrize("how", INTERRUPTIONS)
 @pytest.mark.parametrize("before", [(), ("pass",), ("fail",)])
 def test_the_gate_asks_for_a_complete_run_first(how, before):
-    """A complete run from before the interruption is not enough."""
+    """The gate suggests another run first, and a complete run from before the interruption is not enough."""
     held = history(interrupted(how, hours=2), *(result(verdict, hours=3) for verdict in before))
     decision = decided(held, file=accepting(2))
     assert not decision.open

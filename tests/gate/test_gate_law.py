@@ -1,4 +1,4 @@
-"""The law of the gate: evidence that is worse, or gone, never opens it."""
+"""Property tests that worse or missing evidence never opens the gate."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WORSE: dict[VerdictName, tuple[VerdictName, ...]] = {
     "not-run": ("inconclusive", "invalid", "not-run", "fail"),
     "fail": ("fail",),
 }
-"""The gate's order: a pass, then what is no evidence at all, then a failure, which no later pass makes up for."""
+"""The verdicts that are no better than each verdict. The order is pass, no evidence, then failure, which no pass offsets."""
 POLICIES: dict[str, Policy] = {
     "plain": policy(COMMIT_POLICY),
     "several runs, one objective": policy(
@@ -61,7 +61,7 @@ HELD = ("leader-killed", "leader-paused", "x")
 
 @dataclass(frozen=True)
 class World:
-    """What history holds: invocations with what they announced, and results."""
+    """The invocations, with the scenarios that they announced, and the results of one generated example."""
 
     invocations: tuple[PastInvocation, ...]
     results: tuple[PastScenario, ...]
@@ -77,7 +77,7 @@ class World:
 
 
 def a_result(verdict: VerdictName, *, scenario: str, hours: float, commit: str, times: list[int]) -> PastScenario:
-    """A result of as many runs as there are times; a run that did not decide has none."""
+    """Build a result with one run per entry of ``times``. Runs that neither passed nor failed have no time."""
     runs: tuple[PastRun, ...] = tuple(
         one_run(verdict, number, prefix=f"{scenario}{hours}{commit}", time=_time(verdict, seconds))
         for number, seconds in enumerate(times, 1)
@@ -93,7 +93,7 @@ def _time(verdict: VerdictName, seconds: int) -> tuple[int | None, int | None]:
 
 @st.composite
 def worlds(draw: st.DrawFn) -> World:
-    """A few invocations of the subject, of another one and of old releases."""
+    """Generate a few invocations of the build under test, of another build, and of old releases."""
     results: list[PastScenario] = []
     invocations: list[PastInvocation] = []
     for commit, most in (("c0ffee", 3), ("other", 1), ("old", 6)):
@@ -121,7 +121,7 @@ def own(world: World) -> list[PastScenario]:
 @settings(max_examples=examples(80), deadline=None)
 @given(world=worlds(), about=st.sampled_from(sorted(POLICIES)), file=st.sampled_from(sorted(FILES)), data=st.data())
 def test_losing_a_result_of_the_subject_never_opens(world: World, about: str, file: str, data: st.DataObject) -> None:
-    """A gate that is closed stays closed when a passing result is taken away: what was announced is then missing."""
+    """A closed gate stays closed when a passing result is removed, because the announced scenario is then missing."""
     passing = [one for one in own(world) if one.verdict == "pass"]
     if not passing or world.decided(about, file).open:
         return
@@ -131,7 +131,7 @@ def test_losing_a_result_of_the_subject_never_opens(world: World, about: str, fi
 @settings(max_examples=examples(80), deadline=None)
 @given(world=worlds(), about=st.sampled_from(sorted(POLICIES)), data=st.data())
 def test_a_worse_result_of_the_subject_never_opens(world: World, about: str, data: st.DataObject) -> None:
-    """A gate that is closed stays closed when a result of the subject becomes worse."""
+    """A closed gate stays closed when a result of the build under test gets a worse verdict."""
     if not own(world) or world.decided(about, "none").open:
         return
     old = data.draw(st.sampled_from(own(world)))
@@ -150,7 +150,7 @@ def test_a_worse_result_of_the_subject_never_opens(world: World, about: str, dat
     data=st.data(),
 )
 def test_overrides_do_not_open_by_worse_results(world: World, about: str, file: str, data: st.DataObject) -> None:
-    """With an override, too: a pass or a failure that becomes worse never opens (a failure may where there was no evidence)."""
+    """With an override, worsening a pass or failure never opens the gate. Only turning missing evidence into a failure can."""
     decided_ones = [one for one in own(world) if one.verdict in ("pass", "fail")]
     if not decided_ones or world.decided(about, file).open:
         return
@@ -165,7 +165,7 @@ def test_overrides_do_not_open_by_worse_results(world: World, about: str, file: 
 @settings(max_examples=examples(80), deadline=None)
 @given(world=worlds(), about=st.sampled_from(sorted(POLICIES)), file=st.sampled_from(sorted(FILES)))
 def test_an_open_gate_has_a_pass_for_everything(world: World, about: str, file: str) -> None:
-    """Where the gate is open, each required scenario has a pass of the subject, or an override that was used."""
+    """If the gate is open, each required scenario has a pass of the build or an override that was used."""
     decision = world.decided(about, file)
     if decision.open:
         blocking = [item for item in decision.items if item.mode == "blocking"]

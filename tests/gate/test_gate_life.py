@@ -1,4 +1,4 @@
-"""In the life of a repository the gate never opens wrongly, its advice opens it, and a ticket's command shows the failure."""
+"""Model-based tests that the gate never opens wrongly, that its advice opens it, and that a ticket's command reproduces."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def batches(start, stop, *marks):
     "seeds", [*batches(0, QUICK), *batches(QUICK, IN_CI, pytest.mark.slow), *batches(IN_CI, IN_ALL, pytest.mark.nightly)]
 )
 def test_the_gate_agrees_with_the_oracle_and_has_no_dead_end(seeds):
-    """Each batch must also contain both answers, and advice that was followed."""
+    """The gate agrees with the oracle for every seed, and each batch includes both decisions and advice that was followed."""
     findings = check_seeds(seeds)
     assert findings.wrong == []
     assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts

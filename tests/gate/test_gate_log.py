@@ -1,4 +1,4 @@
-"""The gate's log: every change before a kept head is noticed, writers do not lose each other's entries, a torn line is told."""
+"""Tests of the gate's hash-chained log: tampering is detected, concurrent writers lose nothing, and torn lines are handled."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshkit_chaos.json_codec import encode
 
 
 def chained(count: int) -> bytes:
-    """A whole log of so many entries."""
+    """Return a valid log with ``count`` entries."""
     lines, before = [], GENESIS_HASH
     for number in range(count):
         entry = seal_entry(
@@ -33,7 +33,7 @@ HEAD = verify_log(WHOLE).head
 
 
 def test_a_whole_log_verifies(tmp_path: Path) -> None:
-    """What was appended is there in order, each entry with the hash of the one before; its head anchors all of it."""
+    """Appended entries are read back in order, each with the hash of the previous one, and verify against a saved head."""
     log = GateLog(tmp_path / "sub" / "gate.jsonl")
     entries = [log.append("decision", {"n": number}, at=number) for number in range(3)]
     chain = verify_log(log.read(), head=entries[1].hash)
@@ -44,7 +44,7 @@ def test_a_whole_log_verifies(tmp_path: Path) -> None:
 
 @given(st.integers(0, len(WHOLE) - 2), st.integers(1, 255))
 def test_any_changed_byte_is_noticed(place: int, flip: int) -> None:
-    """Whatever byte of a log is changed, the kept head or a link says so."""
+    """Changing any byte of a log breaks a link or the match with the saved head."""
     changed = bytearray(WHOLE)
     changed[place] ^= flip
     assert verify_log(bytes(changed), head=HEAD).problems
@@ -52,21 +52,21 @@ def test_any_changed_byte_is_noticed(place: int, flip: int) -> None:
 
 @given(st.sets(st.integers(0, 4), min_size=1), st.permutations(range(5)))
 def test_what_is_removed_or_moved_is_noticed(gone: set[int], order: list[int]) -> None:
-    """A log without some of its lines, or with its lines in another order, does not hold up against a kept head."""
+    """A log with missing or reordered lines fails verification against a saved head."""
     lines = WHOLE.splitlines(keepends=True)
     assert verify_log(b"".join(line for number, line in enumerate(lines) if number not in gone), head=HEAD).problems
     assert bool(verify_log(b"".join(lines[number] for number in order), head=HEAD).problems) == (order != sorted(order))
 
 
 def test_a_log_written_anew_is_noticed_by_its_kept_head() -> None:
-    """A forged chain is whole in itself; only who kept a head can tell, and then does."""
+    """A forged chain is consistent in itself, so only a saved head reveals it."""
     forged = chained(4)
     assert verify_log(forged).problems == ()
     assert any(HEAD in problem for problem in verify_log(forged, head=HEAD).problems)
 
 
 def test_an_entry_put_in_between_is_noticed() -> None:
-    """An entry with a fitting hash of its own breaks the link behind it."""
+    """An inserted entry breaks the link of the next entry, even if its own hash is valid."""
     lines = WHOLE.splitlines(keepends=True)
     first = msgspec.json.decode(lines[0], type=LogEntry)
     inserted = seal_entry(LogEntry(seq=1, at=9, kind="decision", body={}, before=first.hash))
@@ -74,7 +74,7 @@ def test_an_entry_put_in_between_is_noticed() -> None:
 
 
 def test_a_torn_line_is_cut_off_and_told(tmp_path: Path) -> None:
-    """What a writer that died left unfinished is not an entry; the next one says how much of it there was."""
+    """A line that a crashed writer left unfinished is removed, and the next entry records its length."""
     path = tmp_path / "gate.jsonl"
     path.write_bytes(WHOLE + b'{"seq":5,"at"')
     assert verify_log(path.read_bytes()).torn == 13
@@ -84,7 +84,7 @@ def test_a_torn_line_is_cut_off_and_told(tmp_path: Path) -> None:
 
 
 def test_nothing_is_appended_to_a_changed_log(tmp_path: Path, golden) -> None:
-    """A log that does not hold up is left as it is: going on would lend it credit."""
+    """A log that fails verification is left untouched, because appending to it would make it look legitimate."""
     path = tmp_path / "gate.jsonl"
     path.write_bytes(WHOLE.replace(b"number 2", b"number 7"))
     before = path.read_bytes()
@@ -95,7 +95,7 @@ def test_nothing_is_appended_to_a_changed_log(tmp_path: Path, golden) -> None:
 
 
 def test_a_log_that_is_a_link_is_refused(tmp_path: Path) -> None:
-    """A symlink could lead anywhere; a folder or a missing file cannot be read."""
+    """A symlink, which could point anywhere, or a directory cannot be appended to, and a missing log cannot be read."""
     (tmp_path / "link").symlink_to(tmp_path / "elsewhere")
     with pytest.raises(JournalUnwritable):
         GateLog(tmp_path / "link").append("decision", {}, at=0)
@@ -122,7 +122,7 @@ def test_many_writers_lose_nothing(tmp_path: Path) -> None:
 
 
 def test_a_killed_writer_leaves_a_whole_log(tmp_path: Path) -> None:
-    """A writer that is killed at any moment leaves entries that hold up, and the next writer goes on."""
+    """After a writer is killed, the next writer can append and the log still verifies."""
     program = (
         "import sys, itertools\nfrom pathlib import Path\nfrom meshkit_chaos.gate.audit_log import GateLog\n"
         "for n in itertools.count():\n    GateLog(Path(sys.argv[1])).append('decision', {'n': n}, at=n)\n"
@@ -141,7 +141,7 @@ def test_a_killed_writer_leaves_a_whole_log(tmp_path: Path) -> None:
 
 
 def test_a_head_in_short_is_the_same_head(golden) -> None:
-    """People copy as much of a hash as they see; too little of it proves nothing, and says so."""
+    """A head may be abbreviated to twelve digits in either case. A shorter one is reported as too short."""
     assert verify_log(WHOLE, head=HEAD[:12].upper()).problems == ()
     assert verify_log(WHOLE, head=HEAD[:11]).problems == golden
     assert verify_log(WHOLE, head="0" * 12).problems

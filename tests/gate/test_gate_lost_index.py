@@ -1,4 +1,4 @@
-"""An index that is lost, emptied or put back from a backup takes no failure away."""
+"""Tests that losing, emptying or restoring the history index does not remove a failure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from meshkit_chaos.gate import stale_index_check
 
 
 def test_nothing_goes_on_until_it_is_rebuilt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The next import would begin an index in which the build never failed."""
+    """Imports and checks fail until the index is rebuilt, because a new index would not contain the build's failure."""
     begun(tmp_path, monkeypatch)
     put("failed", TOO_STRICT)
     Path("chaos-history/index.sqlite").unlink()
@@ -29,7 +29,7 @@ INDEX = Path("chaos-history/index.sqlite")
 
 @pytest.fixture
 def backup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A copy of the index from when c1 had only passed."""
+    """Return a copy of the index from when build c1 had only passed."""
     begun(tmp_path, monkeypatch)
     put("passed")
     return shutil.copy(INDEX, tmp_path / "backup")
@@ -37,7 +37,7 @@ def backup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.mark.parametrize("emptied", [False, True])
 def test_a_failure_that_the_index_lacks_closes_the_gate(backup: Path, emptied: bool) -> None:
-    """Although the index has a pass of the build."""
+    """A failure that is in the artifacts but not in the index closes the gate, although the index has a pass of the build."""
     put("failed", TOO_STRICT)
     INDEX.write_bytes(b"" if emptied else backup.read_bytes())
     assert command("history", "import", "results/passed").code == 0
@@ -49,7 +49,7 @@ def test_a_failure_that_the_index_lacks_closes_the_gate(backup: Path, emptied: b
 
 
 def test_what_other_writers_have_under_way_holds_no_release_up(backup: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """Unless it is more than they can have."""
+    """A few unindexed bundles may be imports in progress and do not block, but more than the limit do."""
     put("another", TOO_STRICT, commit="c2")
     put("again")
     shutil.copy(backup, INDEX)
@@ -61,7 +61,7 @@ def test_what_other_writers_have_under_way_holds_no_release_up(backup: Path, mon
 
 
 def test_a_pass_that_was_set_aside_does_not_come_back_with_a_backup(backup: Path) -> None:
-    """Marks lie among the artifacts too."""
+    """Restoring an old index does not revive an invalidated pass, because invalidations are stored with the artifacts too."""
     run = read_results(Path("results/passed")).verdict.runs[0].run
     assert command("history", "invalidate", run, "--reason", "wrong build").code == 0
     shutil.copy(backup, INDEX)
@@ -69,7 +69,7 @@ def test_a_pass_that_was_set_aside_does_not_come_back_with_a_backup(backup: Path
 
 
 def test_a_bundle_that_cannot_be_read_may_be_a_failure(backup: Path) -> None:
-    """The gate stays closed, and names the file."""
+    """An unreadable bundle could hold a failure, so the gate stays closed and names the file."""
     put("failed", TOO_STRICT)
     shutil.copy(backup, INDEX)
     bundle = max(Path("chaos-history/artifacts/runs").rglob("*.tar.gz"))
@@ -79,7 +79,7 @@ def test_a_bundle_that_cannot_be_read_may_be_a_failure(backup: Path) -> None:
 
 
 def test_of_two_states_of_an_invocation_only_the_later_can_be_missing(backup: Path) -> None:
-    """Results may be imported while their run goes on."""
+    """Results can be imported during a run, so only a bundle that is newer than the indexed one counts as missing."""
     put("failed", TOO_STRICT, commit="c2")
     shutil.copy(backup, INDEX)
     log = shutil.copytree("results/failed", Path("results/early")) / "invocation.jsonl"
@@ -91,7 +91,7 @@ def test_of_two_states_of_an_invocation_only_the_later_can_be_missing(backup: Pa
 
 
 def test_another_builds_failure_is_missed_where_nights_are_counted(backup: Path) -> None:
-    """It could be the one too many."""
+    """If the policy limits failed nights, another build's unindexed failure blocks, because it could exceed the limit."""
     put("another", TOO_STRICT, commit="c2")
     shutil.copy(backup, INDEX)
     Path("chaos-gate.yaml").write_text(POLICY.replace("]}", "], failures: {at_most: 0, nights: 5}}"), encoding="utf-8")
@@ -99,7 +99,7 @@ def test_another_builds_failure_is_missed_where_nights_are_counted(backup: Path)
 
 
 def test_a_restored_history_pushes_the_failure_too(backup: Path) -> None:
-    """Whoever pulls would see the pass alone."""
+    """``history push`` includes a failure that the restored index lacks, so that a pull does not get only the pass."""
     put("failed", TOO_STRICT)
     shutil.copy(backup, INDEX)
     assert command("history", "push", "remote").code == 0
@@ -109,7 +109,7 @@ def test_a_restored_history_pushes_the_failure_too(backup: Path) -> None:
 
 @pytest.mark.usefixtures("backup")
 def test_a_pass_without_its_record_is_not_held_to_the_protected_branch() -> None:
-    """It may have raised its own limit."""
+    """With ``--policy-ref``, a pass whose record is missing does not count, because the run may have raised its own limit."""
     assert check("--policy-ref", "main").code == 0
     ended = check("--policy-ref", "main", "--artifacts", "mistyped")
     assert (ended.code, "--artifacts" in ended.out) == (2, True)

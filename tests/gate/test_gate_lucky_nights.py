@@ -1,4 +1,4 @@
-"""A defect that shows at some moments only: the gate stays shut until enough moments were struck at, and says how many."""
+"""Tests of defects that show only at some injection offsets: the gate stays closed until enough offsets have passed."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ WINDOW = 10 * SECOND
 
 
 def night(verdict: VerdictName, day: float, *, strikes: int = 5, commit: str = "", window: int = WINDOW) -> PastScenario:
-    """So many strikes, so many days ago; of one that failed only the last."""
+    """Build a result from ``day`` days ago with ``strikes`` runs. Only the last run has ``verdict``, and the others pass."""
     words: list[VerdictName] = ["pass"] * (strikes - 1) + [verdict]
     runs = tuple(
         one_run(
@@ -35,7 +35,7 @@ def night(verdict: VerdictName, day: float, *, strikes: int = 5, commit: str = "
 
 
 def test_the_gate_stays_shut_after_a_failure_that_most_moments_miss(golden) -> None:
-    """The newest build was lucky. The reason names the nights, what passed since, and what to run."""
+    """The newest build passed by luck. The reason names the failed night, the passes since, and the command to run."""
     tonight = night("pass", 0, commit="c0ffee")
     decision = decided(history(tonight, night("fail", 1), *(night("pass", day) for day in range(2, 9))))
     (item,) = decision.items
@@ -58,19 +58,19 @@ def test_the_gate_stays_shut_after_a_failure_that_most_moments_miss(golden) -> N
     ],
 )
 def test_what_shows_that_it_was_mended(opens: bool, nights: list[PastScenario]) -> None:
-    """Enough strikes in a row since. Nights that struck otherwise, or long ago, say nothing of it."""
+    """Enough consecutive passes show a fix. Failures from long ago or without an injection window do not block."""
     assert decided(history(night("pass", 0, commit="c0ffee"), *nights)).open is opens
 
 
 def test_enough_strikes_of_the_build_itself_will_do() -> None:
-    """Whatever other builds of the branch did meanwhile: a fix is tested before it is merged."""
+    """The build's own passes suffice whatever other builds did meanwhile, because a fix is tested before it is merged."""
     own = night("pass", 1, strikes=REQUIRED_PASSES, commit="c0ffee")
     assert decided(history(own, night("fail", 0))).open
     assert not decided(history(night("pass", 1, strikes=REQUIRED_PASSES - 1, commit="c0ffee"), night("fail", 0))).open
 
 
 def test_striking_otherwise_once_more_opens_nothing() -> None:
-    """A run right after the baseline, or with a wide window, takes no failure of the others away."""
+    """One more pass that injects directly after the baseline does not cancel a failure within the injection window."""
     own = night("pass", 0.1, commit="c0ffee")
     again = night("pass", 0, commit="c0ffee", strikes=1, window=0)
     assert not decided(history(again, own, night("fail", 1))).open
@@ -78,7 +78,7 @@ def test_striking_otherwise_once_more_opens_nothing() -> None:
 
 @pytest.mark.parametrize(("window", "moment"), [(0, None), (None, SECOND), (2 * SECOND, SECOND)])
 def test_a_luckier_way_to_strike_opens_nothing(window: int | None, moment: int | None, golden) -> None:
-    """Right after the baseline, at a chosen moment, or in another window: the nights before failed all the same."""
+    """A pass directly after the baseline, at a chosen offset or in another window does not cancel earlier failed nights."""
     (run,) = (one_run("pass", 1, prefix="LUCKY", moment=moment, spread=window or None),)
     own = result("pass", hours=1, commit="c0ffee", runs=(run,))
     decision = decided(history(own, night("fail", 1), night("fail", 2)))
@@ -87,14 +87,14 @@ def test_a_luckier_way_to_strike_opens_nothing(window: int | None, moment: int |
 
 
 def test_an_accepted_failure_of_the_build_opens() -> None:
-    """Who accepted by how much it misses its limit need not accept that it fails, too; without that it stays shut."""
+    """An override that accepts the build's measured time opens the gate without a second override for the failed nights."""
     held = history(night("fail", 0, commit="c0ffee"), night("fail", 1))
     assert not decided(held).open
     assert decided(held, file=overrides(file(entry()))).open
 
 
 def test_nights_that_missed_a_stricter_limit_are_no_failures_of_today() -> None:
-    """A limit of 500 ms was a mistake, and 5 s are demanded now: who took a second need not show that it was mended."""
+    """Nights that took 1 s against a mistaken limit of 500 ms do not count as failures now that the limit is 5 s."""
 
     def strict(one: PastScenario) -> PastScenario:
         slow = [structs.replace(run.objectives[0], lo=SECOND, hi=SECOND * 6 // 5, limit=SECOND // 2) for run in one.runs]
@@ -108,14 +108,14 @@ def test_nights_that_missed_a_stricter_limit_are_no_failures_of_today() -> None:
 
 
 def test_a_failure_at_a_chosen_moment_is_one() -> None:
-    """It was sought, and is there all the same: the next commit must show that it was mended."""
+    """A failure at a deliberately chosen offset is real, so the next commit must show that it is fixed."""
     found = result("fail", hours=26, commit="worst", runs=(one_run("fail", 1, prefix="SOUGHT", moment=SECOND),))
     assert not decided(history(night("pass", 0, commit="c0ffee"), found)).open
     assert decided(history(night("pass", 0, strikes=REQUIRED_PASSES, commit="c0ffee"), found)).open
 
 
 def test_what_a_policy_or_an_override_says_holds() -> None:
-    """A policy that lets nights fail is asked, and nothing else; an override may accept the nights that failed."""
+    """A policy's own limit of failed nights replaces the default rule, and an override can accept failed nights."""
     held = history(night("pass", 0, commit="c0ffee"), night("fail", 1))
     assert decided(held, policy(COMMIT_POLICY.replace(b"killed]}", b"killed], failures: {at_most: 1, nights: 10}}"))).open
     accepted = file(entry().replace("within: 9s", "failing_runs: 1"))
@@ -124,18 +124,20 @@ def test_what_a_policy_or_an_override_says_holds() -> None:
 
 @pytest.fixture(scope="module")
 def nights() -> ModuleType:
-    """The bench script as a module."""
+    """Load ``bench/lucky_nights.py`` as a module."""
     spec = importlib.util.spec_from_file_location("lucky_nights", ROOT / "bench" / "lucky_nights.py")
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules["lucky_nights"] = module  # where dataclasses look for the annotations of their module
+    sys.modules["lucky_nights"] = module  # dataclasses resolves annotations through sys.modules
     spec.loader.exec_module(module)
     return module
 
 
 def test_a_regression_at_one_moment_in_four_is_found(nights: ModuleType) -> None:
-    """With five strikes a night: nearly always shut at the first bad build, told within five nights, and open in none."""
+    """With five injections a night, the first bad build is nearly always blocked, and the change is reported within five
+    nights.
+    """
     found = nights.seen(nights.Nights(strikes=5, spread=True), histories=40)
     assert found.shut >= 0.9
     assert found.told >= 0.95
@@ -146,14 +148,14 @@ def test_a_regression_at_one_moment_in_four_is_found(nights: ModuleType) -> None
 
 
 def test_a_mesh_that_stays_as_it_is_shows_no_change(nights: ModuleType) -> None:
-    """Whether it fails at some moments or not."""
+    """An unchanged system rarely shows a change, whether or not it fails at some offsets."""
     kind = nights.Nights(strikes=5, spread=True, restarted=False)
     assert nights.false_alarms(kind, 12.0, histories=60) <= 3
     assert nights.false_alarms(kind, 8.0, histories=20) == 0
 
 
 def test_the_page_claims_what_was_simulated(nights: ModuleType) -> None:
-    """The demanded rates are reached at a cost that stands beside them; false alarms keep the stated rate."""
+    """The documented detection rates reach their targets at the stated cost, and false alarms stay within 1 %."""
     regression, alarms = nights.written().split("**False alarms.**")
     for mesh, strikes in (("deployed by each run", 5), ("already running", 10)):
         row = re.search(rf"\| {mesh} \| {strikes} \| 10 s \| (\d+) % \| (\d+) % \| (\d+) % \| ([\d.]+) \|", regression)
@@ -170,5 +172,5 @@ def test_the_page_claims_what_was_simulated(nights: ModuleType) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
 def test_the_page_is_what_was_generated(nights: ModuleType) -> None:
-    """The page in the docs is the simulation of today's code, from the same seeds."""
+    """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
     assert nights.written() == nights.made(), "run: python bench/lucky_nights.py --write"

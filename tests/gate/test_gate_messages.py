@@ -1,4 +1,4 @@
-"""Messages about a real repository: their commands work, their links lead to the CI run, and each build has its own state."""
+"""Tests of notifications in a real git repository: their commands work, links lead to the CI run, and builds stay separate."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ NIGHTLY = 'nightly: {cron: "* * * * *", grace: 1s, subject: {trigger: nightly}}\
 def repository(tmp_path, monkeypatch):
     start(tmp_path, monkeypatch)
     Path("chaos-notify.yaml").write_text(ROUTES % "alpha")
-    monkeypatch.delenv("HOOK", raising=False)  # so every message stays in the outbox
+    monkeypatch.delenv("HOOK", raising=False)  # keeps every message in the outbox
 
 
 def sent(*words):
-    """The actions that ``notify send`` adds to the outbox."""
+    """Run ``notify send`` and return the actions that it adds to the outbox."""
     before = len(outbox())
     command("notify", "send", *words, "--wait", "0s")
     return outbox()[before:]
@@ -42,6 +42,7 @@ def outbox():
 
 
 def asked(commit):
+    """Run ``gate check`` for a commit, and return the notifications for its decision."""
     command("gate", "check", *REFS, "--subject", f"commit={commit}", "--log", "results/gate.jsonl")
     return sent("--decision", "results/gate.jsonl")
 
@@ -55,7 +56,7 @@ def asked(commit):
     ],
 )
 def test_the_command_of_a_ticket_shows_the_failure(options):
-    """The default file and environment pass."""
+    """The command repeats the failed run's options, because the default file and environment would pass."""
     Path("a slow mesh.yaml").write_text(MESH % SLOW)
     write("a", file="chaos/slow.yaml")
     Path("chaos/slow.yaml").write_text(Path("chaos/slow.yaml").read_text().replace("mesh.yaml", "a slow mesh.yaml"))
@@ -64,7 +65,7 @@ def test_the_command_of_a_ticket_shows_the_failure(options):
 
 
 def test_messages_link_to_the_ci_run_and_hold_the_whole_command(monkeypatch):
-    """The run's address is recorded by the job that ran, not by the one that notifies."""
+    """Messages carry the full command and link to the CI job that ran the scenarios, not to the one that notifies."""
     Path("mesh.yaml").write_text(MESH % SLOW)
     commit = pushed()
     with monkeypatch.context() as job:
@@ -93,12 +94,12 @@ def test_messages_link_to_the_ci_run_and_hold_the_whole_command(monkeypatch):
     ],
 )
 def test_other_ci_systems_are_recognised(variables, url):
-    """An incomplete set of variables gives no link."""
+    """The run URL is derived from the variables of Azure Pipelines, GitLab or Jenkins. An incomplete set gives no URL."""
     assert ci_run_url(variables) == url
 
 
 def test_another_build_does_not_change_the_state_of_main():
-    """An older build and a feature branch are released while main is red."""
+    """Releasing an older build or a feature branch while main is blocked sends no "gate opened" message."""
     good = pushed()
     imported_run()
     git("branch", "feature")
@@ -121,7 +122,7 @@ def test_another_build_does_not_change_the_state_of_main():
     ("branch", "counts"), [("main", True), ("feature", False), ("release/1.0", False), ("refs/tags/v1", False)]
 )
 def test_only_the_default_branch_stands_in_for_the_nightly(branch, counts):
-    """For the gate and for the watch alike."""
+    """Only a run on the default branch counts as the nightly run, for both the gate and ``notify watch``."""
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + NIGHTLY)
     pushed()
     imported_run("--subject", "trigger=nightly", branch=branch)
@@ -130,7 +131,9 @@ def test_only_the_default_branch_stands_in_for_the_nightly(branch, counts):
 
 
 def test_a_changed_environment_is_a_setting_and_a_new_commit_is_not():
-    """Messages blame the commits only if no setting changed."""
+    """A changed environment counts as a changed setting but a new commit does not, so commits are blamed only in the second
+    case.
+    """
     for takes in (FAST, FAST, SLOW):
         Path("mesh.yaml").write_text(MESH % takes)
         pushed()
@@ -141,7 +144,7 @@ def test_a_changed_environment_is_a_setting_and_a_new_commit_is_not():
 
 
 def test_after_a_broken_build_the_gate_does_not_say_to_run_it_again(golden):
-    """No run can help until the build is fixed."""
+    """The gate suggests no command, because no run can help until the build is fixed."""
     binaries = """binaries: {m: {path: m, build: ["false"]}}
 command: ["${binary.m}"]
 ready: {http: {url: "http://${member.host}:${member.port.client}/"}}
@@ -157,7 +160,7 @@ ready: {http: {url: "http://${member.host}:${member.port.client}/"}}
 
 
 def test_the_command_for_a_missing_nightly_records_its_commit():
-    """Otherwise its failure would belong to no build, and would open the gate."""
+    """The suggested nightly run records its commit, or its failure would belong to no build and would open the gate."""
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + NIGHTLY)
     pushed()
     imported_run()
@@ -169,7 +172,7 @@ def test_the_command_for_a_missing_nightly_records_its_commit():
 
 
 def test_the_variables_of_another_build_are_left_for_the_user_to_fill_in():
-    """One of them may name that build's binary."""
+    """The suggested command leaves another build's variables blank, because one of them may name that build's binary."""
     Path("mesh.yaml").write_text(MESH % FAST + "vars: {binary: meshd}\n")
     pushed()
     imported_run("--var", "binary=builds/1/meshd")
@@ -178,7 +181,10 @@ def test_the_variables_of_another_build_are_left_for_the_user_to_fill_in():
 
 
 def test_the_failure_of_a_tag_names_it_and_is_not_ended_by_earlier_passes_of_main():
-    """Tags share their causes with the other branches that have no nightly."""
+    """The message names the tag.
+
+    Tags share causes with branches without a nightly run, but main's earlier passes do not count.
+    """
     for _ in range(2):
         sent(imported_run())
     Path("mesh.yaml").write_text(MESH % SLOW)
@@ -194,7 +200,7 @@ def test_the_failure_of_a_tag_names_it_and_is_not_ended_by_earlier_passes_of_mai
     ("branch", "pattern", "routed"), [("release/1", "release/*", 1), ("main", "main", 1), ("main", "r*", 0)]
 )
 def test_a_route_for_a_branch_gets_the_gate_messages_of_its_builds(branch, pattern, routed):
-    """The command line of the gate names only the commit."""
+    """A route for a branch matches a gate decision, although ``gate check`` was given only the commit."""
     Path("chaos-notify.yaml").write_text(
         (ROUTES % "alpha").replace("to: [chat]", f'to: [chat], subject: {{branch: "{pattern}"}}')
     )
@@ -211,7 +217,7 @@ def test_a_route_for_a_branch_gets_the_gate_messages_of_its_builds(branch, patte
     [(["1/2"], "2/2"), (["1/3", "3/3"], "2/3"), (["1/2", "2/2"], ""), (["1/2", "2/2", "2/2 --env other.yaml"], "1/2")],
 )
 def test_the_summary_of_a_night_is_not_green_while_a_shard_is_missing(jobs, missing):
-    """Each environment has its own shards."""
+    """The nightly summary names a missing shard and is not green. Shards are counted per environment."""
     write("a", "b", "c")
     Path("other.yaml").write_text(MESH % FAST)
     pushed()
@@ -224,7 +230,7 @@ def test_the_summary_of_a_night_is_not_green_while_a_shard_is_missing(jobs, miss
 
 @pytest.mark.parametrize("revoked", [False, True])
 def test_only_an_override_in_force_is_announced_as_expiring(revoked):
-    """A revoked one has ended already."""
+    """A revoked override gets no expiry reminder, because it has already ended."""
     accept = ("--within", "9s", "--subject", "commit=HEAD", "--id", "o", "--expires-in", "1d", *PEOPLE)
     command("gate", "override", "a", "converge-one-leader", *accept)
     if revoked:
@@ -234,7 +240,7 @@ def test_only_an_override_in_force_is_announced_as_expiring(revoked):
 
 @pytest.mark.parametrize(("label", "reported"), [("refs/tags/v1", True), ("feature", False)])
 def test_a_failure_that_main_has_too_is_reported_for_a_tag(label, reported):
-    """A pull request only inherits it."""
+    """A failure that main already has is reported again for a tag, but not for a pull request, which only inherits it."""
     Path("mesh.yaml").write_text(MESH % SLOW)
     sent(imported_run())
     pushed()
@@ -242,7 +248,7 @@ def test_a_failure_that_main_has_too_is_reported_for_a_tag(label, reported):
 
 
 def test_a_route_that_got_a_failure_gets_its_recovery():
-    """The nightly of main ends the causes of branches that have no nightly, once those no longer fail."""
+    """A branch's route gets the recovery, although main's nightly run triggers it once that branch no longer fails."""
     routes = (ROUTES % "alpha").replace("to: [chat]", 'to: [chat], subject: {branch: "stable/*"}')
     Path("chaos-notify.yaml").write_text(routes + "nightly: {trigger: nightly}\nrules: {close_after: 1}\n")
     Path("mesh.yaml").write_text(MESH % SLOW)
@@ -254,7 +260,7 @@ def test_a_route_that_got_a_failure_gets_its_recovery():
 
 @pytest.mark.parametrize(("pattern", "routed"), [("main", True), ("release/*", False)])
 def test_the_route_of_the_default_branch_hears_of_a_missing_nightly(pattern, routed):
-    """The policy's schedule names no branch."""
+    """If the policy's schedule names no branch, a missing nightly run is routed as an event of the default branch."""
     routes = (ROUTES % "alpha").replace("to: [chat]", f'to: [chat], subject: {{branch: "{pattern}"}}')
     Path("chaos-notify.yaml").write_text(routes)
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + NIGHTLY)
@@ -275,7 +281,7 @@ def gate_messages(*pairs):
     [(["branch=main"], []), ([], ["branch=main"]), ([], ["version=1.0"]), (["branch=main"], ["version=1.0"])],
 )
 def test_the_gate_of_main_opens_again_however_the_subject_is_written(first, second):
-    """Both messages are in one thread."""
+    """The "blocked" and "opened" messages share one thread, even if the two checks use different ``--subject`` pairs."""
     Path("slow.yaml").write_text(MESH % SLOW)
     pushed()
     imported_run("--env", "slow.yaml")
@@ -286,7 +292,7 @@ def test_the_gate_of_main_opens_again_however_the_subject_is_written(first, seco
 
 
 def test_a_tag_that_is_on_no_branch_does_not_open_the_gate_of_main():
-    """The fix on main does."""
+    """An open gate for a tag that is on no branch sends no "gate opened" message for main, but the fix on main does."""
     Path("slow.yaml").write_text(MESH % SLOW)
     good = pushed()
     pushed()
@@ -304,7 +310,7 @@ def test_a_tag_that_is_on_no_branch_does_not_open_the_gate_of_main():
 
 @pytest.mark.parametrize("fails_renamed", [True, False])
 def test_a_cause_ends_after_its_objective_was_renamed(fails_renamed):
-    """The next failure is a first failure again."""
+    """A cause recovers under its objective's new id, and the next failure is a first failure again."""
     Path("chaos-notify.yaml").write_text(ROUTES % "alpha" + "rules: {close_after: 1}\n")
     Path("slow.yaml").write_text(MESH % SLOW)
     scenarios = Path("chaos-scenarios.yaml")

@@ -1,4 +1,4 @@
-"""A name that can move is never the identity of a build."""
+"""Tests that a name that can move, such as a tag or branch, is never used as the identity of a build."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def stored_subject():
 
 @pytest.mark.parametrize("name", ["rc", "20261226", "v1.0", "main", "origin/main", "HEAD~0"])
 def test_a_ref_is_stored_as_its_hash(tmp_path, monkeypatch, name):
-    """The pass stays with the commit when the name moves on."""
+    """A ref is resolved to its hash when a run is recorded, so the pass stays with that commit when the ref moves."""
     first = start(tmp_path, monkeypatch)
     tags = [("rc",), ("20261226",), ("-am", "annotated", "v1.0")]
     for words in tags:
@@ -34,7 +34,7 @@ def test_a_ref_is_stored_as_its_hash(tmp_path, monkeypatch, name):
 
 
 def test_a_value_that_git_does_not_know_stays_an_id(tmp_path, monkeypatch):
-    """Such as the number of a build."""
+    """A commit value that git cannot resolve, such as a build number, is stored and matched as it is."""
     start(tmp_path, monkeypatch)
     imported_run(commit="build-17")
     assert (stored_subject()["commit"], decision("build-17")["open"]) == ("build-17", True)
@@ -42,7 +42,7 @@ def test_a_value_that_git_does_not_know_stays_an_id(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("given", ["v1.0", "refs/tags/v1.0"])
 def test_a_tag_is_not_recorded_as_a_branch(tmp_path, monkeypatch, given):
-    """Each tag would be a branch whose tickets no later run closes."""
+    """A tag given as the branch is recorded as a tag. As a branch, it would have tickets that no later run closes."""
     commit = start(tmp_path, monkeypatch)
     git("tag", "v1.0")
     imported_run(branch=given)
@@ -50,7 +50,7 @@ def test_a_tag_is_not_recorded_as_a_branch(tmp_path, monkeypatch, given):
 
 
 def test_a_stored_pass_under_a_tag_opens_nothing(tmp_path, monkeypatch):
-    """The tag did not exist yet, so the name was stored, as earlier versions did."""
+    """A pass that was stored under a name, because the tag did not exist yet or by an earlier version, counts for no commit."""
     start(tmp_path, monkeypatch)
     imported_run(commit="rc")
     git("tag", "rc")
@@ -60,7 +60,9 @@ def test_a_stored_pass_under_a_tag_opens_nothing(tmp_path, monkeypatch):
 
 
 def test_a_stored_failure_under_a_tag_blocks_until_the_tag_is_on_a_newer_commit(tmp_path, monkeypatch):
-    """A commit that was made after the failure cannot be the one that failed."""
+    """A failure under a tag's name blocks until the tag points to a commit made after the failure, which
+    cannot have caused it.
+    """
     start(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % SLOW)
     imported_run(commit="rc")
@@ -77,7 +79,7 @@ def test_a_stored_failure_under_a_tag_blocks_until_the_tag_is_on_a_newer_commit(
 
 @pytest.mark.parametrize("tagged_first", [True, False])
 def test_an_override_does_not_follow_a_tag(tmp_path, monkeypatch, tagged_first):
-    """Neither one that was written for the tag now, nor one that holds the tag's name."""
+    """An override does not move with a tag, whether the tag was resolved when it was written or stored by name."""
     start(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % SLOW)
     first = pushed()

@@ -1,4 +1,4 @@
-"""Moving a file, renaming a label or using an incomplete clone does not take a requirement away."""
+"""Tests that moving a file, renaming a label or using an incomplete clone does not remove a requirement."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from real_repository import blocking, decision, imported_run, pushed, start, wri
 )
 @pytest.mark.parametrize("both_ran", [False, True])
 def test_two_files_with_one_id_must_both_run_after_a_move(tmp_path, monkeypatch, moves, both_ran):
-    """The move neither drops the missing result nor loses one that exists."""
+    """Moving the files neither excuses a missing result nor loses an existing one."""
     start(tmp_path, monkeypatch)
     Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("fault: kill", "fault: pause"))
     build = pushed()
@@ -38,7 +38,7 @@ def test_two_files_with_one_id_must_both_run_after_a_move(tmp_path, monkeypatch,
 
 @pytest.mark.parametrize("both_ran", [False, True])
 def test_two_files_with_one_id_must_both_run_after_the_id_is_renamed(tmp_path, monkeypatch, both_ran):
-    """Both files rename the scenario with ``was``."""
+    """Both files are still required after they rename their scenario with ``was``."""
     start(tmp_path, monkeypatch)
 
     def copy():
@@ -60,7 +60,7 @@ def select_by(key, label):
 
 
 def write_labelled(key, *, good, bad):
-    """``good`` and ``bad`` are the labels of two scenarios; None deletes the one that fails."""
+    """Write two scenarios with the labels ``good`` and ``bad``. If ``bad`` is None, the failing scenario is left out."""
     write("good", limit=LAX, more=f"    {key}: [{good}]\n")
     kept = Path("chaos-scenarios.yaml").read_text()
     if bad is not None:
@@ -82,7 +82,10 @@ def write_labelled(key, *, good, bad):
     ],
 )
 def test_a_failure_stays_required_after_its_label_is_renamed(tmp_path, monkeypatch, key, first, changes, blocks):
-    """Deleting the scenario or its label afterwards does not clear it. A failure that was never selected does not block."""
+    """Deleting a failed scenario or its renamed label does not clear the failure.
+
+    One that was never selected does not block.
+    """
     start(tmp_path, monkeypatch)
     select_by(key, "old")
     write_labelled(key, good="old", bad=first)
@@ -98,7 +101,7 @@ def test_a_failure_stays_required_after_its_label_is_renamed(tmp_path, monkeypat
 
 @pytest.mark.parametrize("options", [["--depth=1"], ["--single-branch"], ["--depth=1", "--no-single-branch"], []], ids=str)
 def test_a_clone_that_lacks_the_commit_stays_closed_until_it_is_fetched(tmp_path, monkeypatch, options):
-    """The hotfix added a scenario that never ran, and no result names its branch."""
+    """The gate suggests a fetch, which reveals that the hotfix added a scenario that never ran. No result names its branch."""
     start(tmp_path, monkeypatch)
     imported_run()
     monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(Path("chaos-history").resolve()))
@@ -126,7 +129,7 @@ def test_commits_of_another_repository_stay_opaque_ids(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(("election", "retest"), [(SLOW, False), (FAST, True)])
 def test_a_retest_is_suggested_only_if_it_can_open_the_gate(tmp_path, monkeypatch, election, retest):
-    """A run that needed the raised limit stays on record."""
+    """No retest is suggested if a run needed the raised limit, because that run stays on record."""
     start(tmp_path, monkeypatch)
     git("checkout", "-qb", "feature")
     write("a", limit=LAX)

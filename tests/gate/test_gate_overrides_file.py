@@ -1,4 +1,4 @@
-"""The file of overrides under writers that come at once."""
+"""Tests of appending to the overrides file: concurrent writers, and files that cannot be appended to."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def entry(number: int) -> dict[str, Any]:
 
 
 def test_writers_that_come_at_once_lose_no_entry(tmp_path: Path) -> None:
-    """Each of eight writers finds the entries of those before it: all eight are in the file at the end."""
+    """After eight concurrent appends, the file has all eight entries and no temporary file is left."""
     file, together = tmp_path / "chaos-overrides.yaml", Barrier(WRITERS)
 
     def write(number: int) -> None:
@@ -50,14 +50,14 @@ def test_writers_that_come_at_once_lose_no_entry(tmp_path: Path) -> None:
 
 
 def test_a_folder_that_is_not_there_is_told(tmp_path: Path, golden) -> None:
-    """Whoever names a file where none can be gets a sentence with the name in it, and no traceback."""
+    """A path in a missing directory gives an error that names the file, not a traceback."""
     with pytest.raises(ChaosError) as raised:
         append_overrides(tmp_path / "nowhere" / "chaos-overrides.yaml", entry(0))
     assert str(raised.value) == golden
 
 
 def test_a_file_that_is_no_utf_8_is_left_as_it_is(tmp_path: Path, golden) -> None:
-    """Nobody's reason is rewritten because a byte of it could not be read; it is told where the byte is."""
+    """A file with an undecodable byte is not rewritten, and the error gives the position of that byte."""
     file = tmp_path / "chaos-overrides.yaml"
     append_overrides(file, entry(0))
     before = file.read_bytes().replace(b"slower lease", b"na\xefve lease")
@@ -69,7 +69,7 @@ def test_a_file_that_is_no_utf_8_is_left_as_it_is(tmp_path: Path, golden) -> Non
 
 
 def test_what_cannot_be_appended_to_stays_and_the_text_to_paste_is_told(tmp_path: Path, golden) -> None:
-    """Where the list is an anchor's, nothing is written, and the entry stands in the hint, ready to be put there."""
+    """If the list has a YAML anchor, nothing is written and the hint contains the entry, ready to paste."""
     file = tmp_path / "chaos-overrides.yaml"
     append_overrides(file, entry(0))
     before = file.read_bytes().replace(b"overrides:", b"overrides: &all")

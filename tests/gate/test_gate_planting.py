@@ -1,4 +1,4 @@
-"""The gate's test of itself: all planted evidence blocks, and a gate that lets some of it through is found out."""
+"""Tests of the gate's self-test: all its bad cases block, and it detects a gate that lets some of them through."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ GOOD = sorted((Path(__file__).parent / "good").glob("*-gate.yaml"))
 
 
 def test_nothing_that_is_planted_opens() -> None:
-    """A policy with everything in it opens for good evidence and for none of the planted kinds."""
+    """A policy that uses every feature opens for the control case and for none of the bad cases."""
     test = run_self_test(policy(FULL), now=NOW)
     assert test.control.open, test.control
     assert test.opened == ()
@@ -52,7 +52,7 @@ def test_nothing_that_is_planted_opens() -> None:
 
 @pytest.mark.parametrize("file", GOOD, ids=lambda file: file.stem)
 def test_good_policies_stand_the_test(file: Path) -> None:
-    """The good policies of the documents' tests open for the control and for nothing else."""
+    """Each valid example policy opens for the control case and for nothing else."""
     value = load_policy(file.read_bytes(), path=file.name).value
     assert value is not None
     test = run_self_test(value, now=NOW)
@@ -61,7 +61,7 @@ def test_good_policies_stand_the_test(file: Path) -> None:
 
 
 def test_a_gate_that_only_reports_cannot_be_tested() -> None:
-    """In shadow nothing opens, so that nothing planted opens proves nothing: there is no result."""
+    """A policy that is entirely in shadow mode never opens, so bad cases would prove nothing and none are run."""
     test = run_self_test(policy("version: 1\nrequirements:\n  - {id: a, scenarios: [x], mode: shadow}\n"), now=NOW)
     assert not test.control.open
     assert test.planted == ()
@@ -76,19 +76,19 @@ def always(*_: object, **__: object) -> bool:
 
 
 def test_a_gate_without_freshness_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    """If staleness were not looked at, the planted stale result would open, and the self-test says so."""
+    """With the freshness check disabled, the self-test reports that the stale and future-dated cases open the gate."""
     monkeypatch.setattr(scenario_evaluation, "_is_fresh", always)
     assert {one.situation for one in run_self_test(policy(FULL), now=NOW).opened} >= {"stale", "dated in the future"}
 
 
 def test_a_gate_that_forgives_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    """If a later success erased a failure, the planted one that was tried again would open."""
+    """With the failure check disabled, the self-test reports that a failure followed by a pass opens the gate."""
     monkeypatch.setattr(scenario_evaluation, "_check_failures", never)
     assert "failed first, then passed on a retry" in {one.situation for one in run_self_test(policy(), now=NOW).opened}
 
 
 def test_a_gate_that_takes_any_override_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    """If overrides were used as they are, the planted bad ones would open."""
+    """With override validation disabled, the self-test reports that invalid overrides open the gate."""
     monkeypatch.setattr("meshkit_chaos.gate.policy_evaluation.check_override", never)
     opened = {one.situation for one in run_self_test(policy(), now=NOW).opened}
     assert {"failed, and an override expired", "failed, and an override approved by its author"} <= opened
@@ -100,7 +100,7 @@ def test_a_gate_that_takes_any_override_is_found_out(monkeypatch: pytest.MonkeyP
 
 
 def test_a_gate_that_takes_anything_for_good_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    """If every code were good, everything planted would open."""
+    """If every item code counted as passing, the self-test would report an open gate for every scenario."""
     monkeypatch.setattr("meshkit_chaos.gate.decision.PASSING_CODES", frozenset(decision.ItemCode.__args__))
     test = run_self_test(policy(), now=NOW)
     assert {one.scenario for one in test.planted} - {""} == {one.scenario for one in test.opened} - {""}
@@ -108,5 +108,5 @@ def test_a_gate_that_takes_anything_for_good_is_found_out(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize(("pattern", "name"), [("*", "w"), ("leader-*", "leader-w"), ("[ab]?-*-*", "ax-w-"), ("x", "x")])
 def test_a_glob_is_given_a_name_that_fits(pattern: str, name: str) -> None:
-    """Planted scenarios bear names that the policy selects."""
+    """The self-test's scenarios get names that match the policy's patterns."""
     assert name_matching_glob(pattern, "w") == name

@@ -1,4 +1,4 @@
-"""The gate finds a build's release branch in git, and stays closed if it cannot."""
+"""Tests that the gate finds a build's release branch in git, and stays closed if it cannot."""
 
 from __future__ import annotations
 
@@ -41,7 +41,9 @@ def carry_out(line, commit):
     ],
 )
 def test_an_incomplete_clone_closes_the_gate_until_it_is_fetched(tmp_path, monkeypatch, policy, options, label):
-    """The release branch requires a scenario that main lacks."""
+    """An incomplete clone blocks until the suggested fetch, because the release branch may require a scenario
+    that main lacks.
+    """
     start(tmp_path, monkeypatch, policy)
     git("checkout", "-qb", "release/1.0")
     build = pushed()
@@ -65,7 +67,7 @@ def test_an_incomplete_clone_closes_the_gate_until_it_is_fetched(tmp_path, monke
 
 @POLICIES
 def test_deleting_a_release_branch_does_not_open_the_gate(tmp_path, monkeypatch, policy):
-    """Naming another branch does not drop the scenario that the build added."""
+    """Neither deleting the branch nor naming another one in a run removes the scenario that the build added."""
     start(tmp_path, monkeypatch, policy)
     release_with_own_scenario()
     imported_run("a", branch="release/1.0")
@@ -78,7 +80,7 @@ def test_deleting_a_release_branch_does_not_open_the_gate(tmp_path, monkeypatch,
 @POLICIES
 @pytest.mark.parametrize("label", ["hotfix", "refs/tags/v1.0.1", "main", "release/1.0"])
 def test_a_hotfix_on_top_of_a_release_branch_is_held_to_that_branch(tmp_path, monkeypatch, policy, label):
-    """Main has relaxed the limit since."""
+    """A hotfix on top of a release branch must meet that branch's limit, although main has since relaxed it."""
     start(tmp_path, monkeypatch, policy)
     release_with_own_scenario()
     git("checkout", "-q", "main")
@@ -93,7 +95,7 @@ def test_a_hotfix_on_top_of_a_release_branch_is_held_to_that_branch(tmp_path, mo
 
 
 def test_merging_a_release_branch_gives_newer_code_none_of_its_limits(tmp_path, monkeypatch):
-    """The build has a commit of main that the release branch lacks."""
+    """A build with a commit of main that the release branch lacks cannot use that branch's laxer limit."""
     start(tmp_path, monkeypatch, LISTED)
     git("checkout", "-qb", "release/1.0")
     write("a", limit=LAX)
@@ -110,7 +112,7 @@ def test_merging_a_release_branch_gives_newer_code_none_of_its_limits(tmp_path, 
 
 @pytest.mark.parametrize(("revoked_on", "read_from"), [("main", "release"), ("release/1.0", "main"), ("main", "older")])
 def test_a_revocation_counts_wherever_the_override_is_read(tmp_path, monkeypatch, revoked_on, read_from):
-    """The entry is on both branches."""
+    """A revocation on either protected branch applies to an override from any ref, even after the revocation is reverted."""
     start(tmp_path, monkeypatch, LISTED)
     Path("mesh.yaml").write_text(MESH % SLOW)
     build = pushed()
@@ -134,7 +136,9 @@ def test_a_revocation_counts_wherever_the_override_is_read(tmp_path, monkeypatch
 @POLICIES
 @pytest.mark.parametrize("order", [1, -1])
 def test_suggested_commands_work_in_any_order(tmp_path, monkeypatch, policy, order):
-    """The build, its branch and main each have a scenario in one file that the others lack."""
+    """The commands work in any order, although the build's branch and main each have a scenario in one file that the other
+    lacks.
+    """
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('"*"', '"*", named') + policy)
     pushed()
@@ -151,7 +155,7 @@ def test_suggested_commands_work_in_any_order(tmp_path, monkeypatch, policy, ord
 
 
 def test_no_file_is_restored_if_the_build_has_the_same_scenario(tmp_path, monkeypatch):
-    """Restoring would discard what is not committed."""
+    """The advice restores a file only for a scenario that the build lacks, because restoring discards uncommitted changes."""
     start(tmp_path, monkeypatch)
     imported_run()
     build = pushed()
@@ -164,7 +168,7 @@ def test_no_file_is_restored_if_the_build_has_the_same_scenario(tmp_path, monkey
 @POLICIES
 @pytest.mark.parametrize("label", ["refs/tags/v1", "main"])
 def test_a_hotfix_stays_with_its_release_branch_after_a_merge_back(tmp_path, monkeypatch, policy, label):
-    """Main does not take the branch's scenario."""
+    """After a merge back into main that drops the branch's scenario, the hotfix still requires that scenario."""
     start(tmp_path, monkeypatch, policy)
     build = release_with_own_scenario()
     imported_run("a", branch=label)
@@ -175,7 +179,7 @@ def test_a_hotfix_stays_with_its_release_branch_after_a_merge_back(tmp_path, mon
 
 
 def test_the_first_override_is_to_be_merged_where_overrides_are_read(tmp_path, monkeypatch):
-    """There is no overrides file yet."""
+    """If there is no overrides file yet, the remedy says to merge it into the branch from which overrides are read."""
     start(tmp_path, monkeypatch, LISTED)
     git("checkout", "-qb", "release/1.0")
     Path("mesh.yaml").write_text(MESH % SLOW)
@@ -186,7 +190,7 @@ def test_the_first_override_is_to_be_merged_where_overrides_are_read(tmp_path, m
 
 @pytest.mark.parametrize(("change", "code"), [("relax", "no-objective"), ("delete", "missing")])
 def test_a_hotfix_answers_for_what_its_unlisted_release_branch_added(tmp_path, monkeypatch, change, code):
-    """The hotfix is not merged."""
+    """An unmerged hotfix can neither relax nor delete a scenario that its unlisted release branch added."""
     start(tmp_path, monkeypatch)
     git("checkout", "-qb", "release/1.0")
     write("b", file="more.yaml")
@@ -201,7 +205,7 @@ def test_a_hotfix_answers_for_what_its_unlisted_release_branch_added(tmp_path, m
 
 @pytest.mark.parametrize("mistake", [("hold:", "hld:"), ("is_leader", "has_leader")])
 def test_a_mistake_at_the_fork_point_has_a_way_out(tmp_path, monkeypatch, mistake):
-    """The advice names the line to add to the policy."""
+    """If the scenario file is wrong at the fork point, the advice gives the line to add to the policy, which opens the gate."""
     start(tmp_path, monkeypatch)
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text().replace(*mistake))
@@ -219,7 +223,7 @@ def test_a_mistake_at_the_fork_point_has_a_way_out(tmp_path, monkeypatch, mistak
 
 @pytest.mark.parametrize(("policy", "opens"), [(LISTED, False), ("", True), ("branches: [main]\n", True)])
 def test_a_single_branch_clone_cannot_rule_out_a_revocation(tmp_path, monkeypatch, policy, opens):
-    """That matters only if the policy lists another branch."""
+    """A single-branch clone blocks an override only if the policy lists other branches, which could hold a revocation."""
     start(tmp_path, monkeypatch, policy)
     Path("mesh.yaml").write_text(MESH % SLOW)
     build = pushed()
@@ -233,7 +237,7 @@ def test_a_single_branch_clone_cannot_rule_out_a_revocation(tmp_path, monkeypatc
 
 
 def test_a_new_requirement_names_the_way_out_for_an_unlisted_branch(tmp_path, monkeypatch, golden):
-    """Its fork point cannot get the new scenario."""
+    """An unlisted branch's fork point can never get a new scenario, so the remedy explains what to do instead."""
     start(tmp_path, monkeypatch)
     git("checkout", "-qb", "release/1.0")
     build = pushed()
@@ -256,7 +260,7 @@ RENAMED_ON_MAIN = {
 @pytest.mark.parametrize("listed", ["", 'branches: [main, "release/*"]\n'])
 @pytest.mark.parametrize("renamed", RENAMED_ON_MAIN)
 def test_a_release_branch_keeps_a_scenario_that_main_renamed_in_the_policy_too(tmp_path, monkeypatch, renamed, listed):
-    """It is missing, then passes, then fails."""
+    """If main renames a scenario or tag in the policy too, the release branch must still run and pass it under the old name."""
     before, after, name, more = RENAMED_ON_MAIN[renamed]
     start(tmp_path, monkeypatch)
     write("keep", file="more.yaml", more="    tags: [kept]\n")
@@ -281,7 +285,7 @@ def test_a_release_branch_keeps_a_scenario_that_main_renamed_in_the_policy_too(t
 @POLICIES
 @pytest.mark.parametrize("label", ["hotfix", "release/1.0", "main"])
 def test_a_hotfix_that_is_merged_into_main_first_stays_with_its_release_branch(tmp_path, monkeypatch, policy, label):
-    """Main does not take the branch's scenario."""
+    """A hotfix that is merged into main before its release branch still requires that branch's scenario."""
     start(tmp_path, monkeypatch, policy)
     release_with_own_scenario()
     git("checkout", "-qb", "hotfix")
@@ -295,7 +299,7 @@ def test_a_hotfix_that_is_merged_into_main_first_stays_with_its_release_branch(t
 
 @POLICIES
 def test_a_merged_pull_request_does_not_belong_to_a_release_branch_that_was_cut_later(tmp_path, monkeypatch, policy):
-    """That branch contains it, and has a scenario of its own."""
+    """A release branch that was cut after the merge contains the pull request, but its own scenario is not required of it."""
     start(tmp_path, monkeypatch, policy)
     git("checkout", "-qb", "feature")
     build = pushed()
@@ -310,7 +314,7 @@ def test_a_merged_pull_request_does_not_belong_to_a_release_branch_that_was_cut_
 @POLICIES
 @pytest.mark.parametrize("label", ["hotfix", ""])
 def test_a_merged_hotfix_keeps_its_scenarios_when_its_release_branch_is_unknown(tmp_path, monkeypatch, policy, label):
-    """Main has deleted a scenario, and this clone does not have the release branch. The advice opens the gate."""
+    """If the clone lacks the release branch, a scenario that main deleted is still required, and the advice opens the gate."""
     start(tmp_path, monkeypatch, policy)
     write("a", "b")
     pushed()

@@ -1,4 +1,4 @@
-"""A decision in each format: the answer first, escaped, within its budget, and never green where the gate is closed."""
+"""Tests of a decision in each output format: outcome first, escaped, within its size limit, and never green if blocked."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ CODES = st.sampled_from(ItemCode.__args__)
 
 @st.composite
 def decisions(draw: st.DrawFn) -> Decision:
-    """Decisions whose every text may be anything."""
+    """Generate decisions with arbitrary text in every text field."""
     items = tuple(
         Item(
             requirement=draw(TEXTS),
@@ -69,7 +69,7 @@ OVERRIDE = (
 
 
 def test_a_release_manager_sees_the_answer_first(golden) -> None:
-    """The first line says blocked and by what; below are since when, the last good build, and what would open it."""
+    """The first line says what blocks. Below it are the first bad build, the last good build, and how to open the gate."""
     lines = decision_text(BLOCKED).splitlines()
     assert lines[0] == golden
     failed = next(number for number, line in enumerate(lines) if "✗ leader-killed (failed)" in line)
@@ -79,7 +79,7 @@ def test_a_release_manager_sees_the_answer_first(golden) -> None:
 
 
 def test_an_override_is_shown_with_who_and_how_sure(golden) -> None:
-    """What was accepted, by whom, why, and what that identity rests on is in each format for people."""
+    """The text and Markdown reports show what was accepted, by whom, why, and how that identity was verified."""
     for text in (decision_text(OPEN), decision_markdown(OPEN)):
         assert "up to 9s" in text
         assert text == golden
@@ -87,7 +87,7 @@ def test_an_override_is_shown_with_who_and_how_sure(golden) -> None:
 
 
 def test_json_fits_its_schema() -> None:
-    """Both decisions fit the published schema, which knows its version."""
+    """Open and blocked decisions match the published schema, which rejects another version number."""
     schema = decision_schema()
     Draft202012Validator.check_schema(schema)
     for decision in (BLOCKED, OPEN):
@@ -98,7 +98,7 @@ def test_json_fits_its_schema() -> None:
 
 
 def test_junit_is_red_by_its_own() -> None:
-    """What evidence blocks is a failure, missing evidence an error; shadow is no case of its own; nothing is skipped."""
+    """A failed scenario is a JUnit failure and missing evidence is an error. Shadow requirements get no test case."""
     root = ET.fromstring(decision_junit(BLOCKED))
     cases = {case.get("name"): case for case in root.iter("testcase")}
     assert set(cases) == {"decision", "leader-killed", "leader-paused"}
@@ -112,7 +112,7 @@ def test_junit_is_red_by_its_own() -> None:
 
 @given(decisions())
 def test_no_text_breaks_a_format(decision: Decision) -> None:
-    """Whatever stands in a decision, XML parses and is red unless it is open, Markdown stays one table, no cursor moves."""
+    """For any text, the XML parses and is red unless open, the Markdown stays one table, and no escape sequence is printed."""
     root = ET.fromstring(decision_junit(decision))
     red = int(root.get("failures", "0")) + int(root.get("errors", "0"))
     assert (red == 0) == decision.open
@@ -127,7 +127,7 @@ def test_no_text_breaks_a_format(decision: Decision) -> None:
 
 
 def test_markdown_keeps_its_budget() -> None:
-    """Ten thousand scenarios fit into the megabyte of a step's summary: what blocks is first, what is left out is counted."""
+    """Ten thousand scenarios fit a step summary's megabyte. Blocking items come first, and the omission is noted."""
     item = structs.replace(BLOCKED.items[0], sentence="é|" * 400)
     good = structs.replace(item, code="passed")
     many = structs.replace(BLOCKED, items=(*(good for _ in range(9_000)), *(item for _ in range(1_000))))
@@ -141,13 +141,13 @@ def test_markdown_keeps_its_budget() -> None:
 
 
 def test_nothing_of_a_run_gets_lost() -> None:
-    """A flaky pass says so even where the gate is open."""
+    """The report marks a flaky pass even if the gate is open."""
     flaky = structs.replace(result("pass", runs=(one_run("pass"), one_run("fail", 2))), flaky=True)
     assert "flaky" in decision_text(decided(history(flaky)))
 
 
 def test_since_and_last_good_look_back_from_the_build_that_was_asked_about() -> None:
-    """Of four commits the second and the last failed; asked about the second, the story ends with it."""
+    """For the second of four commits, the report ignores the later pass and the later failure."""
     nights = [
         result(verdict, hours=hours, commit=commit)
         for verdict, hours, commit in (("fail", 1, "m4"), ("pass", 25, "m3"), ("fail", 49, "m2"), ("pass", 73, "m1"))
@@ -170,7 +170,10 @@ def test_since_and_last_good_look_back_from_the_build_that_was_asked_about() -> 
     ids=["unmerged failure", "fix elsewhere", "failing ancestor", "passing ancestor", "not a hash", "shallow clone"],
 )
 def test_first_bad_and_last_good_are_ancestors_of_the_build(between, shallow, expected) -> None:
-    """The build is commit c, and its ancestors are b and a. Commit d is on another branch."""
+    """First bad and last good skip commits that are not ancestors.
+
+    Here the build is c, its ancestors are b and a, and d is not.
+    """
     verdicts = (("fail", "ccccccc"), between, ("pass", "aaaaaaa"))
     results = [result(verdict, hours=2 + age, commit=commit) for age, (verdict, commit) in enumerate(verdicts)]
     build = Subject(pairs={"commit": "ccccccc"}, ancestors=tuple(digit * 40 for digit in "cba"), shallow=shallow)
@@ -179,7 +182,7 @@ def test_first_bad_and_last_good_are_ancestors_of_the_build(between, shallow, ex
 
 
 def test_since_and_last_good_are_of_the_same_branch() -> None:
-    """A night of an old release between two failures of main is not the last good; a branch without a pass looks wider."""
+    """A release branch's pass between two failures of main is not the last good build, unless main has no pass at all."""
     elsewhere = {"commit": "01d", "branch": "release/1.4", "version": "1.4.1"}
     results = [
         result("fail", hours=2),

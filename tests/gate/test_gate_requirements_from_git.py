@@ -1,4 +1,4 @@
-"""The scenario files in git say what is required, and only reviewed branches set limits."""
+"""Tests that the scenario files in git determine what is required, and that only reviewed branches set limits."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from real_repository import PEOPLE, blocking, decision, imported_run, pushed, st
 @pytest.mark.parametrize("file", ["chaos-scenarios.yaml", "more.yaml", "chaos/night.yml"])
 @pytest.mark.parametrize("selector", ['scenarios: ["*"]', "severity: low"])
 def test_a_scenario_that_never_ran_is_required(tmp_path, monkeypatch, file, selector):
-    """Whichever file has it. The suggested command opens the gate."""
+    """A scenario in any file is required even if it never ran, and the suggested command opens the gate."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('scenarios: ["*"]', selector))
     write(*["a"] * (file == "chaos-scenarios.yaml"), "new", file=file)
@@ -42,7 +42,9 @@ def test_tags_come_from_git_and_not_from_earlier_results(tmp_path, monkeypatch):
 
 
 def test_the_policy_can_leave_files_out_and_a_broken_file_closes_the_gate(tmp_path, monkeypatch):
-    """Nobody knows what a file that does not load would require."""
+    """A scenario file that does not load closes the gate, because its requirements are unknown, unless
+    ``files`` leaves it out.
+    """
     start(tmp_path, monkeypatch)
     write("example", file="examples/one.yaml", more="    no-such-key: 1\n")
     pushed()
@@ -57,7 +59,7 @@ def test_the_policy_can_leave_files_out_and_a_broken_file_closes_the_gate(tmp_pa
 @pytest.mark.parametrize("selector", ['"*"', "b"])
 @pytest.mark.parametrize(("takes", "opens"), [(1, True), (SLOW, False)])
 def test_a_build_from_before_a_rename_is_judged_by_its_old_id(tmp_path, monkeypatch, selector, takes, opens):
-    """It ran with a lax limit, so it passes only if its time also meets the limit that main has now."""
+    """A build that ran under the old id with a lax limit passes only if its time also meets main's current limit."""
     start(tmp_path, monkeypatch)
     write("a", limit=LAX)
     Path("mesh.yaml").write_text(MESH % takes)
@@ -72,7 +74,7 @@ def test_a_build_from_before_a_rename_is_judged_by_its_old_id(tmp_path, monkeypa
 
 @pytest.mark.parametrize(("limit", "opens"), [(2, True), (LAX, False)])
 def test_a_branch_may_rename_a_scenario_but_not_relax_it(tmp_path, monkeypatch, limit, opens):
-    """Its run under the new id is compared with main's scenario."""
+    """A branch's run under a new id is compared with main's scenario, so a rename cannot hide a raised limit."""
     start(tmp_path, monkeypatch)
     git("checkout", "-qb", "feature")
     write("b", limit=limit, more="    was: a\n")
@@ -92,7 +94,7 @@ def test_a_branch_may_rename_a_scenario_but_not_relax_it(tmp_path, monkeypatch, 
     ],
 )
 def test_only_a_listed_branch_raises_its_own_limit(tmp_path, monkeypatch, branch, policy, opens):
-    """The decision names the commit whose limits it used."""
+    """Only a branch that the policy lists can raise a limit, and the decision names the commit whose limits it used."""
     fork = start(tmp_path, monkeypatch, policy)
     git("checkout", "-qb", branch)
     write("a", limit=LAX)
@@ -107,7 +109,7 @@ def test_only_a_listed_branch_raises_its_own_limit(tmp_path, monkeypatch, branch
 
 
 def test_a_release_branch_keeps_its_fork_point_and_answers_for_what_it_adds(tmp_path, monkeypatch):
-    """What main adds later does not close it."""
+    """A release branch requires the scenarios that it added, but not those that main added after the fork."""
     start(tmp_path, monkeypatch)
     git("branch", "release/1.0")
     write("a", "later")
@@ -121,7 +123,7 @@ def test_a_release_branch_keeps_its_fork_point_and_answers_for_what_it_adds(tmp_
 
 @pytest.mark.parametrize("policy", ["", 'branches: ["release/*"]\n'])
 def test_a_commit_of_main_cannot_claim_an_old_release_branch(tmp_path, monkeypatch, policy):
-    """Git shows that the commit is not on that branch."""
+    """A run's branch label does not select an old release branch's requirements if git shows that the commit is not on it."""
     start(tmp_path, monkeypatch, policy)
     git("update-ref", "refs/remotes/origin/release/1.0", "HEAD")
     write("a", "later")
@@ -131,7 +133,7 @@ def test_a_commit_of_main_cannot_claim_an_old_release_branch(tmp_path, monkeypat
 
 
 def test_a_branch_named_like_a_release_grants_no_override(tmp_path, monkeypatch):
-    """An override raises a limit as well."""
+    """An override on an unlisted branch with a release-like name is rejected, because an override also raises a limit."""
     start(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % SLOW)
     bad = pushed()
@@ -146,7 +148,7 @@ def test_a_branch_named_like_a_release_grants_no_override(tmp_path, monkeypatch)
 @pytest.mark.parametrize("label", ["release/1.0", "refs/tags/v1.0.1", "main", "feature"])
 @pytest.mark.parametrize("policy", ["", 'branches: ["release/*"]\n'])
 def test_a_hotfix_belongs_to_its_release_branch_whatever_its_runs_say(tmp_path, monkeypatch, policy, label):
-    """Its own scenario is required, and the advice for it names that branch and keeps its file."""
+    """The hotfix's own scenario is required, and the suggested command names the release branch and restores no file."""
     start(tmp_path, monkeypatch, policy)
     git("checkout", "-qb", "release/1.0")
     write("a", "own")
@@ -159,7 +161,7 @@ def test_a_hotfix_belongs_to_its_release_branch_whatever_its_runs_say(tmp_path, 
 
 
 def test_a_new_release_branch_inherits_the_failing_nights_of_main(tmp_path, monkeypatch):
-    """Cutting a branch fixes nothing."""
+    """Main's failed nightly runs count for a new release branch, because cutting a branch fixes nothing."""
     start(tmp_path, monkeypatch, "failures: {at_most: 0, nights: 5}\n")
     Path("slow.yaml").write_text(MESH % SLOW)
     imported_run("--env", "slow.yaml")
@@ -172,7 +174,7 @@ def test_a_new_release_branch_inherits_the_failing_nights_of_main(tmp_path, monk
 
 @pytest.mark.parametrize(("limit", "missing"), [(2, True), (LAX, False)])
 def test_a_stricter_scenario_of_the_same_id_in_another_file_must_run_too(tmp_path, monkeypatch, limit, missing):
-    """A copy that demands no more is covered by the run."""
+    """A stricter scenario with the same id in another file needs its own run, but an equally strict copy does not."""
     start(tmp_path, monkeypatch)
     write("a", limit=LAX)
     write("a", limit=limit, file="other.yaml")
@@ -184,7 +186,7 @@ def test_a_stricter_scenario_of_the_same_id_in_another_file_must_run_too(tmp_pat
 
 
 def test_the_advice_fetches_an_environment_that_moved_with_its_scenarios(tmp_path, monkeypatch):
-    """The old build has neither file."""
+    """The suggested command restores both moved files, because the old build has neither at the new path."""
     old = start(tmp_path, monkeypatch)
     imported_run()
     write("a", "new")
@@ -199,7 +201,7 @@ def test_the_advice_fetches_an_environment_that_moved_with_its_scenarios(tmp_pat
 
 
 def test_a_policy_that_names_its_scenarios_ignores_examples_and_broken_files(tmp_path, monkeypatch):
-    """The id means the scenario that is run under it."""
+    """An id in the policy refers to the scenario that has been run under it, not to an example with the same id."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('"*"', "a"))
     write("a", limit=LAX)
@@ -218,7 +220,7 @@ def decision_after_a_new_commit():
 
 
 def test_merging_a_release_branch_back_does_not_move_its_fork_point(tmp_path, monkeypatch):
-    """Main keeps its own scenario file in the merge."""
+    """After a merge back in which main keeps its own scenario file, the branch must still meet the limit at its fork point."""
     start(tmp_path, monkeypatch)
     git("checkout", "-qb", "release/1.0")
     write("a", limit=LAX)
@@ -233,7 +235,7 @@ def test_merging_a_release_branch_back_does_not_move_its_fork_point(tmp_path, mo
 
 @pytest.mark.parametrize(("selector", "label"), [("tags: [release]", "tags: [release]"), ("severity: high", "severity: high")])
 def test_taking_a_label_off_does_not_undo_a_failure(tmp_path, monkeypatch, selector, label):
-    """Only an override does."""
+    """A failed scenario still blocks after the tag or severity that selected it is removed."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('scenarios: ["*"]', selector))
     write("a", more=f"    {label}\n")
@@ -246,7 +248,7 @@ def test_taking_a_label_off_does_not_undo_a_failure(tmp_path, monkeypatch, selec
 
 
 def test_one_scenario_for_two_environments_must_run_in_both(tmp_path, monkeypatch):
-    """The two files differ only in the environment that they name."""
+    """Two scenario files that differ only in their environment both need a run."""
     start(tmp_path, monkeypatch)
     Path("large.yaml").write_text(MESH % SLOW)
     Path("other.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("mesh.yaml", "large.yaml"))
@@ -257,7 +259,10 @@ def test_one_scenario_for_two_environments_must_run_in_both(tmp_path, monkeypatc
 
 @pytest.mark.parametrize("entry", ["more/b.yaml", "./more/b.yaml", "more/*"])
 def test_a_listed_file_that_moved_closes_the_gate(tmp_path, monkeypatch, entry):
-    """Once the policy lists the new path, a release branch still answers for the file under its old path."""
+    """A listed file that moved blocks until the policy is updated.
+
+    A release branch then still requires it under its old path.
+    """
     start(tmp_path, monkeypatch, f'files: [chaos-scenarios.yaml, "{entry}"]\n')
     write("b", file="more/b.yaml")
     pushed()
@@ -275,7 +280,7 @@ def test_a_listed_file_that_moved_closes_the_gate(tmp_path, monkeypatch, entry):
 
 
 def test_a_merged_build_that_meets_a_new_limit_needs_no_new_run(tmp_path, monkeypatch):
-    """Also if it is the only build in the history."""
+    """A pass still counts if its time meets a stricter new limit, even if it is the only build in the history."""
     start(tmp_path, monkeypatch)
     write("a", limit=LAX)
     build = pushed()
@@ -287,7 +292,7 @@ def test_a_merged_build_that_meets_a_new_limit_needs_no_new_run(tmp_path, monkey
 
 @pytest.mark.parametrize("spelling", ["capitals", "tag object"])
 def test_a_failure_under_another_spelling_of_the_commit_blocks(tmp_path, monkeypatch, spelling):
-    """The failing run had no checkout that could resolve it."""
+    """A failure under an upper-case hash or a tag object's hash blocks, although its run had no checkout to resolve it."""
     commit = start(tmp_path, monkeypatch)
     git("tag", "-am", "v1", "v1")
     stated = commit.upper() if spelling == "capitals" else git("rev-parse", "v1")
@@ -302,7 +307,9 @@ def test_a_failure_under_another_spelling_of_the_commit_blocks(tmp_path, monkeyp
 
 @pytest.mark.parametrize("key", ["scenarios", "objectives", "steps", "version"])
 def test_a_file_with_a_misspelt_key_is_still_a_scenario_file(tmp_path, monkeypatch, key, golden):
-    """It has not the usual name, and the decision says that only the build has the mistake."""
+    """A file with an unusual name and a misspelt key still blocks, and the decision says that only the build
+    has the mistake.
+    """
     start(tmp_path, monkeypatch)
     git("checkout", "-qb", "feature")
     write("b", file="more.yaml")
@@ -316,7 +323,7 @@ def test_a_file_with_a_misspelt_key_is_still_a_scenario_file(tmp_path, monkeypat
 @pytest.mark.parametrize("policy", ["", "files: [chaos-scenarios.yaml, docs/more.yaml]\n"])
 @pytest.mark.parametrize("again", [("--shard", "2/2"), ()], ids=["the shard", "the whole file"])
 def test_a_lost_shard_of_a_file_outside_git_closes_the_gate(tmp_path, monkeypatch, again, policy, golden):
-    """The folder is ignored, as that of a generated file is."""
+    """A missing shard blocks even if its file is ignored by git, as a generated file would be."""
     start(tmp_path, monkeypatch, policy)
     write("b", "c", file="docs/more.yaml")
     imported_run()
@@ -328,7 +335,7 @@ def test_a_lost_shard_of_a_file_outside_git_closes_the_gate(tmp_path, monkeypatc
 
 @pytest.mark.parametrize("way_out", ["renamed", "fork"])
 def test_a_renamed_repository_does_not_lose_its_failures(tmp_path, monkeypatch, way_out):
-    """It has no project name, so its new address starts a second project."""
+    """Without a project name, a new remote URL would start a second project, so the gate blocks until a name is chosen."""
     start(tmp_path, monkeypatch)
     git("config", "remote.origin.url", "https://git.invalid/team/old.git")
     Path("slow.yaml").write_text(MESH % SLOW)

@@ -1,4 +1,4 @@
-"""A pass must have tested the build's own settings, and the advice for an old build brings everything else that it needs."""
+"""Tests that a pass must use the build's own settings, and that the advice for an old build restores whatever else it needs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,11 @@ def move(old, new):
 
 
 def follow(build, *, checkout=""):
-    """Run the first suggested command of each item in a clean checkout, unless that is None. Returns the commands."""
+    """Run each item's first suggested command, and return the commands.
+
+    They run in a clean checkout of ``checkout``, by default the build. With ``checkout=None`` they run in the current working
+    tree.
+    """
     lines = [item["commands"][0] for item in decision(build)["items"] if item["commands"]]
     if checkout is not None:
         git("checkout", "-q", "-f", checkout or build)
@@ -44,7 +48,10 @@ def follow(build, *, checkout=""):
 @pytest.mark.parametrize("lab", ["an untracked copy", "committed on main", "a new cluster's file"])
 @pytest.mark.parametrize(("own", "later", "after_advice"), [(SLOW, FAST, {"a": "failed"}), (FAST, FAST, {})])
 def test_a_file_that_the_build_lacks_cannot_bring_later_settings(tmp_path, monkeypatch, lab, own, later, after_advice):
-    """The pass counts if main has not changed the settings. Otherwise the advice does not repeat the ``--env``."""
+    """A pass with such a file counts only if its settings equal the build's.
+
+    Otherwise the advice omits the ``--env`` option.
+    """
     start(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % own)
     build = pushed()
@@ -62,7 +69,7 @@ def test_a_file_that_the_build_lacks_cannot_bring_later_settings(tmp_path, monke
 
 @pytest.mark.parametrize("later", [FAST, SLOW])
 def test_the_advice_after_main_renamed_the_class_keeps_the_builds_settings(tmp_path, monkeypatch, later):
-    """The build has a pass in the old class."""
+    """If the build passed only in the old environment class, the advice takes the new class from main but not its settings."""
     build = start(tmp_path, monkeypatch)
     imported_run()
     Path("mesh.yaml").write_text(MESH % later + "class: lab\n")
@@ -78,7 +85,7 @@ def test_the_advice_after_main_renamed_the_class_keeps_the_builds_settings(tmp_p
 
 @pytest.mark.parametrize("where", ["main's tip", "an earlier commit of main", "a moved file", "before the build"])
 def test_a_pass_with_the_settings_of_another_commit_does_not_count(tmp_path, monkeypatch, where):
-    """The build is slow. The suggested run shows it."""
+    """A slow build that passed with another commit's settings is blocked, and the suggested run shows its failure."""
     fast = start(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % SLOW)
     build = pushed()
@@ -100,7 +107,7 @@ def test_a_pass_with_the_settings_of_another_commit_does_not_count(tmp_path, mon
 
 
 def test_a_pass_from_a_later_checkout_counts_if_the_settings_are_the_same(tmp_path, monkeypatch):
-    """Main has only changed how often it scrapes."""
+    """The pass counts, with a note, if main has changed only the scrape interval."""
     build = start(tmp_path, monkeypatch)
     edit("mesh.yaml", "500ms", "250ms")
     pushed()
@@ -110,7 +117,7 @@ def test_a_pass_from_a_later_checkout_counts_if_the_settings_are_the_same(tmp_pa
 
 @pytest.mark.parametrize(("options", "noted"), [(("--var", "tier=big"), True), (("--var", "tier=small"), False), ((), False)])
 def test_the_decision_shows_a_variable_that_differs_from_the_committed_value(tmp_path, monkeypatch, options, noted):
-    """The pass counts, because pipelines name the binary or image under test in that way."""
+    """A pass with a ``--var`` override counts, with a note, because pipelines name the binary or image under test that way."""
     start(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(WITH_VARIABLE)
     pushed()
@@ -120,7 +127,7 @@ def test_the_decision_shows_a_variable_that_differs_from_the_committed_value(tmp
 
 
 def test_the_decision_shows_settings_that_were_never_committed(tmp_path, monkeypatch, golden):
-    """A pipeline may fill in the file before it runs."""
+    """A pass with uncommitted settings counts, with a note, because a pipeline may fill in the file before it runs."""
     start(tmp_path, monkeypatch)
     edit("mesh.yaml", "rejoin: 200ms", "rejoin: 100ms")
     imported_run()
@@ -131,7 +138,7 @@ def test_the_decision_shows_settings_that_were_never_committed(tmp_path, monkeyp
 @pytest.mark.parametrize("known_by", ["names: [etcd_server_is_leader]", "exposition: page.txt"])
 @pytest.mark.parametrize("moved", [False, True])
 def test_a_new_scenario_can_use_a_metric_that_main_declared(tmp_path, monkeypatch, known_by, moved):
-    """Without the declaration, the run is rejected."""
+    """The advice also restores main's declaration of a new metric, without which the run would be rejected."""
     start(tmp_path, monkeypatch)
     Path("page.txt").write_text("etcd_server_is_leader 1\n")
     edit("mesh.yaml", "every: 500ms", f"every: 500ms, {known_by}")
@@ -150,7 +157,9 @@ def test_a_new_scenario_can_use_a_metric_that_main_declared(tmp_path, monkeypatc
 
 
 def test_the_advice_restores_the_scripts_that_main_added(tmp_path, monkeypatch):
-    """It leaves alone the files that the environment does not name, and those that the build already has."""
+    """The advice restores new scripts that the environment names, but not unrelated files or ones that the
+    build already has.
+    """
     start(tmp_path, monkeypatch)
     Path("tools").mkdir()
     Path("tools/old.sh").write_text("old")
@@ -167,7 +176,7 @@ def test_the_advice_restores_the_scripts_that_main_added(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("later", [FAST, SLOW])
 def test_the_advice_covers_an_environment_that_was_passed_with_env(tmp_path, monkeypatch, later):
-    """Main has since added members to that file, and may have changed its settings."""
+    """The advice handles an ``--env`` file to which main has since added members, with or without changing its settings."""
     start(tmp_path, monkeypatch)
     Path("eu.yaml").write_text(MESH % FAST)
     build = pushed()
@@ -183,7 +192,9 @@ def test_the_advice_covers_an_environment_that_was_passed_with_env(tmp_path, mon
 
 @pytest.mark.parametrize("change", ["hold: 6s", "hold: 5s"])
 def test_more_runs_use_the_required_scenario_after_its_file_moved(tmp_path, monkeypatch, change):
-    """One run of the required version has passed, and the policy asks for two."""
+    """If the policy requires a second run, the suggested command uses the required version of the scenario
+    from the moved file.
+    """
     build = start(tmp_path, monkeypatch)
     Path("chaos-scenarios.yaml").unlink()
     write("a", file="chaos/all.yaml")
@@ -198,7 +209,7 @@ def test_more_runs_use_the_required_scenario_after_its_file_moved(tmp_path, monk
 
 @pytest.mark.parametrize("moved", [("chaos-scenarios.yaml",), ("eu.yaml",), ("chaos-scenarios.yaml", "eu.yaml")])
 def test_the_command_for_a_missing_nightly_uses_the_paths_of_main(tmp_path, monkeypatch, moved):
-    """The command runs in a checkout of main, which has moved files since the build."""
+    """The command for a missing nightly run works in a checkout of main, which has moved files since the build."""
     start(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", grace: 1s, subject: {trigger: nightly}}\n')
     Path("eu.yaml").write_text(MESH % FAST)
     build = pushed()
@@ -212,7 +223,7 @@ def test_the_command_for_a_missing_nightly_uses_the_paths_of_main(tmp_path, monk
 
 
 def test_each_suggested_command_ends_its_line(tmp_path, monkeypatch):
-    """The advice has two alternatives. The Markdown summary holds both commands whole, however long they are."""
+    """Each of two alternative commands ends its line, and the Markdown summary keeps them whole, however long they are."""
     start(tmp_path, monkeypatch)
     git("checkout", "-q", "-b", "feature")
     write("a", limit=5)
@@ -235,7 +246,9 @@ def test_each_suggested_command_ends_its_line(tmp_path, monkeypatch):
 
 
 def test_a_lost_shard_of_a_file_that_main_moved_gets_a_command(tmp_path, monkeypatch):
-    """Git knows the file's scenarios from the build."""
+    """The gate suggests a command for a missing shard of a moved file, because it reads the scenarios from
+    the build's commit.
+    """
     start(tmp_path, monkeypatch)
     write("a", "b")
     build = pushed()
@@ -247,7 +260,7 @@ def test_a_lost_shard_of_a_file_that_main_moved_gets_a_command(tmp_path, monkeyp
 
 
 def test_the_advice_uses_the_current_id_after_a_pass_with_other_settings(tmp_path, monkeypatch):
-    """Main renamed the scenario after that pass."""
+    """If main renamed a scenario after a pass with the wrong settings, the suggested run uses the new id."""
     start(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % SLOW)
     build = pushed()
@@ -263,7 +276,7 @@ def test_the_advice_uses_the_current_id_after_a_pass_with_other_settings(tmp_pat
 @pytest.mark.parametrize(("us", "after_advice"), [(SLOW, {"a": "failed"}), (FAST, {})])
 @pytest.mark.parametrize("order", [("us", "eu"), ("eu", "us")])
 def test_the_advice_for_a_lost_cluster_uses_that_clusters_environment(tmp_path, monkeypatch, us, after_advice, order):
-    """The other cluster has passed, and only an earlier build ran in the lost one."""
+    """The command takes the missing cluster's environment from an earlier build, not from the other cluster that passed."""
     start(tmp_path, monkeypatch)
     edit("chaos-gate.yaml", '["*"]', '["*"], clusters: [eu, us]')
     Path("us.yaml").write_text(MESH % FAST)
@@ -278,7 +291,7 @@ def test_the_advice_for_a_lost_cluster_uses_that_clusters_environment(tmp_path, 
 
 
 def test_the_advice_for_a_cluster_that_never_ran_asks_for_its_environment(tmp_path, monkeypatch):
-    """This holds for the scenario and for the nightly run."""
+    """The remedies for both the scenario and the nightly run ask for the cluster's ``--env`` file."""
     start(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", grace: 1s, clusters: [eu, us]}\n')
     edit("chaos-gate.yaml", '["*"]', '["*"], clusters: [eu, us]')
     pushed()
@@ -288,7 +301,7 @@ def test_the_advice_for_a_cluster_that_never_ran_asks_for_its_environment(tmp_pa
 
 @pytest.mark.parametrize("changed", ["ctl.sh", "other.sh"])
 def test_the_advice_names_a_changed_script_of_a_new_scenario(tmp_path, monkeypatch, changed):
-    """The script is not restored, because it may also hold the build's settings."""
+    """The remedy names a changed script but does not restore it, because it may also hold the build's settings."""
     start(tmp_path, monkeypatch)
     for name in ("ctl.sh", "other.sh"):
         Path(name).write_text("old")

@@ -1,4 +1,4 @@
-"""When the failure of another commit with the same binaries blocks a build."""
+"""Tests of when the failure of another commit with the same binaries blocks a build."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FAILED = SCENARIOS + SCENARIO.format(one=Scenario(0, "leader-killed", 5))
 
 
 def is_open(*, required=FAILED, program="/opt/meshd", changed=(), dependencies=("", ""), held_to_git=True):
-    """Another commit took 8 s against a limit of 5 s. The build passed."""
+    """Return whether the gate opens for a build that passed, after another commit took 8 s against a limit of 5 s."""
     old, new = (load_scenarios(text.encode(), path="s.yaml").value.scenarios[0] for text in (FAILED, required))
     records = {
         invocation: RecordedScenarios(
@@ -55,7 +55,9 @@ def is_open(*, required=FAILED, program="/opt/meshd", changed=(), dependencies=(
     ],
 )
 def test_a_failure_of_a_scenario_that_main_has_made_easier_does_not_block_other_commits(old, new, opens):
-    """Without a protected branch, nothing shows that the change was reviewed."""
+    """A failure stops blocking other commits once main has relaxed the scenario, but only if a protected branch shows the
+    review.
+    """
     assert is_open(required=FAILED.replace(old, new)) == opens
     assert not is_open(required=FAILED.replace(old, new), held_to_git=False)
 
@@ -70,11 +72,11 @@ def test_a_failure_of_a_scenario_that_main_has_made_easier_does_not_block_other_
     ],
 )
 def test_a_changed_launcher_script_makes_a_new_build(program, changed, opens):
-    """The recorded digest is that of the server which the script starts."""
+    """A changed launcher script makes a new build, although the recorded digest is that of the server which it starts."""
     assert is_open(program=program, changed=(changed,)) == opens
 
 
 @pytest.mark.parametrize(("ttl", "opens"), [(10, False), (2, True)])
 def test_a_changed_dependency_makes_a_new_build(ttl, opens):
-    """A shorter lease in the store may be the fix."""
+    """A changed dependency makes a new build, because a shorter lease in the store may be the fix."""
     assert is_open(dependencies=(STORE % 10, STORE % ttl)) == opens

@@ -1,4 +1,4 @@
-"""When a nightly is expected, and that one that did not come closes the gate."""
+"""Tests of when a nightly run is due, and that a missing nightly run or an unexercised module closes the gate."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ NIGHTLY = Nightly(cron="0 2 * * *", timezone="Europe/Berlin", grace=Duration.par
     ids=["its grace just ended", "still in its grace", "in summer time", "in a night without two o'clock"],
 )
 def test_the_last_one_whose_grace_is_over_is_expected(now: str, last: str) -> None:
-    """The schedule is in its own zone; one that may still come is not expected yet."""
+    """The schedule is evaluated in its own time zone, and a run is not due while it is within its grace period."""
     assert last_due_time(NIGHTLY, now=parse_instant_ns(now)) == parse_instant_ns(last)
 
 
 @pytest.fixture
 def without_zones(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """A machine that has no data of time zones, neither the system's nor Python's."""
+    """Simulate a machine without time zone data, from either the system or the tzdata package."""
     # zoneinfo imports a subpackage of tzdata for each region, and an earlier test may have imported it already
     for name in {"tzdata", *(name for name in sys.modules if name.startswith("tzdata."))}:
         monkeypatch.setitem(sys.modules, name, None)
@@ -49,7 +49,7 @@ def without_zones(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 @pytest.mark.usefixtures("without_zones")
 def test_an_image_without_time_zones(golden) -> None:
-    """What is missing is told as such, with what to install, and UTC works all the same."""
+    """Missing time zone data is reported with the package to install, and UTC still works."""
     text = 'version: 1\nrequirements: [{id: a, scenarios: [x]}]\nnightly: {cron: "0 2 * * *", timezone: %s}\n'
     (told,) = load_policy((text % "Europe/Berlin").encode(), path="chaos-gate.yaml").problems
     assert told.message == golden
@@ -78,7 +78,7 @@ nightly: {cron: "0 2 * * *", grace: 4h, subject: {trigger: nightly}}
     ids=["on time", "an hour late", "at the end of its grace", "by hand, after its grace", "the night before", "not a nightly"],
 )
 def test_a_nightly_that_did_not_come_closes_the_gate(hours: float, trigger: str, code: int) -> None:
-    """It is now eight o'clock: an invocation since two o'clock with the right subject is the nightly, no other is."""
+    """At 08:00, only an invocation since 02:00 with the schedule's subject counts as the nightly run."""
     night = result("pass", hours=hours, commit="main", scenario="other")
     night = structs.replace(night, subject={"commit": "main", "trigger": trigger})
     decision = decided(history(result("pass", hours=1), night), policy(TEXT))
@@ -91,7 +91,7 @@ def test_a_nightly_that_did_not_come_closes_the_gate(hours: float, trigger: str,
 
 @pytest.mark.parametrize("before", [(), (78,)], ids=["the first night ever", "after a missing night"])
 def test_a_good_night_opens_at_once(before: tuple[int, ...]) -> None:
-    """At six a green nightly came, and its own grace is not over: it makes up for the one that was expected before."""
+    """A passing nightly run counts before its own grace period ends, and makes up for a missing earlier one."""
     rules = policy(TEXT.replace("0 2 * * *", "0 6 * * *"))
     night = {"commit": "c0ffee", "trigger": "nightly"}
     held = [result("pass", hours=hours, subject=night) for hours in (1.9, *before)]
@@ -99,18 +99,18 @@ def test_a_good_night_opens_at_once(before: tuple[int, ...]) -> None:
 
 
 def test_a_module_that_was_not_exercised_closes_the_gate(golden) -> None:
-    """A module whose last evidence is too old, or that has none, is told with its age; what decided nothing is no evidence."""
+    """A module without a recent pass or failure closes the gate. An inconclusive run does not count as exercising it."""
     text = TEXT.partition("nightly:")[0] + "exercised_within: {leadership: 3d}\n"
     of_module = {"scenario": "other", "commit": "x", "modules": ("leadership",)}
     for hours, verdict, code in ((50, "fail", 0), (80, "pass", 2), (50, "inconclusive", 2)):
-        decision = decided(history(result("pass"), result(verdict, hours=hours, **of_module)), policy(text))  # type: ignore[arg-type]  # verdicts
+        decision = decided(history(result("pass"), result(verdict, hours=hours, **of_module)), policy(text))  # type: ignore[arg-type]  # the strings are valid verdicts
         assert decision.exit_code == code, decision
     assert decided(history(result("pass")), policy(text)).sentence == golden
     assert NOW > HOUR
 
 
 def test_a_mesh_that_was_only_watched_was_not_exercised() -> None:
-    """A quiet pass is no proof that a module stands a fault; the older run under a fault is, as long as it is young enough."""
+    """A pass without faults does not satisfy ``exercised_within``, but a recent enough earlier run with a fault does."""
     text = TEXT.partition("nightly:")[0] + "exercised_within: {leadership: 3d}\n"
 
     def other(hours: float, *runs: PastRun) -> PastScenario:
@@ -124,7 +124,7 @@ def test_a_mesh_that_was_only_watched_was_not_exercised() -> None:
 
 @pytest.mark.parametrize(("seen", "code"), [("lab-a", 0), ("lab-b", 0), ("laptop", 2), ("", 2)])
 def test_a_module_is_exercised_only_in_the_class_that_is_asked_for(seen: str, code: int) -> None:
-    """A fault on a laptop, or nobody knows where, is no proof for the labs that the policy names."""
+    """A fault on a laptop or in an unknown environment class does not count for the classes that the policy names."""
     text = TEXT.partition("nightly:")[0] + "environment_class: lab-*\nexercised_within: {leadership: 3d}\n"
     own = result("pass", environment_class="lab-a", runs=(one_run("pass", environment_class="lab-a"),))
     of_module = result(

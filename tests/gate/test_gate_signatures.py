@@ -1,4 +1,4 @@
-"""Signatures of approvers, checked by OpenSSH itself with keys made for the test."""
+"""Tests of approvers' signatures, verified by the real OpenSSH with keys that are generated for the test."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FAIR = overrides(ACCEPT % "{within: 9s}")
 
 @pytest.fixture
 def signers(tmp_path: Path) -> Path:
-    """A key for bo, one for eve, and a file that allows bo's."""
+    """Generate keys for bo and eve, and return an allowed-signers file that lists only bo."""
     for name in ("bo", "eve"):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", name, "-f", tmp_path / name], check=True)
     allowed = tmp_path / "allowed"
@@ -32,7 +32,7 @@ def signers(tmp_path: Path) -> Path:
 
 
 def signed(folder: Path, by: str, *, namespace: str = SIGNATURE_NAMESPACE, accept: str = "{within: 9s}") -> Overrides:
-    """The fair override, signed; ``accept``: what it said when it was signed."""
+    """Return the valid override with a signature. ``accept`` is the value that it had when it was signed."""
     statement = overrides(ACCEPT % accept).entries[0].statement()
     done = subprocess.run(
         ["ssh-keygen", "-q", "-Y", "sign", "-f", folder / by, "-n", namespace], input=statement, capture_output=True, check=True
@@ -42,7 +42,7 @@ def signed(folder: Path, by: str, *, namespace: str = SIGNATURE_NAMESPACE, accep
 
 
 def decision(file: Overrides, allowed: Path) -> Decision:
-    from gate_worlds import NOW, SUBJECT, policy  # noqa: PLC0415  # as values of one call
+    from gate_worlds import NOW, SUBJECT, policy  # noqa: PLC0415  # used only here
 
     evidence = gather_evidence(history(result("fail")), policy(), SUBJECT, now=NOW)
     checked = check_signatures(file.entries, allowed)
@@ -62,13 +62,13 @@ def test_a_signature_of_the_approver_is_proof(signers: Path, golden) -> None:
     ids=["another key", "made for something else", "over another number"],
 )
 def test_any_other_signature_is_refused(signers: Path, by: str, more: dict[str, str]) -> None:
-    """A signature by another key, for another use, or over other words closes the gate."""
+    """A signature with another key, in another namespace or over different content closes the gate."""
     found = decision(signed(signers.parent, by, **more), signers)
     assert (found.exit_code, found.overrides[0].refusal) == (1, "bad-signature")
 
 
 def test_rubbish_is_no_signature(signers: Path) -> None:
-    """What is no signature at all, and an approver whose name could be an option, are refused."""
+    """A value that is not a signature is rejected, and so is an approver name that looks like a command-line option."""
     for changes in ({"proof": Proof(kind="signature", reference="rubbish")}, {"approver": "-bo"}):
         entry = structs.replace(signed(signers.parent, "bo").entries[0], **changes)
         found = decision(structs.replace(FAIR, entries=(entry,)), signers)
@@ -76,7 +76,7 @@ def test_rubbish_is_no_signature(signers: Path) -> None:
 
 
 def test_without_proof_the_decision_says_so(golden) -> None:
-    """An override that nothing proves is used as the branch protection allows, and the decision says just that."""
+    """An unsigned override is accepted on the basis of branch protection, and the decision states that."""
     found = decided(history(result("fail")), file=FAIR)
     assert found.open
     assert found.overrides[0].identity == golden

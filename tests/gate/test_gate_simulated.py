@@ -1,4 +1,4 @@
-"""What a simulated mesh does is no evidence about a build, unless the policy says in so many words that it counts."""
+"""Tests that results of a simulated system are not evidence about a build, unless the policy explicitly accepts them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ BY_CLASS = COMMIT_POLICY.replace(b"]}", b"], environment_class: lab-1}")
 
 
 def simulated(verdict: VerdictName, *, hours: float = 2, **changes: object) -> PastScenario:
-    """As every version stored it: the digest of each member's binary is a word."""
+    """Build a simulated result as every version stores it, with the word ``simulated`` as each member's digest."""
     run = one_run(verdict, binaries={"node-1": "simulated", "node-2": "simulated"}, prefix=f"S{hours}-")
     return result(verdict, hours=hours, runs=(run,), **changes)
 
@@ -22,7 +22,7 @@ def simulated(verdict: VerdictName, *, hours: float = 2, **changes: object) -> P
 @pytest.mark.parametrize("verdict", ["pass", "fail", "invalid"])
 @pytest.mark.parametrize("rules", [COMMIT_POLICY, BY_CLASS])
 def test_a_simulation_proves_nothing(verdict: VerdictName, rules: bytes) -> None:
-    """It neither opens nor is it evidence of a failure; naming its class is no consent; what it said is told."""
+    """A simulated result counts as neither a pass nor a failure, even if the policy names its class, but it is noted."""
     decision = decided(history(simulated(verdict)), policy(rules))
     item = decision.items[0]
     assert (decision.exit_code, item.code, item.simulated) == (2, "other-class", True)
@@ -33,7 +33,7 @@ def test_a_simulation_proves_nothing(verdict: VerdictName, rules: bytes) -> None
 
 @pytest.mark.parametrize(("verdict", "code"), [("pass", 0), ("fail", 1)])
 def test_a_policy_may_accept_it(verdict: VerdictName, code: int) -> None:
-    """Then it decides like any other result, and the decision says what it rests on."""
+    """With ``simulated: accepted``, the result counts like any other, and the decision says that it is simulated."""
     decision = decided(history(simulated(verdict)), policy(ACCEPTED))
     assert decision.exit_code == code
     assert "simulated" in decision.sentence
@@ -41,7 +41,7 @@ def test_a_policy_may_accept_it(verdict: VerdictName, code: int) -> None:
 
 
 def test_a_class_that_is_too_short_is_told_with_what_would_fit(golden) -> None:
-    """What ran is of a class whose name begins so: that is a slip in the policy, and no other mesh is needed."""
+    """If the required class is a prefix of the class that ran, the remedy is to fix the policy, not to run another system."""
     decision = decided(history(simulated("pass")), policy(ACCEPTED.replace(b"]}", b"], environment_class: lab}")))
     assert decision.items[0].code == "other-class"
     assert decision.items[0].sentence == golden
@@ -49,7 +49,7 @@ def test_a_class_that_is_too_short_is_told_with_what_would_fit(golden) -> None:
 
 
 def test_a_requirement_may_accept_it_for_itself(golden) -> None:
-    """Each says it, or what the policy says holds; the sentence counts them."""
+    """A requirement can override the policy's ``simulated`` setting, and the decision counts the simulated results."""
     rules = policy(
         "version: 1\nmatch: commit\nrequirements:\n  - {id: a, scenarios: [leader-killed]}\n"
         "  - {id: b, scenarios: [rehearsed], simulated: accepted}\n"
@@ -63,7 +63,7 @@ def test_a_requirement_may_accept_it_for_itself(golden) -> None:
 @pytest.mark.parametrize("hours", [1, 3])
 @pytest.mark.parametrize("other", ["pass", "fail", "inconclusive"])
 def test_who_has_a_real_mesh_is_not_concerned(real: VerdictName, code: str, hours: float, other: VerdictName) -> None:
-    """Whatever pull requests simulated before or after: the decision is the one without it."""
+    """The decision on a real result is the same with or without earlier or later simulated runs."""
     alone = decided(history(result(real)))
     both = decided(history(result(real), simulated(other, hours=hours)))
     assert both.items == alone.items
@@ -71,7 +71,7 @@ def test_who_has_a_real_mesh_is_not_concerned(real: VerdictName, code: str, hour
 
 
 def test_what_a_simulation_refused_holds_nothing_back() -> None:
-    """A scenario that cannot run on the simulated mesh left no run there; the real one passed it before."""
+    """A scenario that could not run on the simulated system does not hide an earlier pass on the real one."""
     refused = result("not-run", hours=1, runs=(), invocation="IS")
     beside = simulated("pass", hours=1, scenario="another", invocation="IS")
     real = result("pass", hours=2)
@@ -80,7 +80,7 @@ def test_what_a_simulation_refused_holds_nothing_back() -> None:
 
 
 def test_a_simulated_fault_exercises_no_module() -> None:
-    """``exercised_within`` looks for the last real one, also behind newer simulated ones."""
+    """``exercised_within`` uses the last real run, even behind newer simulated ones, unless the policy accepts those."""
     rules = policy(COMMIT_POLICY + b"exercised_within: {leadership: 40d}\n")
     about = {"modules": ("leadership",), "scenario": "other"}
     newer = [simulated("pass", hours=hours, **about) for hours in (1, 2, 3)]

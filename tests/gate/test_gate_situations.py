@@ -1,4 +1,4 @@
-"""The table of situations: what the gate decides in each, why, and with which exit code."""
+"""Table-driven tests of the gate's decision, reason and exit code in each situation of ``situations.txt``."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def rows() -> list[Row]:
 
 
 def file_of(name: str) -> Overrides | None:
-    """The overrides of a row: earlier ones of the same objective, which are for other builds, and the one that it names."""
+    """Return the override that a row names, preceded by any earlier ones for other builds that make it a renewal."""
     if name == "-":
         return None
     earlier = 2 if name.startswith("second-renewal") else 1 if name == "first-renewal" else 0
@@ -102,12 +102,12 @@ def history_of(text: str) -> MemoryHistory:
 
 
 def past(words: list[str]) -> tuple[PastInvocation, list[PastScenario]]:
-    """One invocation, from words such as ``fail 2h other``."""
+    """Build one invocation from words such as ``fail 2h other``."""
     verdict, age, *more = words
     if verdict in ("gone", "announced"):
         empty = result("inconclusive", hours=hours(age), runs=())
         return invocation([empty]), [empty] if verdict == "announced" else []
-    one = changed(verdict, hours(age), more)  # type: ignore[arg-type]  # the table holds only verdicts here
+    one = changed(verdict, hours(age), more)  # type: ignore[arg-type]  # only verdicts reach this line
     return invocation([one]), [one]
 
 
@@ -137,7 +137,7 @@ def changed(verdict: VerdictName, age: float, more: list[str]) -> PastScenario:
 
 @pytest.mark.parametrize("row", rows(), ids=str)
 def test_each_situation_is_decided_as_the_table_says(row: Row) -> None:
-    """The exit code, the code of the item and what became of the override are those of the table."""
+    """The exit code, the item code and the outcome of the override are those in the table."""
     decision = decided(history_of(row.results), policy(POLICIES[row.policy]), file_of(row.override))
     item = next(item for item in decision.items if item.scenario == "leader-killed")
     use = decision.overrides[-1] if decision.overrides else None
@@ -149,7 +149,7 @@ def test_each_situation_is_decided_as_the_table_says(row: Row) -> None:
 
 
 def test_the_table_is_large_enough() -> None:
-    """At least eighty situations, no two alike, with every exit code."""
+    """The table has at least eighty distinct situations and covers every exit code of a decision."""
     found = rows()
     assert len({str(row) for row in found}) == len(found) >= 80
     assert {row.exit for row in found} == {0, 1, 2}

@@ -1,4 +1,4 @@
-"""Decisions and overrides outlive a CI job in the history, where they count renewals and open nothing."""
+"""Tests that decisions and overrides are kept in the history, where they count as renewals but never open the gate."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def slow_build(tmp_path, monkeypatch):
 
 
 def released_by_one_run_override(*more):
-    """As the generated release gate does it: the entry is committed on top of main, and never pushed."""
+    """Release as the generated pipeline does, with an override that is committed on top of main and never pushed."""
     commit = pushed()
     imported_run()
     accept = ("--within", "9s", "--subject", f"commit={commit}", "--environment", "chaos-override", *PEOPLE, *more)
@@ -37,7 +37,7 @@ def released_by_one_run_override(*more):
 
 @pytest.mark.parametrize("carried_by", ["the history itself", "push and pull", "the log"])
 def test_the_third_override_for_one_run_needs_a_second_approver(carried_by):
-    """Each job starts with an empty disk, except in the first case."""
+    """Unpushed overrides count as renewals, whether they reach the next job by a shared history, push and pull, or the log."""
     for _ in range(2):
         assert released_by_one_run_override()["open"]
         if carried_by == "push and pull":
@@ -55,7 +55,7 @@ def test_the_third_override_for_one_run_needs_a_second_approver(carried_by):
 
 
 def test_a_stored_override_opens_nothing_and_shows_on_the_dashboard():
-    """The dashboard gets no log."""
+    """A stored override does not open a later check, and the dashboard shows it without being given the log."""
     assert released_by_one_run_override("--ticket", "MESH-4711")["open"]
     assert not decision()["open"]
     assert command("dashboard", "export", "results/site", "--policy", "chaos-gate.yaml", *REFS).code == 0
@@ -65,7 +65,7 @@ def test_a_stored_override_opens_nothing_and_shows_on_the_dashboard():
 
 
 def test_an_altered_decision_is_refused_by_a_pull():
-    """Its name holds its digest."""
+    """A pull detects a modified decision, because the file name contains its digest."""
     released_by_one_run_override()
     command("history", "push", "results/remote")
     next(Path("results/remote").glob("decisions/*/*/*")).write_text("{}")
@@ -76,7 +76,10 @@ def test_an_altered_decision_is_refused_by_a_pull():
     "names", [["converge-one-leader", "sooner"], ["converge-one-leader sooner"], ["sooner, converge-one-leader"]]
 )
 def test_one_override_covers_all_missed_objectives(names):
-    """The gate suggests one command, and asked about the merge commit it names the commit that can be released."""
+    """The gate suggests one override for all missed objectives.
+
+    For the merge commit, it names the commit that can be released.
+    """
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text().replace("objectives: [{converge: one-leader, within: 2s}]", TWO))
     commit = pushed()
@@ -106,7 +109,7 @@ def test_a_rename_does_not_reset_the_renewals():
 
 
 def follow_the_advice(commit):
-    """Returns what each step was, until the gate is open."""
+    """Follow the gate's advice until it opens, for at most five steps, and return the subcommand of each step."""
     steps = []
     while not (found := decision(commit))["open"] and len(steps) < 5:
         line = next(one for one in found["items"] if one["commands"])["commands"][0]
@@ -121,7 +124,7 @@ def follow_the_advice(commit):
 
 
 def invalid_run():
-    """No leader is elected, so the steady state does not hold."""
+    """Import a run that is invalid because its steady state can never hold."""
     Path("results/never.yaml").parent.mkdir(exist_ok=True)
     Path("results/never.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace('"== 1"', '"== 7"'))
     ran = command(
@@ -134,7 +137,7 @@ def invalid_run():
     ("runs", "steps"), [((invalid_run, imported_run), ["gate"]), ((imported_run, invalid_run), ["run", "gate"])]
 )
 def test_an_invalid_run_is_no_dead_end_for_an_override(runs, steps):
-    """If the invalid run is the newest, the gate first asks for another run."""
+    """An override still works after an invalid run, but if that run is the newest, the gate first requires another run."""
     commit = pushed()
     for run in runs:
         run()
@@ -143,7 +146,7 @@ def test_an_invalid_run_is_no_dead_end_for_an_override(runs, steps):
 
 @pytest.mark.parametrize("objectives", [TWO, "objectives: [{converge: one-leader, id: renamed, within: 2s}]"])
 def test_an_earlier_run_without_the_objective_is_no_dead_end(objectives):
-    """Main adds or renames an objective, and the build is tested again with that file."""
+    """One override opens the gate after main adds or renames an objective and the build is tested again with that file."""
     commit = pushed()
     imported_run()
     file = Path("chaos-scenarios.yaml")
@@ -154,7 +157,7 @@ def test_an_earlier_run_without_the_objective_is_no_dead_end(objectives):
 
 
 def test_the_first_override_is_no_renewal_when_later_ones_are_used_before_it():
-    """Git shows the order in which they were written."""
+    """The first override is not a renewal even if later ones are used first, because git shows when each was written."""
     builds = []
     for number in range(3):
         builds.append(pushed())
@@ -166,7 +169,7 @@ def test_the_first_override_is_no_renewal_when_later_ones_are_used_before_it():
 
 
 def test_a_revocation_outlives_the_branch_that_held_it():
-    """A decision saw it."""
+    """Once a stored decision has recorded a revocation, deleting the branch that held it does not undo it."""
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + 'branches: [main, "release/*"]\n')
     build = pushed()
     imported_run()

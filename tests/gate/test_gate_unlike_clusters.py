@@ -1,4 +1,4 @@
-"""Clusters that differ: none covers for another, and the decision says which one it means."""
+"""Tests with clusters that differ: no cluster compensates for another, and the decision names the cluster that it means."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def at(cluster: str, one: PastScenario, environment_class: str = "lab-1") -> Pas
 
 @pytest.mark.parametrize(("before", "code"), [(FAST, "regression"), (SLOW, "passed")])
 def test_a_cluster_is_compared_with_its_own_past(before: tuple[int, ...], code: str) -> None:
-    """One of three is slow. That is news only if it was not before, however many results of others came since."""
+    """A slow cluster is a regression only if it was faster before, however many results other clusters have added since."""
     others = [at(name, release("1.4", 12 + number / 1000)) for name in ("ap", "us") for number in range(101)]
     now = [at("eu", new(*SLOW)), at("ap", new(*FAST)), at("us", new(*FAST))]
     _, item = about(*now, *others, at("eu", release("1.4", 13, before)), rules=COMPARING)
@@ -40,7 +40,7 @@ def test_a_cluster_is_compared_with_its_own_past(before: tuple[int, ...], code: 
 
 
 def test_a_new_cluster_is_compared_together_with_the_others(golden) -> None:
-    """It does not close the gate until it has a past, and the decision says so."""
+    """A new cluster without a baseline does not close the gate, and the decision notes how it was compared."""
     now = [at(name, new(*FAST)) for name in ("ap", "eu", "us")]
     decision, item = about(*now, at("ap", release("1.4", 12)), at("us", release("1.4", 12)), rules=COMPARING)
     assert decision.open is True
@@ -51,33 +51,33 @@ def test_a_new_cluster_is_compared_together_with_the_others(golden) -> None:
     ("before", "now", "code"), [(FAST, SLOW[:4], "regression"), (SLOW, SLOW * 3, "passed")], ids=["slower", "as ever"]
 )
 def test_each_class_is_compared_with_itself(before: tuple[int, ...], now: tuple[int, ...], code: str) -> None:
-    """Whichever ran last."""
+    """Each environment class is compared with its own baseline, whichever class ran last."""
     small = [at("eu", one, "small") for one in (new(*now), release("1.4", 12, before))]
     assert about(*small, at("us", new(*FAST)), at("us", release("1.4", 12)))[1].code == code
 
 
 def test_all_clusters_that_failed_are_named(golden) -> None:
-    """Whoever approves an override should know how far it reaches."""
+    """The reason names every failed cluster, so that the approver of an override knows its scope."""
     item = decided(history(at("eu", result("fail")), at("us", result("fail"))), policy(BOTH)).items[0]
     assert item.code == "failed"
     assert item.sentence == golden
 
 
 def test_bad_nights_name_their_cluster() -> None:
-    """The build itself passed everywhere."""
+    """If the build passed everywhere but earlier nights failed, the reason names the cluster of those nights."""
     past = history(at("eu", result("fail", hours=50, commit="old")), at("eu", result("pass")), at("us", result("pass")))
     assert "06:00Z in eu;" in decided(past, policy(BOTH + "failures: {at_most: 0, nights: 5}")).items[0].sentence
 
 
 def test_a_pass_says_how_many_clusters_it_is_of(golden) -> None:
-    """Not only what the last one did."""
+    """A passing item states how many clusters passed, not only the result of the last one."""
     item = decided(history(at("eu", result("pass")), at("us", result("pass"))), policy(BOTH)).items[0]
     assert item.code == "passed"
     assert item.sentence == golden
 
 
 def test_an_override_for_one_cluster_accepts_no_failure_of_another(golden) -> None:
-    """And where the release is for all clusters, the refusal says what to do."""
+    """An override for one cluster does not cover another, and for a release to all clusters the rejection says what to do."""
     past, file = history(at("eu", result("fail")), at("us", result("fail"))), overrides(FOR_EU)
     decision = decided(past, policy(BOTH), file, structs.replace(SUBJECT, pairs=SUBJECT.pairs | {"cluster": "eu"}))
     assert (decision.exit_code, decision.overrides[0].refusal) == (1, "beyond")
@@ -85,14 +85,14 @@ def test_an_override_for_one_cluster_accepts_no_failure_of_another(golden) -> No
 
 
 def test_a_backtest_decides_once_for_all_clusters_of_a_night() -> None:
-    """That the second cluster had not run when the first one did would have blocked no release."""
+    """A backtest makes one decision per night, so the first cluster is not blocked because the second had not run yet."""
     nights = [at(name, result("pass", hours=day + late)) for day in (0, 24) for name, late in (("eu", 2.1), ("us", 2))]
     found = run_backtest(history(*nights), policy(BOTH), since=None, before=None)
     assert [(one.subject["cluster"], one.decision.open) for one in found.replayed] == [("us", True), ("us", True)]
 
 
 def test_a_nightly_is_expected_from_each_cluster_that_it_names(golden) -> None:
-    """Yesterday's pass of the build is still fresh, but tonight that cluster was silent."""
+    """A cluster that missed tonight's run closes the gate, although yesterday's pass of the build is still fresh."""
     rules = policy(BOTH + 'nightly: {cron: "0 2 * * *", grace: 4h, clusters: [eu, us]}')
     decision = decided(history(at("eu", result("pass", hours=30)), at("us", result("pass"))), rules)
     assert decision.sentence == golden
@@ -103,7 +103,7 @@ def test_a_nightly_is_expected_from_each_cluster_that_it_names(golden) -> None:
 
 @pytest.mark.parametrize(("ms", "refusal"), [(8500, ""), (40_000, "beyond")])
 def test_an_override_bounds_what_passed_by_a_raised_limit(ms: int, refusal: str) -> None:
-    """It accepts 9 s for the cluster that failed, and no more for the one that asked less of itself."""
+    """An override of 9 s for the failed cluster also caps the time of a cluster that passed by raising its limit."""
     rules, file = policy(BOTH), overrides(FOR_EU.replace(", cluster: eu", ""))
     evidence = gather_evidence(history(at("eu", result("fail")), at("us", new(ms))), rules, SUBJECT, now=NOW)
     raised = RelaxedScenario(than="on main", easings=(Relaxation(sentence="5 s → 50 s", objective="converge-one-leader"),))
@@ -114,7 +114,7 @@ def test_an_override_bounds_what_passed_by_a_raised_limit(ms: int, refusal: str)
 
 
 def test_bad_nights_of_many_clusters_bury_no_failure_of_these_bytes() -> None:
-    """It is three weeks old, and they passed when they were tried again."""
+    """A three-week-old failure of these binaries blocks, despite many failures of other builds and a passing retry."""
     other = (one_run("fail", binaries={"node-1": "bbb"}),)
     since = [at("us", result("fail", hours=50 + hour, commit="other", runs=other)) for hour in range(MAX_FAILURES)]
     past = history(
@@ -124,7 +124,7 @@ def test_bad_nights_of_many_clusters_bury_no_failure_of_these_bytes() -> None:
 
 
 def test_another_cluster_is_not_the_last_good_of_one_that_proved_nothing() -> None:
-    """Its own pass of the build before is."""
+    """For a cluster with an invalid result, the last good result is its own earlier pass, not another cluster's."""
     own = at("eu", result("pass", hours=30, commit="old")), at("eu", result("invalid", hours=3))
     item = decided(history(*own, at("us", result("pass"))), policy(BOTH)).items[0]
     assert item.last_good is not None

@@ -1,4 +1,4 @@
-"""Runs that tested less than is required count for nothing, also when a later run tested everything."""
+"""Tests that runs which tested less than required do not count, even if a later run tested everything."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def follow_advice(build):
 
 @pytest.mark.parametrize("stricter", STRICTER)
 def test_runs_from_before_main_became_stricter_are_not_counted(tmp_path, monkeypatch, stricter):
-    """The advice leads out, one step at a time."""
+    """Runs from before main tightened the scenario do not count towards ``runs``, and the advice opens the gate."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], runs: 3'))
     build = pushed()
@@ -60,7 +60,7 @@ def test_runs_from_before_main_became_stricter_are_not_counted(tmp_path, monkeyp
 
 @pytest.mark.parametrize("refs", [("--policy-ref", "origin/main"), ()], ids=["policy from git", "policy from the checkout"])
 def test_a_chosen_moment_does_not_stand_for_a_spread(tmp_path, monkeypatch, refs, golden):
-    """A normal run does."""
+    """A run with ``--moment`` does not count for a scenario with ``spread``, but a normal run does."""
     start(tmp_path, monkeypatch)
     write("a", more=SPREAD)
     pushed()
@@ -74,7 +74,7 @@ def test_a_chosen_moment_does_not_stand_for_a_spread(tmp_path, monkeypatch, refs
 
 @pytest.mark.parametrize("weaker", ["one seed", "a shorter hold", "an earlier build with a shorter hold"])
 def test_only_full_runs_at_new_moments_show_that_a_defect_is_gone(tmp_path, monkeypatch, weaker):
-    """Eleven passes follow a failing night."""
+    """Eleven passes after a failed night do not show a fix if they repeat a seed or hold the fault for less time."""
     start(tmp_path, monkeypatch)
     write("a", more=SPREAD)
     Path("mesh.yaml").write_text(MESH % SLOW)
@@ -98,7 +98,7 @@ def test_only_full_runs_at_new_moments_show_that_a_defect_is_gone(tmp_path, monk
 
 @pytest.mark.parametrize("weaker", [("hold: 5s", "hold: 4s"), ("within: 2s", "within: 9s")])
 def test_a_full_run_in_another_class_does_not_vouch_for_a_weaker_one(tmp_path, monkeypatch, weaker):
-    """The requirement is about the class of the older run."""
+    """A weakened run in the required class blocks, although a later full run passed in another class."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], environment_class: "big*"'))
     Path("big.yaml").write_text(MESH % (SLOW if "within" in weaker[0] else FAST) + "class: big\n")
@@ -111,7 +111,7 @@ def test_a_full_run_in_another_class_does_not_vouch_for_a_weaker_one(tmp_path, m
 
 
 def test_an_inconclusive_result_is_held_to_the_limits_too(tmp_path, monkeypatch):
-    """The requirement names only the objective that passed, by a raised limit."""
+    """A raised limit is detected in an inconclusive result too, if the requirement names only the objective that passed."""
     start(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', "[a], objectives: [converge-one-leader]"))
     Path("mesh.yaml").write_text(MESH % SLOW)
@@ -124,7 +124,7 @@ def test_an_inconclusive_result_is_held_to_the_limits_too(tmp_path, monkeypatch)
 
 
 def two_meshes(tmp_path, monkeypatch, takes, more=""):
-    """The id ``a`` is in two files, and ``big.yaml`` is the environment of ``other.yaml``."""
+    """Create a repository with the id ``a`` in two files, of which ``other.yaml`` uses the environment ``big.yaml``."""
     start(tmp_path, monkeypatch)
     write("a", more=more)
     Path("big.yaml").write_text(MESH % takes)
@@ -133,7 +133,7 @@ def two_meshes(tmp_path, monkeypatch, takes, more=""):
 
 
 def test_strikes_of_another_file_do_not_show_that_a_defect_is_gone(tmp_path, monkeypatch):
-    """The advice names the file that failed."""
+    """Passes of another file with the same id do not count, and the advice names the file that failed."""
     two_meshes(tmp_path, monkeypatch, SLOW, SPREAD)
     imported_run("--file", "other.yaml")
     Path("big.yaml").write_text(MESH % FAST)
@@ -147,7 +147,7 @@ def test_strikes_of_another_file_do_not_show_that_a_defect_is_gone(tmp_path, mon
 
 @pytest.mark.parametrize("environment", ["mesh.yaml", "./mesh.yaml"])
 def test_a_run_in_the_environment_of_another_file_does_not_count(tmp_path, monkeypatch, environment):
-    """The second mesh never ran."""
+    """Running a file with another file's environment does not count, because its own environment was never tested."""
     two_meshes(tmp_path, monkeypatch, SLOW)
     imported_run()
     imported_run("--file", "other.yaml", "--env", environment)
@@ -155,7 +155,7 @@ def test_a_run_in_the_environment_of_another_file_does_not_count(tmp_path, monke
 
 
 def test_the_advice_for_a_cluster_without_a_nightly_names_the_file(tmp_path, monkeypatch):
-    """Only the other cluster has ever run."""
+    """The suggested nightly command includes ``--file``, although only the other cluster has ever run."""
     start(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", clusters: [eu, us]}\n')
     SCENARIOS.unlink()
     write("a", file="chaos/all.yaml")
@@ -167,7 +167,7 @@ def test_the_advice_for_a_cluster_without_a_nightly_names_the_file(tmp_path, mon
 
 @pytest.mark.parametrize("small", ["added by the build", "already on main", "with a renamed scenario file", "as large"])
 def test_a_build_cannot_name_a_smaller_environment(tmp_path, monkeypatch, small):
-    """The advice restores the scenario file. A copy under another name demands as much."""
+    """Switching to a smaller environment blocks, and the advice restores the scenario file. An equal copy is accepted."""
     start(tmp_path, monkeypatch)
     change(Path("mesh.yaml"), "count: 3", "count: 5")
     toy = Path("mesh.yaml").read_text() if small == "as large" else MESH % FAST
@@ -191,7 +191,7 @@ def test_a_build_cannot_name_a_smaller_environment(tmp_path, monkeypatch, small)
     [("before the defect", False), ("after the build", False), ("main after the fork", False), ("between", True)],
 )
 def test_only_commits_from_the_failure_up_to_the_build_show_that_a_defect_is_gone(tmp_path, monkeypatch, tested, opens):
-    """The build itself passed once."""
+    """Passes count towards a fix only on commits from the failure up to the build, which itself passed just once."""
     start(tmp_path, monkeypatch)
     write("a", more=SPREAD)
     Path("slow.yaml").write_text(MESH % SLOW)
@@ -211,7 +211,7 @@ def test_only_commits_from_the_failure_up_to_the_build_show_that_a_defect_is_gon
 
 
 def test_an_unlisted_release_branch_cannot_raise_the_limit_of_a_backported_scenario(tmp_path, monkeypatch):
-    """A scenario that only the branch has keeps the branch's limit."""
+    """A backported scenario must meet main's limit, but a scenario that only the branch has keeps the branch's limit."""
     start(tmp_path, monkeypatch)
     git("branch", "release/1")
     write("a", "b")
@@ -228,7 +228,7 @@ def test_an_unlisted_release_branch_cannot_raise_the_limit_of_a_backported_scena
 
 @pytest.mark.parametrize("environment", ["of a pull request", "of a deleted branch", "renamed since", "of the other file"])
 def test_the_advice_does_not_repeat_an_env_option_that_cannot_help(tmp_path, monkeypatch, environment):
-    """An earlier run used it."""
+    """The advice omits an earlier run's ``--env`` if that file is gone, is not on main, or belongs to another scenario file."""
     start(tmp_path, monkeypatch)
     branch = "main" if environment in ("renamed since", "of the other file") else "feature"
     git("checkout", "-qB", branch)

@@ -1,4 +1,4 @@
-"""What spread strikes find, by simulation: the page is what was simulated, and what it claims is so."""
+"""Simulation tests of what an injection window detects, and that the documented figures match the simulation."""
 
 from __future__ import annotations
 
@@ -18,25 +18,25 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def rates() -> ModuleType:
-    """The bench script as a module."""
+    """Load ``bench/moment_rates.py`` as a module."""
     spec = importlib.util.spec_from_file_location("moment_rates", ROOT / "bench" / "moment_rates.py")
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules["moment_rates"] = module  # where dataclasses look for the annotations of their module
+    sys.modules["moment_rates"] = module  # dataclasses resolves annotations through sys.modules
     spec.loader.exec_module(module)
     return module
 
 
 def tables(written: str) -> list[list[list[str]]]:
-    """The cells of every table, without its head."""
+    """Return the cells of every Markdown table, without the header rows."""
     parts = re.split(r"^(?:\|---)+\|$", written, flags=re.MULTILINE)
     below = [part.lstrip("\n").partition("\n\n")[0].splitlines() for part in parts[1:]]
     return [[[cell.strip() for cell in line.strip("|").split("|")] for line in lines] for lines in below]
 
 
 def test_the_page_claims_what_was_simulated(rates: ModuleType) -> None:
-    """At one moment no number of runs finds what a window finds soon, as long as it is no shorter than the cycle."""
+    """A fixed offset misses defects in any number of runs, but a window at least as long as the cycle finds them quickly."""
     (same, ten, longer, thirty), repeats, gate = tables(rates.written())
     assert all(cell.startswith("missed in") for cell in same[2:])
     assert longer[2].startswith("missed in")
@@ -58,7 +58,7 @@ def number(text: str) -> float:
 
 
 def test_a_few_meshes_say_the_same(rates: ModuleType) -> None:
-    """A small simulation of the same kind."""
+    """A small simulation also shows that a window finds defects that a fixed offset misses, with the expected false alarms."""
     same, spread = (rates.runs_needed(8, window, count=60) for window in (0, 10))
     assert rates.needed_cell([same[0.2]]).startswith("missed in")
     assert int(rates.needed_cell([spread[0.2]])) <= 12
@@ -72,5 +72,5 @@ def test_a_few_meshes_say_the_same(rates: ModuleType) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_page_is_what_was_generated(rates: ModuleType) -> None:
-    """The page in the docs is the simulation of today's code, from the same seeds."""
+    """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
     assert rates.written() == rates.made(), "run: python bench/moment_rates.py --write"

@@ -1,4 +1,4 @@
-"""Chosen cases, with the verdict that a user expects. Samples come every 200 ms from each kind of source."""
+"""Selected ground-truth cases with the verdict that a user expects. Each kind of source samples every 200 ms."""
 
 from __future__ import annotations
 
@@ -143,7 +143,9 @@ COUNTER_EXAMPLES = {
 
 @pytest.mark.parametrize(("counter", "example", "verdict"), COUNTER_EXAMPLES.values(), ids=COUNTER_EXAMPLES)
 def test_a_counter_shows_only_between_which_scrapes_it_rose(counter: Any, example: Case, verdict: str) -> None:
-    """Neither the time between two scrapes nor the increase during a stall counts as a whole."""
+    """The time between two scrapes does not count as bad in full, and an increase during a stall is not treated as one
+    interval's.
+    """
     example = replace(example, source="scrape", counter=counter)
     result = run_case(example, plan_of(example))
     assert result.verdict["verdict"] == verdict, result.finding(example.objectives[0]["id"])
@@ -152,7 +154,7 @@ def test_a_counter_shows_only_between_which_scrapes_it_rose(counter: Any, exampl
 @pytest.mark.parametrize("source", ["scrape", "prometheus"])
 @pytest.mark.parametrize("hold", [2.01, 2.05, 2.1, 2.2])
 def test_an_error_next_to_a_phase_border_is_not_charged_to_the_other_phase(hold: float, source: Any) -> None:
-    """Members take 80 ms to answer, so an answer can show an error that came after the scrape was due."""
+    """Members take 80 ms to respond, so a response can show an error that occurred after the scrape was due."""
     for delay, anchor, wrong in ((hold - 0.01, "injection", "pass"), (0.005, "undo", "fail")):
         example = case([fault("kill", hold=hold)], NEVER, outage(0, delay, 0.001, anchor), counter="errors", latency=0.08)
         example = replace(example, source=source)
@@ -185,7 +187,7 @@ def test_a_stall_that_is_too_short_to_be_recorded_gives_no_wrong_pass(stalled_fo
 @pytest.mark.parametrize("source", ["probe", "scrape", "prometheus"])
 @pytest.mark.parametrize("boot_time", [1.3, 1.55, 1.8, 2.05])
 def test_an_outage_that_begins_just_before_a_rolling_restart_ends_is_not_passed(boot_time: float, source: Any) -> None:
-    """No sample may fall between its start and the end of the phase, and no act of ours explains it."""
+    """The outage may start after the last sample of the phase, and no action of the tool explains it."""
     objective = STAY | {"during": "inject", "tolerate": 1}
     example = case(ROLLING, objective, outage(2, boot_time - 0.2, 5, "undo"), boot_time=boot_time, source=source)
     example = replace(example, interval=1, timeout=1)
@@ -227,7 +229,7 @@ def test_a_stalled_runner_is_named_in_the_verdict() -> None:
 
 @pytest.mark.parametrize(("after", "verdict"), [({}, "fail"), ({"after": "b"}, "pass")])
 def test_a_fault_that_converge_leaves_to_another_objective_is_named(after: Any, verdict: str) -> None:
-    """The second outage is too long for ``converge``."""
+    """The second outage is too long for ``converge``. If another objective covers that fault, the verdict says so."""
     steps = [fault("kill", hold=4), {"wait": 2}, fault("kill", "b", "node-2", hold=8)]
     objectives = [{"converge": "ok", "within": 2}, {"recover": "ok", "within": 3, **after}]
     example = replace(case(steps, NEVER, outage(0, 0, 1), outage(1, 0, 5)), objectives=tuple(objectives))
@@ -259,7 +261,7 @@ def test_a_hold_goes_on_while_another_fault_is_injected_or_undone(kind: str, anc
 @pytest.mark.parametrize("steps", [[fault("kill", hold=3)], [fault("restart")]], ids=["kill", "restart"])
 @pytest.mark.parametrize(("bad_once_ready", "verdict"), [(2, "inconclusive"), (0, "pass")])
 def test_a_good_stretch_during_a_slow_start_is_no_recovery(bad_once_ready: int, verdict: str, steps: Any, source: Any) -> None:
-    """The member boots for 3 s, and the limit is 2 s."""
+    """A good stretch while the member boots for 3 s does not meet a 2 s limit if the system is bad again once it is ready."""
     outages = [outage(0, 0, 0.8), outage(0, 3, bad_once_ready, "injection" if steps[0]["fault"] == "restart" else "undo")]
     example = case(steps, within("recover", 2, settle=0.6, **FLAPS), *outages, boot_time=3, source=source)
     found = run_case(example, plan_of(example)).verdict
@@ -269,7 +271,7 @@ def test_a_good_stretch_during_a_slow_start_is_no_recovery(bad_once_ready: int, 
 @pytest.mark.parametrize("source", ["probe", "scrape", "prometheus"])
 @pytest.mark.parametrize(("tolerate", "verdict"), [(10, "pass"), (3, "fail")])
 def test_an_outage_that_covers_the_whole_phase_is_judged_by_its_length(tolerate: int, verdict: str, source: Any) -> None:
-    """It lasts 5 s, and the hold 2 s."""
+    """A 5 s outage is compared with the tolerance in full, although the hold lasts only 2 s."""
     example = case([fault("stop", hold=2)], {**STAY, "tolerate": tolerate}, outage(0, 0, 5), stop_time=1, source=source)
     found = run_case(example, plan_of(example)).verdict
     assert (found["verdict"], "extended beyond hold" in str(found)) == (verdict, verdict == "fail")
@@ -286,7 +288,7 @@ DELAYED = {
 @pytest.mark.parametrize("source", ["probe", "scrape", "prometheus"])
 @pytest.mark.parametrize("name", DELAYED)
 def test_a_stall_that_delays_a_step_decides_nothing(name: str, source: Any) -> None:
-    """The measurements are right, but of another experiment."""
+    """If a stall delays a step, the measurements are correct but belong to a different experiment."""
     steps, objective, length, stalled_at, planned = DELAYED[name]
     outages = [outage(0, 0, length), outage(1, 0, length)] if length else []
     example = case(steps, objective, *outages, source=source, need="majority" if length else "all")
@@ -296,7 +298,7 @@ def test_a_stall_that_delays_a_step_decides_nothing(name: str, source: Any) -> N
 
 @pytest.mark.parametrize("source", ["probe", "scrape", "prometheus"])
 def test_a_failure_from_before_a_delayed_undo_stands(source: Any) -> None:
-    """The limit was over when the stall began."""
+    """A failure stands if the limit had already passed when the stall began."""
     example = case([fault("kill", hold=6)], within("converge", 2), outage(0, 0, 4), source=source, troubles=stall(5, 4))
     assert run_case(example, plan_of(example)).verdict["verdict"] == "fail"
 
@@ -311,7 +313,7 @@ IDLE = {
 @pytest.mark.parametrize("name", IDLE)
 @pytest.mark.parametrize(("length", "recover", "hinted"), [(4, False, True), (1, False, False), (4, True, False)])
 def test_an_outage_in_a_wait_without_a_fault_gets_a_hint(name, length, recover, hinted):
-    """Unless it is tolerated, or another objective limits it."""
+    """An outage during a wait without a fault gets a hint, unless it is tolerated or another objective limits it."""
     steps, during, anchor = IDLE[name]
     example = case(steps, {**STAY, "during": during, "tolerate": 2}, outage(0, 1.5, length, anchor))
     example = replace(example, objectives=(*example.objectives, *[within("recover", 9, after="a")] * recover))

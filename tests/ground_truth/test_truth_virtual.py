@@ -42,14 +42,14 @@ FOUND_A_BUG = {
 
 @pytest.mark.parametrize("case", FOUND_A_BUG.values(), ids=FOUND_A_BUG)
 def test_cases_that_found_a_bug_stay_right(case: Case) -> None:
-    """They are rare, so the seeds of CI would not find them again."""
+    """These cases are rare, so the seeds that CI runs would not find them again."""
     tally = Tally()
     tally.add(run_case(case, plan_of(case)))
     assert (tally.counts["in scope"], tally.wrong) == (1, [])
 
 
 def test_the_oracle_shares_no_code_with_the_product() -> None:
-    """It imports only the standard library."""
+    """The oracle imports only the standard library."""
     tree = ast.parse(Path(__file__).with_name("truth_oracle.py").read_text())
     imported = {
         getattr(node, "module", None) or node.names[0].name

@@ -1,4 +1,4 @@
-"""Seeded test cases: a scenario, the outages that its faults cause, and the trouble in the instrument.
+"""Seeded test cases: a scenario, the outages that its faults cause, and failures of the measuring tool.
 
 A case does not depend on the kind of environment. Its members are called ``MEMBERS``. Each serves ``/health`` and ``/metrics``,
 with the gauge ``member_ok`` and the counter ``member_events_total``. All times are seconds.
@@ -18,7 +18,11 @@ URL = "http://${member.host}:${member.port.http}"
 
 Source = Literal["scrape", "probe", "prometheus"]
 Counter = Literal["", "errors", "noise", "progress", "throughput"]
-"""Errors in an outage; 10 per member and interval besides those; work outside of outages; 10 per member and interval of it."""
+"""What the counter counts.
+
+``errors`` counts errors during outages, and ``noise`` adds 10 per member and interval. ``progress`` counts work outside of
+outages, and ``throughput`` counts that work at 10 per member and interval.
+"""
 BANDS: dict[Counter, str] = {"errors": "== 0", "noise": "<= 40", "progress": ">= 1", "throughput": ">= 7"}
 RULE = "job:member_ok:sum"
 TroubleKind = Literal["stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes", "server-stall", "cancel"]
@@ -45,7 +49,7 @@ class Outage:
 
 @dataclass(frozen=True, kw_only=True)
 class Trouble:
-    """The instrument misbehaves towards ``members`` for ``length``, starting ``delay`` after the first injection."""
+    """A failure of the measuring tool that affects ``members`` for ``length``, starting ``delay`` after the first injection."""
 
     kind: TroubleKind
     delay: float
@@ -56,9 +60,10 @@ class Trouble:
 
 @dataclass(frozen=True, kw_only=True)
 class Case:
-    """``latency``, ``stop_time`` and ``boot_time`` are how long a member takes to answer, to stop, and to become ready.
+    """A ground-truth test case.
 
-    With ``alert``, the indicator is an alert expression. ``rule_every`` is the interval of its recording rule, or 0.
+    ``latency``, ``stop_time`` and ``boot_time`` are how long a member takes to respond, to stop, and to become ready. With
+    ``alert``, the indicator is an alert expression. ``rule_every`` is the interval of its recording rule, or 0.
     """
 
     seed: int
@@ -134,7 +139,10 @@ def _with_units(value: Any, key: str = "") -> Any:
 
 
 def case_of(seed: int, *, real: bool = False, close_calls: bool = True) -> Case:
-    """With ``real``, the case is short, and its only trouble is a stalled runner, which SIGSTOP can bring about."""
+    """Generate the case for a seed.
+
+    With ``real``, it is short, and the only tool failure is a stall, which SIGSTOP can cause.
+    """
     rng = Random(f"case/{seed}")
     source: Source = rng.choice(["scrape", "probe"] if real else ["scrape", "probe", "probe", "prometheus"])
     interval = 0.2 if real else rng.choice([0.1, 0.2, 0.2, 0.25, 0.5, 1.0])

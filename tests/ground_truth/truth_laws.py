@@ -35,7 +35,10 @@ class Result:
 def truth_of(
     case: Case, *, outages: Iterable[Span], injections: Sequence[Injection], journal: Sequence[Mapping[str, Any]], slack: float
 ) -> Truth | None:
-    """None for a run that was aborted. The journal supplies only the times of the phases, which the engine defines."""
+    """Return the ground truth of a run, or None if it was aborted.
+
+    The journal supplies only the times of the phases, which the engine defines.
+    """
     entered = [(line["t"] / 1e9, line["event"]["phase"]) for line in journal if line["event"]["kind"] == "phase.entered"]
     if journal[-1]["event"].get("outcome") != "completed":
         return None
@@ -74,7 +77,7 @@ def _from_completion(hold: Span, injecting: Sequence[Span], injections: Sequence
 
 @dataclass
 class Tally:
-    """``wrong`` breaks the first or second law. ``undecided`` counts against the third."""
+    """Counts of checked runs. ``wrong`` lists wrong verdicts, and ``undecided`` lists clear cases without a verdict."""
 
     counts: Counter[str] = field(default_factory=Counter)
     wrong: list[str] = field(default_factory=list)
@@ -82,11 +85,11 @@ class Tally:
 
     @property
     def decided(self) -> float:
-        """The share of clear runs with a healthy instrument that got a verdict."""
+        """The share of clear runs without tool failures that got a verdict."""
         return 1 - len(self.undecided) / max(1, self.counts["clear"])
 
     def add(self, result: Result) -> None:
-        """The first law, for each objective and for the run, and the third law."""
+        """Check that no verdict of an objective or of the run is wrong, and that a clear case is decided."""
         case, verdict, expectations = result.case, result.verdict["verdict"], result.expectations
         truths = [one.passes for one in expectations.values()]
         self.counts.update(["runs", f"verdict {verdict}", *["in scope"] * (None not in truths)])
@@ -103,7 +106,7 @@ class Tally:
                 self.undecided.append(f"seed {case.seed}: {verdict}: {reasons[0]}")
 
     def add_improved(self, passed: Result, improved: Result) -> None:
-        """The second law. It applies where both runs can be sampled and their faults came at the same times."""
+        """Check that an improved system does not fail, if both runs can be sampled and their faults came at the same times."""
         if passed.truth is None or improved.truth is None or passed.truth.injections != improved.truth.injections:
             return
         if any(one.passes is None for result in (passed, improved) for one in result.expectations.values()):

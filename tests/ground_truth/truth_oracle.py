@@ -38,8 +38,8 @@ class Truth:
     """What really happened to one indicator.
 
     ``watched_until`` is the end of the settle phase, and ``ended`` the end of all sampling. ``period`` is the sampling interval
-    plus the time that one sample takes. ``slack`` is how uncertain the time of an injection or undo is,
-    and ``injecting`` how long an injection takes. ``counter`` says what a counter counts, and is empty for other indicators.
+    plus the time that one sample takes. ``slack`` is the uncertainty in the time of an injection or undo, and ``injecting`` is
+    how long an injection takes. ``counter`` names what a counter counts, and is empty for other indicators.
     """
 
     outages: tuple[Span, ...]
@@ -56,14 +56,16 @@ class Truth:
 
 @dataclass(frozen=True)
 class Expected:
-    """``passes`` is None where sampling cannot tell. ``clear`` means that a healthy instrument must reach a verdict."""
+    """The expected result. ``passes`` is None if sampling cannot decide, and ``clear`` means that a working
+    tool must decide.
+    """
 
     passes: bool | None
     clear: bool = False
 
 
 def expected(objective: Objective, others: Sequence[Objective], truth: Truth) -> Expected:
-    """``others`` are all objectives of the scenario, which share one indicator."""
+    """Return the expected result of an objective. ``others`` are all objectives of the scenario, which share one indicator."""
     if not _can_be_sampled(truth):
         return Expected(None)
     if "stay" in objective:
@@ -170,7 +172,7 @@ def _in_time(objective: Objective, others: Sequence[Objective], truth: Truth, ma
 
 
 def _left_open(objective: Objective, others: Sequence[Objective], truth: Truth) -> bool:
-    """Whether a later act came before a member had recovered from its restart, or while a disturbance could still begin."""
+    """Whether a later action came before a member had recovered from its restart, or while a disturbance could still begin."""
     least = 2 * truth.period + truth.slack
     for since, origin, end, cut in _windows(objective, others, truth):
         restarted = "recover" in objective and any(one.restart for one in truth.injections if one.at == since)

@@ -27,7 +27,7 @@ _LOOKBACK = 300
 
 
 class TruePrometheus:
-    """Implements ``SourceApi``. A sample bears the time at which its scrape began, and is visible once the scrape has ended."""
+    """A ``SourceApi`` whose samples have the start time of their scrape, and become visible once the scrape has ended."""
 
     resolution = _MS
 
@@ -84,7 +84,7 @@ class TruePrometheus:
         return {}
 
     def _scrape(self, name: str, instant: float, by: float) -> dict[str, float]:
-        """Empty if the scrape has not ended ``by`` then."""
+        """Return the samples of one scrape, or nothing if it has not ended at the time ``by``."""
         system = self._system
         member, took = system.members_by_name[name], system.case.latency
         answered = instant

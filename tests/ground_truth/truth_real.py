@@ -96,7 +96,7 @@ class _Director:
 def run_case(
     case: Case, folder: Path, describe: Describe = local_processes, *, env: Mapping[str, str] = os.environ
 ) -> Result | None:
-    """None where lint rejects the scenario."""
+    """Run a case with the real command and return its result, or None if lint rejects the scenario."""
     shared, run = folder / "shared", folder / "results" / "runs" / "case" / "001"
     shared.mkdir()
     common = {
@@ -143,7 +143,7 @@ def _outages(case: Case, scripted: Sequence[Mapping[str, Any]], logs: Mapping[st
 
 
 def _injections(journal: Sequence[Mapping[str, Any]], logs: Mapping[str, list[list[str]]]) -> list[Injection]:
-    """A fault that ends a process is undone when the member's own log says that it started again."""
+    """Return the true injections. A killed or stopped member counts as restored when its own log shows a new start."""
     undos = {line["event"]["node"]: line["t"] / 1e9 for line in journal if line["event"]["kind"] == "revert.intended"}
     undone = {line["event"]["node"]: line["t"] / 1e9 for line in journal if line["event"]["kind"] == "revert.done"}
     injections = []

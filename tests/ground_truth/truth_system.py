@@ -1,6 +1,6 @@
-"""A system of three members in virtual time whose true state is known at every instant, and an instrument with trouble.
+"""A three-member system in virtual time whose true state is known at every instant, with scripted tool failures.
 
-The engine, the probes, the checks, the scraper and the Prometheus reader that look at it are the product's own.
+The engine, probes, checks, scraper and Prometheus reader that observe it are the product's own.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class _Member:
 
 
 def end_of(spans: list[Span], instant: float) -> float | None:
-    """When the span ends that holds an instant."""
+    """Return the end of the span that contains ``instant``, or None."""
     return max((end for start, end in spans if start <= instant < end), default=None)
 
 
@@ -54,7 +54,7 @@ def _close(spans: list[Span], instant: float) -> None:
 
 
 class TrueSystem:
-    """Implements ``Environment``. It follows the journal only to learn which injection a lever call belongs to."""
+    """An ``Environment`` with known true state. It follows the journal only to match action calls to injections."""
 
     marker = "01JZZZZZZZZZZZZZZZZZZZZZZZ"
     data_folder = ""
@@ -128,7 +128,7 @@ class TrueSystem:
         return {"member_events_total": counts[self.case.counter]}
 
     def troubles(self, kind: TroubleKind, name: str, instant: float) -> Iterator[tuple[Trouble, float]]:
-        """The troubles of a kind that affect a member at an instant, each with its end."""
+        """Yield the tool failures of one kind that affect a member at an instant, each with its end."""
         for trouble, (start, end) in self._troubles:
             if trouble.kind == kind and start <= instant < end and name in trouble.members:
                 yield trouble, end
@@ -151,7 +151,7 @@ class TrueSystem:
             signal.raise_signal(signal.SIGTERM)
 
     async def _answer(self, name: str, path: str) -> httpx2.Response:
-        """A request on its way through the instrument to a member, and the answer on its way back."""
+        """Simulate a request to a member and its response, including any tool failures on the way."""
         member = self.members_by_name[name]
         if self._troubles:
             await self._reach(name)
@@ -245,7 +245,7 @@ class TrueSystem:
             for name, member in self.members_by_name.items()
         }
 
-    async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # as the protocol has it
+    async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # the protocol requires this parameter
         values = {"member.host": member, "member.port.http": "80"}
         return await run_check(render_check(check, values), client=self._client, timeout=timeout)
 

@@ -53,7 +53,7 @@ def _environment(source: str, interval: float) -> EnvironmentDescription:
 
 
 def plan_of(case: Case) -> Plan | None:
-    """None where lint rejects the scenario, as it does with objectives that cannot fail."""
+    """Return the plan of a case, or None if lint rejects the scenario, as it does for objectives that cannot fail."""
     environment = _environment(case.source, case.interval)
     text = case.scenario_file("system.yaml").replace('"timeout": "3600000ms"', '"timeout": "1h", "rollback": {"within": "10m"}')
     loaded = load_scenarios(text.encode(), path="case.yaml", environment=environment)

@@ -12,7 +12,7 @@ for room in ("run", "notify", "gate", "judge"):
 
 
 def _has_first_version() -> bool:
-    """A shallow checkout does not hold it, and nothing that a machine could install brings it."""
+    """Return whether git has the first release's source. A shallow checkout lacks it, and no package provides it."""
     asked = ["git", "cat-file", "-e", "debb4f9:src"]
     return bool(shutil.which("git")) and subprocess.run(asked, cwd=Path(__file__).parent, check=False).returncode == 0
 

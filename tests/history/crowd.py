@@ -1,7 +1,7 @@
-"""Many writers at once, for a history in any database: real processes, each with threads that have connections of their own.
+"""Concurrent history writers for any database: real processes whose threads each have their own connection.
 
-``python crowd.py LOCATION ARTIFACTS THREADS OUT...`` takes in every OUT, each in a thread with connections of its own, and
-prints what became of it. ``prepare`` makes such folders, ``writer`` starts such a process.
+``python writer_processes.py LOCATION ARTIFACTS THREADS OUT...`` imports each OUT directory and prints its import status.
+``write_distinct_results`` creates such directories, and ``start_writer`` starts such a process.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from meshkit_chaos.clock import SystemClock
 
 
 def prepare(folder: Path, count: int) -> list[Path]:
-    """Results folders of so many different invocations."""
-    from history_builder import evidence_of, variant, written  # noqa: PLC0415  # writers do not need it
+    """Write the results directories of ``count`` distinct invocations."""
+    from history_builder import evidence_of, variant, written  # noqa: PLC0415  # not needed in writer processes
 
     whole = evidence_of()
     return [written(variant(whole, number), folder / f"{number:04d}") for number in range(count)]
@@ -32,8 +32,10 @@ def prepare(folder: Path, count: int) -> list[Path]:
 def writer(
     location: str, artifacts: Path, outs: Sequence[Path], *, threads: int, source: Path | None = None
 ) -> subprocess.Popen[bytes]:
-    """A process that takes these in. What a killed one leaves in its temporary folder goes with the test's own. ``source``: of
-    another version."""
+    """Start a process that imports ``outs``, optionally with the version whose code is in ``source``.
+
+    Its temporary directory is inside the test's own, so whatever a killed process leaves behind is cleaned up.
+    """
     arguments = [location, str(artifacts), str(threads), *map(str, outs)]
     return subprocess.Popen(
         [sys.executable, __file__, *arguments],
@@ -53,7 +55,7 @@ def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
     try:
         open_history = partial(import_module("meshkit_chaos.history.location_parser").open_history_at, create=True)
         status = attrgetter("status")
-    except ModuleNotFoundError:  # the first release has other internal names
+    except ModuleNotFoundError:  # the first release has different internal names
         open_history, status = partial(import_module("meshkit_chaos.history.places").open_place, make=True), attrgetter("how")
 
     def take_in(out: str) -> None:
@@ -61,7 +63,7 @@ def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
             sys.stdout.write(status(history.add(Path(out))) + "\n")
             sys.stdout.flush()
 
-    read_results(Path(outs[0]))  # msgspec builds its types on first use, and crashes where two threads do that at once
+    read_results(Path(outs[0]))  # warm up msgspec, which crashes if two threads build its types at once
     with ThreadPoolExecutor(int(threads)) as crowd:
         list(crowd.map(take_in, outs))
 

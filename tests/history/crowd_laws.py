@@ -1,4 +1,4 @@
-"""What must hold of a history that many wrote to, whichever database it is in. Called by the tests of each database."""
+"""Checks of a history with concurrent writers, shared by the SQLite and PostgreSQL tests."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PROCESSES, THREADS = 8, 25
 
 
 def nothing_lost_nothing_doubled(location: str, folder: Path) -> None:
-    """200 writers, in 8 processes of 25 threads, take in 100 invocations, each of them twice."""
+    """Import 100 invocations twice each, with 8 processes of 25 threads, and assert that each is stored once."""
     outs = prepare(folder / "outs", PROCESSES * THREADS // 2)
     shares = [order[start::4] for order in (outs, outs[::-1]) for start in range(4)]
     crowds = [writer(location, folder / "artifacts", share, threads=THREADS) for share in shares]
@@ -37,7 +37,7 @@ def nothing_lost_nothing_doubled(location: str, folder: Path) -> None:
 
 
 def killed_writers_leave_nothing_half(location: str, folder: Path, *, kills: int) -> None:
-    """Writers are killed at random instants; whatever the index has is whole, and the rest is taken in afterwards."""
+    """Kill writers at random points, and assert that the index stays consistent and the rest can be imported afterwards."""
     outs = prepare(folder / "outs", 24)
     chance = random.Random(4)
     for _ in range(kills):
@@ -57,9 +57,9 @@ def killed_writers_leave_nothing_half(location: str, folder: Path, *, kills: int
 
 
 def one_holder_at_a_time(location: str, folder: Path) -> None:
-    """Threads with connections of their own take and release one lease: never two hold it, and no token comes twice."""
-    from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415  # only here
-    from threading import Lock  # noqa: PLC0415  # only here
+    """Contend for one lease from several connections, and assert that it has one holder at a time and unique tokens."""
+    from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415  # used only here
+    from threading import Lock  # noqa: PLC0415  # used only here
 
     inside, tokens = Lock(), list[int]()
 

@@ -1,7 +1,7 @@
-"""Results for history: one real invocation in virtual time, and any number of others made from it by renaming.
+"""Builders of results for history tests: one real invocation in virtual time, and any number of copies with new ids.
 
-``evidence_of`` runs a document once and gives its evidence; ``variant`` gives the same with other ULIDs and another instant;
-``crashed`` cuts the journal of its run; ``opened`` is an empty history in SQLite and a folder.
+``evidence_of`` runs a scenario file once and returns its evidence. ``make_variant`` copies it with other ULIDs and another
+time, and ``simulate_crash`` truncates its journal. ``open_test_history`` opens a SQLite history in a directory.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ TWO = document(
     scenario_text(objectives="[{converge: one-leader, within: 500ms}]").replace("id: leader-killed", "id: too-strict"),
 )
 RENAMED = document(scenario_text(more="was: leader-crashed", objectives="[{converge: one-leader, within: 500ms}]"))
-"""A scenario that had another name before, and fails."""
+"""A scenario file with a failing scenario that had another id before."""
 SPREAD = document(scenario_text(more="spread: 10s\nrepeats: {up_to: 3, fail_at: 1}"))
-"""Three runs, each of which strikes at another moment."""
+"""A scenario file with three runs, each with a different injection offset."""
 
 
 @functools.cache
@@ -45,12 +45,12 @@ def _ran(text: str) -> tuple[tuple[str, bytes], ...]:
 
 
 def evidence_of(text: str | None = None) -> Evidence:
-    """The evidence of a document that was run once; the same for the same document in one process."""
+    """Return the evidence of running a scenario file. Each text is run only once per process."""
     return dict(_ran(text or document()))
 
 
 def variant(evidence: Mapping[str, bytes], number: int, *, subject: str = "1", invocation: str | None = None) -> Evidence:
-    """The same results as another invocation, ``number`` seconds later."""
+    """Return a copy of the evidence as a different invocation that started ``number`` seconds after ``START``."""
     clock = ManualClock(wall_ns=START + number * SECOND)
     log = evidence[LOG].decode()
     old = set(re.findall(r'"(?:invocation|run)":"([0-9A-Z]{26})"', log))
@@ -69,7 +69,7 @@ def _renamed(data: bytes, new: Mapping[str, str]) -> bytes:
 
 
 def crashed(evidence: Mapping[str, bytes], *, lines: int = -3, torn: bytes = b'{"seq":9') -> Evidence:
-    """The same invocation as it was found after its runner died: fewer whole lines, and a torn one."""
+    """Return the evidence as it would be after the runner died, with a truncated journal that ends in a torn line."""
     whole = evidence[JOURNAL].splitlines(keepends=True)
     return {
         **evidence,
@@ -83,14 +83,14 @@ def _announced(evidence: Mapping[str, bytes]) -> bytes:
 
 
 def written(evidence: Mapping[str, bytes], folder: Path) -> Path:
-    """Evidence as a results folder."""
+    """Write the evidence to ``folder`` as a results directory, and return ``folder``."""
     write_evidence(evidence, folder)
     return folder
 
 
 @functools.cache
 def _migrated() -> bytes:
-    """An empty database of the newest schema: migrating is tested once, and need not be done a hundred times."""
+    """Return the bytes of an empty database with the current schema, cached so that each test need not migrate."""
     with tempfile.TemporaryDirectory() as folder:
         open_sqlite(Path(folder) / "index.sqlite").close()
         return (Path(folder) / "index.sqlite").read_bytes()
@@ -98,7 +98,7 @@ def _migrated() -> bytes:
 
 @contextmanager
 def opened(folder: Path, *, clock: Clock | None = None) -> Iterator[History]:
-    """A history of its own, begun if it is not there."""
+    """Open a SQLite history in ``folder``, creating it if necessary. It uses a manual clock by default."""
     folder.mkdir(parents=True, exist_ok=True)
     if not (folder / "index.sqlite").exists():
         (folder / "index.sqlite").write_bytes(_migrated())
@@ -108,4 +108,5 @@ def opened(folder: Path, *, clock: Clock | None = None) -> Iterator[History]:
 
 
 def everything(history: History) -> tuple[PastScenario, ...]:
+    """Return all results in the history, including invalidated ones."""
     return history.results(ResultQuery(invalidated=True))

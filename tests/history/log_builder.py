@@ -1,6 +1,6 @@
-"""Results with logs: a run of the simulator whose journal tells of collected logs, and their files beside it.
+"""Builders of simulated results whose journal lists collected member logs.
 
-``with_logs`` gives the evidence and writes nothing; ``logged`` is a whole results folder.
+``with_logs`` returns only the evidence. ``write_results_with_logs`` writes a full results directory, including the log files.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ RUN = JOURNAL.removesuffix("/journal.jsonl")
 
 
 def with_logs(files: Mapping[str, bytes], evidence: Evidence | None = None, *, leaked: str = "", run: str = RUN) -> Evidence:
-    """``files``: by ``member/name``. The events stand before the last one, as a run writes them."""
+    """Add a ``log.collected`` event for each of ``files``, keyed by ``member/name``, before the journal's last event."""
     evidence = evidence or evidence_of()
     journal = f"{run}/journal.jsonl"
     *lines, last = evidence[journal].splitlines(keepends=True)
@@ -45,7 +45,7 @@ def with_logs(files: Mapping[str, bytes], evidence: Evidence | None = None, *, l
 def logged(
     folder: Path, files: Mapping[str, bytes], evidence: Evidence | None = None, *, leaked: str = "", run: str = RUN
 ) -> Path:
-    """A results folder with these logs."""
+    """Write a results directory with these log files, and return it."""
     written(with_logs(files, evidence, leaked=leaked, run=run), folder)
     for name, data in files.items():
         path = folder / run / "logs" / name

@@ -1,4 +1,4 @@
-"""A real PostgreSQL for a test: a cluster of its own in a temporary folder, on a socket there, run by a user without rights."""
+"""A real PostgreSQL server for tests, run by an unprivileged user on a Unix socket in a temporary directory."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ import pytest
 
 
 def programs() -> Path | None:
-    """Where the newest installed server's programs are."""
+    """Return the binary directory of the newest installed PostgreSQL, or None."""
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: int(path.parts[-3]))
     return found[-1].parent if found else None
 
 
 @contextlib.contextmanager
 def server(**settings: object) -> Iterator[str]:
-    """A URL to put a database's name and more behind; everything is gone afterwards."""
+    """Run a temporary server with the given settings and yield its URL. Skip the test if PostgreSQL is not installed."""
     where = programs()
     if where is None:
         pytest.skip("no PostgreSQL server: apt package postgresql")
@@ -38,7 +38,7 @@ def server(**settings: object) -> Iterator[str]:
     try:
         subprocess.run(
             [where / "initdb", "--pgdata", data, "--username", "chaos", "--auth", "trust", "--encoding", "UTF8", "--no-sync"],
-            check=True, capture_output=True, cwd=folder, env=environment, timeout=300, **as_user,  # type: ignore[call-overload]  # the dict is of one kind or empty
+            check=True, capture_output=True, cwd=folder, env=environment, timeout=300, **as_user,  # type: ignore[call-overload]  # as_user has mixed value types
         )  # fmt: skip
         with _answering(where, data, folder, environment=environment, as_user=as_user, **settings) as url:
             yield url
@@ -47,7 +47,7 @@ def server(**settings: object) -> Iterator[str]:
 
 
 def crash(url: str) -> None:
-    """Stop that server at once, without a checkpoint."""
+    """Stop the server immediately, without a checkpoint."""
     pid = Path(url.rpartition("=")[2], "data/postmaster.pid")
     os.kill(int(pid.read_text().partition("\n")[0]), signal.SIGQUIT)
     while pid.exists():
@@ -56,7 +56,7 @@ def crash(url: str) -> None:
 
 @contextlib.contextmanager
 def started_again(url: str) -> Iterator[None]:
-    """After a crash it runs again, for as long as the block lasts."""
+    """Restart a crashed server for the duration of the block."""
     where, folder = programs(), Path(url.rpartition("=")[2])
     assert where is not None, "its server ran"
     user = pwd.getpwuid(folder.stat().st_uid)
@@ -67,7 +67,7 @@ def started_again(url: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def standby(url: str) -> Iterator[str]:
-    """The URL of a replica of that server, which follows it and only reads."""
+    """Run a read-only streaming replica of the server and yield its URL."""
     where, folder = programs(), Path(url.rpartition("=")[2])
     assert where is not None, "its server runs"
     own, user = folder / "standby", pwd.getpwuid(folder.stat().st_uid)
@@ -76,7 +76,7 @@ def standby(url: str) -> Iterator[str]:
     copied = [where / "pg_basebackup", "-h", folder, "-U", "chaos", "-D", own / "data", "-R", "-X", "stream", "--no-sync"]
     subprocess.run(
         [*copied, "-c", "fast"],
-        check=True, capture_output=True, cwd=folder, env=environment, timeout=300, **as_user,  # type: ignore[call-overload]  # as above
+        check=True, capture_output=True, cwd=folder, env=environment, timeout=300, **as_user,  # type: ignore[call-overload]  # as_user has mixed value types
     )  # fmt: skip
     with _answering(where, own / "data", own, environment=environment, as_user=as_user) as copy:
         yield copy
@@ -86,12 +86,12 @@ def standby(url: str) -> Iterator[str]:
 def _answering(
     where: Path, data: Path, sockets: Path, *, environment: dict[str, str], as_user: dict[str, object], **more: object
 ) -> Iterator[str]:
-    """The URL of a server over such data, while it runs."""
+    """Run a server on an existing data directory and yield its URL."""
     settings = {"listen_addresses": "", "unix_socket_directories": sockets, "max_connections": 300, "fsync": "off"} | more
     given = [part for name, value in settings.items() for part in ("-c", f"{name}={value}")]
     process = subprocess.Popen(
         [where / "postgres", "-D", data, *given],
-        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=sockets, env=environment, **as_user,  # type: ignore[call-overload]  # as above
+        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=sockets, env=environment, **as_user,  # type: ignore[call-overload]  # as_user has mixed value types
     )  # fmt: skip
     try:
         wait_until_ready(where, sockets)
@@ -102,7 +102,7 @@ def _answering(
 
 
 def caught_up(url: str, copy: str) -> None:
-    """Wait until a replica has all that its server has written."""
+    """Wait until the replica has replayed everything that the primary has written."""
     where = programs()
     assert where is not None, "their servers run"
 
@@ -119,7 +119,7 @@ def caught_up(url: str, copy: str) -> None:
 
 
 def wait_until_ready(where: Path, folder: Path) -> None:
-    """pg_isready asks again by itself until the server answers."""
+    """Poll ``pg_isready`` until the server accepts connections."""
     for _ in range(300):
         asked = [where / "pg_isready", "--host", folder, "--timeout", "1"]
         if subprocess.run(asked, capture_output=True, check=False).returncode == 0:

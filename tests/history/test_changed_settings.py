@@ -1,4 +1,4 @@
-"""A new binary is the build under test, and not a changed setting."""
+"""Tests that a new binary counts as a new build, and not as a changed setting."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshkit_chaos.scenario.environment import BinaryDescription
 
 
 def digests(digest, **changes):
-    """Of the whole plan, and of its settings."""
+    """Return the digest of the whole plan and the digest of its settings, for the given binary digest."""
     record = Staged().record()
     first, started = record.entries[0], record.started
     binaries = {"meshd": BinaryDescription(name="meshd", path="meshd", digest=digest)}
@@ -24,6 +24,6 @@ def digests(digest, **changes):
 
 @pytest.mark.parametrize(("changes", "same"), [({}, True), ({"vars": {"lease": "9s"}}, False), ({"env": {"GOGC": "5"}}, False)])
 def test_only_the_digest_of_a_binary_is_left_out_of_the_settings(changes, same):
-    """A setting that changes together with the binary is still reported."""
+    """A new binary does not change the settings digest, but a setting that changes together with it does."""
     (plan, settings), (other_plan, other_settings) = digests("a" * 64), digests("b" * 64, **changes)
     assert (plan == other_plan, settings == other_settings) == (False, same)

@@ -1,4 +1,4 @@
-"""What history keeps of an invocation, derived from its results and from nothing else."""
+"""Tests of the values that the history derives from an invocation's results, and from nothing else."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def by_id(folder: Path) -> dict[str, PastScenario]:
 
 
 def test_a_past_run_holds_what_a_gate_asks_for(tmp_path: Path) -> None:
-    """Verdicts, times with their limits, instants, digests and class of every run are there."""
+    """The derived values include each run's verdict, timestamps, digests, and measured times with their limits."""
     invoke(tmp_path / "out", TWO)
     invocation, scenarios = to_history_values(read_results(tmp_path / "out"))
     assert invocation.announced == ("leader-killed", "too-strict")
@@ -45,7 +45,7 @@ def test_a_past_run_holds_what_a_gate_asks_for(tmp_path: Path) -> None:
 
 
 def test_a_renamed_scenario_says_what_it_was(tmp_path: Path) -> None:
-    """History learns its former id, and the plan is that of before: the same is done under both names."""
+    """The history stores the former id, and a rename does not change the plan digest."""
     invoke(tmp_path / "before", document(scenario_text()))
     invoke(tmp_path / "after", document(scenario_text(more="was: leader-crashed")))
     before, after = (by_id(tmp_path / name)["leader-killed"] for name in ("before", "after"))
@@ -54,7 +54,7 @@ def test_a_renamed_scenario_says_what_it_was(tmp_path: Path) -> None:
 
 
 def test_an_announced_scenario_without_a_result_is_kept(tmp_path: Path) -> None:
-    """A run whose record is gone leaves a result that is no pass, with its tags, and without runs."""
+    """A scenario whose record is missing is stored as a non-pass with its tags and no runs."""
     invoke(tmp_path / "out", TWO)
     shutil.rmtree(tmp_path / "out" / "runs" / "leader-killed")
     gone = by_id(tmp_path / "out")["leader-killed"]
@@ -63,13 +63,13 @@ def test_an_announced_scenario_without_a_result_is_kept(tmp_path: Path) -> None:
 
 
 def test_plans_of_old_records_keep_their_digests() -> None:
-    """A plan that says nothing of what the grammar learnt later has the digest that it had when history took it in."""
+    """An old record's plan keeps its digest, although the grammar has gained keys since it was imported."""
     old = read_record(Path(__file__).parents[1] / "journals" / "simulated-two-faults-pass")
     assert plan_digest(old) == "4a4181df1727d72e8a2f4367ac91627b091e091a28643666467210414fd1e04f"
 
 
 def test_two_seeds_have_one_plan_digest(tmp_path: Path) -> None:
-    """The digest of a plan says what was done to which kind of mesh, not which member was drawn."""
+    """The plan digest covers the faults and the kind of system, not which member was chosen at random."""
     digests = set()
     for seed in (1, 2):
         invoke(tmp_path / str(seed), TWO, seed=seed)
@@ -78,7 +78,7 @@ def test_two_seeds_have_one_plan_digest(tmp_path: Path) -> None:
 
 
 def test_a_what_if_never_enters_history(tmp_path: Path) -> None:
-    """A verdict from changed thresholds is refused."""
+    """A verdict that was computed with changed thresholds is rejected."""
     invoke(tmp_path / "out", TWO)
     results = read_results(tmp_path / "out")
     asked = structs.replace(results.verdict, what_if=True)

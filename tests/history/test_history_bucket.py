@@ -1,4 +1,4 @@
-"""A bucket of a real S3-compatible server: as a remote, as the place of artifacts, and create-only under a crowd."""
+"""Tests against a real S3-compatible bucket: as a remote, as the artifact store, and with concurrent create-only writes."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 @pytest.fixture
 def remote(address: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> str:
-    """A prefix of its own for every test; the environment says the rest, as in a CI job."""
+    """Return a bucket URL with a prefix for this test, and set the ``AWS_*`` variables as a CI job would."""
     for name, value in variables(address).items():
         monkeypatch.setenv(name, value)
     return f"s3://{BUCKET}/{request.node.name.replace('_', '-')}"
 
 
 def test_a_history_arrives_whole(remote: str, tmp_path: Path) -> None:
-    """Pushed from one machine and pulled on another it says the same; a second time moves nothing."""
+    """A history that is pushed and pulled has the same results on the other machine, and a second push transfers nothing."""
     with opened(tmp_path / "here") as here, opened(tmp_path / "there") as there, open_remote_store(remote) as shelf:
         assert pull(there, shelf) == TransferReport(), "nothing is there yet"
         for number in range(3):
@@ -48,7 +48,7 @@ def test_a_history_arrives_whole(remote: str, tmp_path: Path) -> None:
 
 
 def test_artifacts_may_lie_in_a_bucket(remote: str, tmp_path: Path) -> None:
-    """An index whose bundles lie in a bucket takes in, grows and is verified like any other."""
+    """A history whose bundles are in a bucket can import, update and verify invocations like any other."""
     whole = evidence_of()
     with open_history_at(str(tmp_path / "h"), ManualClock(wall_ns=START), artifacts=remote, create=True) as history:
         outs = [written(state, tmp_path / f"out-{number}") for number, state in enumerate((crashed(whole), whole))]
@@ -60,7 +60,7 @@ def test_artifacts_may_lie_in_a_bucket(remote: str, tmp_path: Path) -> None:
 
 
 def test_a_name_is_taken_once(remote: str) -> None:
-    """Of twenty that put one name at once, one is told that it was first, and its bytes stay."""
+    """Of twenty concurrent writes to one name, exactly one succeeds and its content is kept."""
     shelf = BucketStore(remote)
     with ThreadPoolExecutor(20) as crowd:
         added = list(crowd.map(lambda number: shelf.add({"runs/x": b"%d" % number}), range(20)))
@@ -70,7 +70,7 @@ def test_a_name_is_taken_once(remote: str) -> None:
 
 
 def test_the_servers_refusal_is_told(remote: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A name that is not there, a wrong key and a server that is away are told with what to check, and never the key."""
+    """A missing object, a wrong key and an unreachable server each raise a clear error, and the wrong key is not shown."""
     with pytest.raises(HistoryProblem, match="cannot be read"):
         BucketStore(remote).read("runs/none")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "hunter2-hunter2")

@@ -1,4 +1,4 @@
-"""Bundles: the same bytes for the same evidence, and nothing read that this program did not write (trap 28)."""
+"""Tests that evidence bundles are reproducible, and that archives which this program did not write are rejected (trap 28)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Change = Callable[[tarfile.TarInfo], None]
 
 
 def named(tar: bytes) -> tuple[str, bytes]:
-    """A bundle of any tar, under the name that fits it."""
+    """Compress any tar archive and return it with the bundle name that matches its digest."""
     return f"runs/2026/01/{ULID}-{digest(tar)[:16]}.tar.gz", gzip.compress(tar)
 
 
@@ -80,14 +80,14 @@ HOSTILE: dict[str, bytes] = {
 
 @pytest.mark.parametrize("case", HOSTILE)
 def test_what_we_did_not_write_is_refused(case: str) -> None:
-    """A bundle that our packing cannot have made is refused, although its digest fits its name."""
+    """An archive that ``pack_bundle`` cannot have produced is rejected, even if its digest matches its name."""
     name, data = named(HOSTILE[case])
     with pytest.raises(HistoryProblem, match="the bundle runs/2026"):
         unpack_bundle(name, data)
 
 
 def test_evidence_comes_back_as_it_was(tmp_path: Path) -> None:
-    """Packing and unpacking gives the same evidence; spread out, the same results folder."""
+    """Evidence is unchanged after packing and unpacking, and after writing it to a directory and collecting it again."""
     evidence = evidence_of()
     name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
     assert unpack_bundle(name, data) == evidence
@@ -96,7 +96,7 @@ def test_evidence_comes_back_as_it_was(tmp_path: Path) -> None:
 
 
 def test_the_name_does_not_depend_on_who_compressed() -> None:
-    """Another compressor gives other bytes and the same name."""
+    """The name is derived from the uncompressed archive, so a differently compressed copy is still valid."""
     evidence = evidence_of()
     name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
     tar = gzip.decompress(data)
@@ -115,14 +115,14 @@ SPOILT: dict[str, Callable[[bytes], bytes]] = {
 
 @pytest.mark.parametrize("case", SPOILT)
 def test_an_altered_bundle_is_refused(case: str) -> None:
-    """One byte less, more or other, and nothing of it is used."""
+    """A bundle that was truncated, extended or altered is rejected entirely."""
     name, data = pack_bundle(evidence_of(), invocation=ULID, wall_ns=0)
     with pytest.raises(HistoryProblem):
         unpack_bundle(name, SPOILT[case](data))
 
 
 def test_a_bomb_is_refused_before_it_unfolds(monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """Trap 26: a small file that unpacks to more than the limit is refused at the limit."""
+    """Trap 26: a small file that would unpack to more than the limit is rejected when it reaches the limit."""
     monkeypatch.setattr(evidence_archives, "MAX_EVIDENCE_BYTES", 2**20)
     monkeypatch.setattr(evidence_archives, "MAX_FILES", 10)
     tar = tar_of((LOG, bytes(2**22), as_it_is))
@@ -132,7 +132,7 @@ def test_a_bomb_is_refused_before_it_unfolds(monkeypatch: pytest.MonkeyPatch, go
 
 
 def test_a_bundle_under_a_wrong_name_is_refused(tmp_path: Path) -> None:
-    """The name's invocation and month must be those of the log inside."""
+    """A bundle's name must be well formed, and must match the invocation and month of the log inside."""
     evidence = evidence_of()
     name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
     with opened(tmp_path / "history") as history:
@@ -145,7 +145,7 @@ def test_a_bundle_under_a_wrong_name_is_refused(tmp_path: Path) -> None:
 
 
 def test_only_evidence_is_collected(tmp_path: Path) -> None:
-    """Logs, derived documents and whatever else lies in a results folder are left out."""
+    """Member logs, derived reports and other files in a results directory are not part of the evidence."""
     out = written(evidence_of(), tmp_path / "out")
     for name in ("verdict.json", "runs/leader-killed/001/logs/node-1.log", "runs/leader-killed/001/samples/notes"):
         (out / name).parent.mkdir(exist_ok=True)
@@ -160,7 +160,7 @@ EVIDENCE = st.dictionaries(NAMES, st.binary(max_size=600), max_size=4)
 @settings(deadline=None)
 @given(EVIDENCE)
 def test_packing_is_lossless_for_any_content(evidence: dict[str, bytes]) -> None:
-    """Whatever the files hold, they come back, and the same files give the same bytes."""
+    """Any file content survives a round trip, and the same files give the same bytes in any order."""
     name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
     assert unpack_bundle(name, data) == evidence
     assert pack_bundle(dict(reversed(evidence.items())), invocation=ULID, wall_ns=0) == (name, data)
@@ -169,7 +169,7 @@ def test_packing_is_lossless_for_any_content(evidence: dict[str, bytes]) -> None
 @settings(deadline=None, max_examples=examples(300))
 @given(st.binary(max_size=2000), st.integers(0, 5000), st.integers(1, 255), st.booleans())
 def test_any_bytes_are_a_bundle_or_refused(junk: bytes, place: int, flip: int, refit: bool) -> None:
-    """Junk, and a good bundle with one byte changed, never give anything but evidence or a HistoryProblem."""
+    """Random bytes, or a valid bundle with one byte changed, either unpack to evidence or raise ``HistoryProblem``."""
     _, data = pack_bundle({LOG: b"{}\n", JOURNAL: b"x" * 700}, invocation=ULID, wall_ns=0)
     tar = bytearray(gzip.decompress(data))
     tar[place % len(tar)] ^= flip
@@ -187,7 +187,7 @@ def test_any_bytes_are_a_bundle_or_refused(junk: bytes, place: int, flip: int, r
 
 @given(EVIDENCE, st.binary(max_size=50))
 def test_going_on_is_an_order(evidence: dict[str, bytes], more: bytes) -> None:
-    """Every state goes on from itself; a longer log goes on from a shorter one, and not the other way round."""
+    """Evidence continues itself, and a longer log continues a shorter one, but not the other way round."""
     assert is_continuation(evidence, evidence)
     assert is_continuation({}, evidence)
     if LOG in evidence and evidence[LOG].endswith(b"\n"):
@@ -213,7 +213,7 @@ CHANGED: dict[str, tuple[str, bytes, bytes]] = {
 
 @pytest.mark.parametrize("case", CHANGED)
 def test_an_impossible_record_is_refused_or_no_pass(tmp_path: Path, case: str) -> None:
-    """A record that no run of ours wrote is refused or is no pass; it never ends in a crash."""
+    """A record that no real run could have written is rejected or stored as a non-pass, and never causes a crash."""
     name, old, new = CHANGED[case]
     evidence = evidence_of()
     changed = {**evidence, name: re.sub(old, new, evidence[name], count=1)}
@@ -222,14 +222,14 @@ def test_an_impossible_record_is_refused_or_no_pass(tmp_path: Path, case: str) -
         try:
             history.add(written(changed, tmp_path / "out"))
         except ChaosError as error:
-            assert error.message  # noqa: PT017  # a refusal is one of two right ends
+            assert error.message  # noqa: PT017  # a rejection is also a correct outcome
         assert [one.verdict for one in everything(history) if one.verdict == "pass"] == []
 
 
 @settings(deadline=None, max_examples=examples(150))
 @given(st.sampled_from([LOG, JOURNAL]), st.integers(0, 10**6), st.binary(min_size=1, max_size=3), st.integers(0, 40))
 def test_any_change_to_a_record_is_borne(name: str, place: int, junk: bytes, gone: int) -> None:
-    """Bytes replaced anywhere in a log or a journal: values are derived, or it is refused; nothing else happens."""
+    """With bytes replaced anywhere in a log or journal, evaluation either succeeds or raises ``ChaosError``."""
     evidence = evidence_of()
     at = place % len(evidence[name])
     changed = evidence[name][:at] + junk + evidence[name][at + gone :]
@@ -238,7 +238,7 @@ def test_any_change_to_a_record_is_borne(name: str, place: int, junk: bytes, gon
 
 
 def test_a_bundle_of_little_else_than_samples_comes_back_whole() -> None:
-    """It is stored without being compressed a second time."""
+    """A bundle that consists mostly of sample blocks is stored without compressing them again, and unpacks intact."""
     evidence = {LOG: b"{}\n", f"runs/a/001/samples/{'0' * 32}": bytes(2**20)}
     name, data = evidence_archives.pack_bundle(evidence, invocation="0" * 26, wall_ns=0)
     assert (unpack_bundle(name, data), len(data) > 2**20) == (evidence, True)

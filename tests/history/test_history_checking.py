@@ -1,4 +1,4 @@
-"""verify finds what was altered, lost or made up; rebuild makes the index again from bundles and marks."""
+"""Tests that ``verify`` finds altered, lost or forged data, and that ``rebuild`` recreates the index from bundles and marks."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def made(results: Results) -> dict[str, bytes]:
 
 
 def fill(history: History, folder: Path) -> None:
-    """Three invocations, one of them grown, one run invalidated, a document each."""
+    """Add three invocations with one report each. One is updated after a crash, and one has an invalidated run."""
     whole = evidence_of()
     for number, state in enumerate((crashed(whole), whole, variant(whole, 1), variant(whole, 2))):
         history.add(written(state, folder / f"out-{number}"), documents=made)
@@ -44,7 +44,7 @@ def rewrite(history: History, statement: sa.Update | sa.Delete) -> None:
 
 
 def test_a_sound_history_is_found_sound(tmp_path: Path) -> None:
-    """Marks, documents and earlier states are no problems."""
+    """Marks, reports and earlier states of an invocation are not reported as problems."""
     with opened(tmp_path / "h") as history:
         fill(history, tmp_path)
         checked = verify_history(history)
@@ -52,7 +52,7 @@ def test_a_sound_history_is_found_sound(tmp_path: Path) -> None:
 
 
 def test_an_index_that_says_better_is_found_out(tmp_path: Path) -> None:
-    """A verdict, a time or a run that was changed in the database is found by judging again."""
+    """A verdict, time, subject or run that was changed in the database is detected by re-evaluation and fixed by a rebuild."""
     changes = (
         sa.update(t.results).values(verdict="fail"),
         sa.update(t.objectives).values(hi=1),
@@ -69,7 +69,7 @@ def test_an_index_that_says_better_is_found_out(tmp_path: Path) -> None:
 
 
 def test_a_history_of_the_first_release_is_found_sound(tmp_path: Path) -> None:
-    """It was made by that release. What plans tell since then makes no digest of them another one."""
+    """A history that the first release wrote still verifies, because later additions to plans do not change their digests."""
     untar(Path(__file__).with_name("first-release.tar.gz"), tmp_path)
     with opened(tmp_path / "chaos-history") as history:
         checked = verify_history(history)
@@ -81,7 +81,7 @@ def test_a_history_of_the_first_release_is_found_sound(tmp_path: Path) -> None:
 
 
 def test_reworded_sentences_are_no_problem(tmp_path: Path) -> None:
-    """Another version words the same result differently."""
+    """Stored sentences may differ from today's, because another version can word the same result differently."""
     with opened(tmp_path / "h") as history:
         fill(history, tmp_path)
         for table in (t.invocations, t.results, t.objectives):
@@ -104,7 +104,7 @@ def test_a_changed_verdict_is_damage_only_if_the_stored_verdict_file_contradicts
 
 
 def test_a_verdict_that_an_older_version_stored_with_its_file_is_reported_as_changed(tmp_path: Path) -> None:
-    """The index and verdict.json agree with each other, and only today's evaluation differs."""
+    """If the index and verdict.json agree and only today's evaluation differs, the result is changed, not damaged."""
 
     def older_documents(results: Results) -> dict[str, bytes]:
         return {"verdict.json": re.sub(rb'"verdict": "\w+"', b'"verdict": "inconclusive"', encode_verdict(results.verdict))}
@@ -118,7 +118,7 @@ def test_a_verdict_that_an_older_version_stored_with_its_file_is_reported_as_cha
 
 
 def test_lost_and_altered_files_are_found(tmp_path: Path) -> None:
-    """A bundle that is gone, one that was altered, a mark and a document likewise: each is named."""
+    """Verification reports a missing bundle, and an altered bundle, mark and report."""
     with opened(tmp_path / "h") as history:
         fill(history, tmp_path)
         files = {name: tmp_path / "h" / "artifacts" / name for name in history.store.names()}
@@ -135,7 +135,7 @@ def test_lost_and_altered_files_are_found(tmp_path: Path) -> None:
 
 
 def test_the_index_is_made_again(tmp_path: Path) -> None:
-    """From the files alone the index says what it said, marks included; another history's database is not needed."""
+    """After the index is deleted, a rebuild restores the same results and marks from the stored files."""
     with opened(tmp_path / "h") as history:
         fill(history, tmp_path)
         said = everything(history)
@@ -149,7 +149,7 @@ def test_the_index_is_made_again(tmp_path: Path) -> None:
 
 
 def test_rebuild_drops_no_evidence(tmp_path: Path, golden) -> None:
-    """An invocation whose bundle is gone stays in the index as it was, and is told."""
+    """An invocation whose bundle is missing stays in the index unchanged, and the rebuild reports it."""
     with opened(tmp_path / "h") as history:
         fill(history, tmp_path)
         said = everything(history)
@@ -160,18 +160,18 @@ def test_rebuild_drops_no_evidence(tmp_path: Path, golden) -> None:
 
 
 class _Killed(Exception):
-    """Stands for a process that ends here."""
+    """The simulated death of the process."""
 
 
 class _DiesRemoving(FolderStore):
-    """A store whose owner is killed before the first file goes."""
+    """A store that simulates a kill before it removes the first file."""
 
     def remove(self, name: str) -> None:
         raise _Killed(name)
 
 
 def test_a_prune_that_was_killed_is_finished_and_takes_nothing_else(tmp_path: Path) -> None:
-    """Files that a killed prune left are no problem, no rebuild brings them back, and the next prune removes just them."""
+    """Files left by a killed prune pass verification, are not revived by a rebuild, and are removed by the next prune."""
     clock = ManualClock(wall_ns=START + 400 * 86_400 * 10**9)
     rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)
     with opened(tmp_path / "h", clock=clock) as history:
@@ -190,7 +190,7 @@ def test_a_prune_that_was_killed_is_finished_and_takes_nothing_else(tmp_path: Pa
 
 
 class _SweptMeanwhile(FolderStore):
-    """A store that somebody else's prune sweeps between a writer's files and the writer's transaction."""
+    """A store that runs another process's prune between a writer's upload and its transaction."""
 
     def __init__(self, folder: Path, sweep: Callable[[], object]) -> None:
         super().__init__(folder)
@@ -205,7 +205,7 @@ class _SweptMeanwhile(FolderStore):
 
 
 def test_a_prune_takes_nothing_from_a_writer_at_the_same_time(tmp_path: Path) -> None:
-    """What was pruned and is brought again by hand while another prune sweeps has all its files afterwards."""
+    """A pruned invocation that is imported again while another prune runs has all its files afterwards."""
     clock = ManualClock(wall_ns=START + 400 * 86_400 * 10**9)
     rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)
     with opened(tmp_path / "h", clock=clock) as history, opened(tmp_path / "h", clock=clock) as other:
@@ -217,7 +217,7 @@ def test_a_prune_takes_nothing_from_a_writer_at_the_same_time(tmp_path: Path) ->
 
 
 def test_what_was_pruned_stays_away(tmp_path: Path) -> None:
-    """Pruning removes rows and files of old invocations, keeps the last good one, and no pull brings the others back."""
+    """Pruning removes the rows and files of old invocations, keeps the last pass, and a pull does not bring the others back."""
     clock = ManualClock(wall_ns=START + 400 * 86_400 * 10**9)
     share = FolderStore(tmp_path / "share")
     rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)

@@ -1,4 +1,4 @@
-"""The database: migrations make what the tables say, newer schemas are refused, errors say what to do."""
+"""Tests of the history database: migrations, compatibility with other versions, and helpful errors."""
 
 from __future__ import annotations
 
@@ -35,15 +35,15 @@ from meshkit_chaos.slo import Duration
 
 
 def differences(database: Database) -> list[object]:
-    """What the migrated database lacks, or has more, than the tables say."""
+    """Return the differences between the database's schema and the table definitions."""
     with database.reading() as connection:
         return list(compare_metadata(MigrationContext.configure(connection), metadata))
 
 
 @pytest.mark.parametrize("migrated", [True, False])
 def test_migrations_make_what_the_tables_say(tmp_path: Path, *, migrated: bool) -> None:
-    """A database is exactly what the queries are written for, migrated or made at once; ``HEAD`` is the newest migration."""
-    if migrated:  # whoever has begun one with the first migration gets the others
+    """A migrated or newly created database matches the table definitions, and ``SCHEMA_VERSION`` is the newest migration."""
+    if migrated:  # an empty version table forces all migrations to run
         with closing(sqlite3.connect(tmp_path / "index.sqlite")) as connection, connection:
             connection.execute("CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL PRIMARY KEY)")
     database = open_sqlite(tmp_path / "index.sqlite")
@@ -58,7 +58,7 @@ def test_migrations_make_what_the_tables_say(tmp_path: Path, *, migrated: bool) 
 
 
 def failed_and_pruned(history: History, folder: Path) -> None:
-    """Two failures of a renamed scenario, of which one is thrown away."""
+    """Import two failures of a renamed scenario, and prune one of them."""
     for number in range(2):
         history.add(written(variant(evidence_of(RENAMED), number), folder / f"out-{number}"))
     every = decide_retention(
@@ -68,7 +68,7 @@ def failed_and_pruned(history: History, folder: Path) -> None:
 
 
 def test_an_index_without_the_additions_gets_them(tmp_path: Path) -> None:
-    """Whoever wrote it did not know them: what it holds is there as it was, and what they would tell is not known."""
+    """An older index gets the optional tables and keeps its data. The new tables stay empty until a rebuild."""
     with opened(tmp_path / "h") as history:
         failed_and_pruned(history, tmp_path)
         (before,) = everything(history)
@@ -85,7 +85,7 @@ def test_an_index_without_the_additions_gets_them(tmp_path: Path) -> None:
 
 
 def test_an_index_that_cannot_get_the_additions_is_read_and_written(tmp_path: Path) -> None:
-    """As where a user may make no tables, or a backup of an older version is put in the place of the file."""
+    """The history works without the optional tables, as when a user cannot create tables or an old backup is restored."""
     with opened(tmp_path / "h") as history:
         with history.database.writing() as connection:
             for table in OPTIONAL_TABLES:
@@ -98,7 +98,9 @@ def test_an_index_that_cannot_get_the_additions_is_read_and_written(tmp_path: Pa
 
 @pytest.mark.parametrize("version", UNRELEASED_SCHEMAS)
 def test_an_index_of_a_build_that_was_never_released_goes_on(tmp_path: Path, version: str) -> None:
-    """Such builds had the same facts in columns more. They are taken over, and the index is everybody's again."""
+    """Data from the extra columns of unreleased builds is carried over, and the index returns to the released
+    schema version.
+    """
     with opened(tmp_path / "h") as history:
         failed_and_pruned(history, tmp_path)
         before, pruned = everything(history), history.pruned_failures()
@@ -122,7 +124,7 @@ def test_an_index_of_a_build_that_was_never_released_goes_on(tmp_path: Path, ver
 
 
 def test_what_an_older_version_threw_away_leaves_nothing_for_ever(tmp_path: Path) -> None:
-    """It does not know the additions. The next prune of this version clears them."""
+    """An older version leaves rows in the optional tables when it prunes, and the next prune of this version deletes them."""
     with opened(tmp_path / "h") as history:
         history.add(written(evidence_of(RENAMED), tmp_path / "out"))
         with history.database.writing() as connection:
@@ -134,7 +136,7 @@ def test_what_an_older_version_threw_away_leaves_nothing_for_ever(tmp_path: Path
 
 
 def test_a_newer_schema_is_refused(tmp_path: Path, golden) -> None:
-    """A database that a newer version wrote is told as such, and not touched."""
+    """A database that a newer version wrote is rejected with a hint to upgrade."""
     path = tmp_path / "index.sqlite"
     open_sqlite(path).close()
     with closing(sqlite3.connect(path)) as connection, connection:
@@ -147,7 +149,7 @@ def test_a_newer_schema_is_refused(tmp_path: Path, golden) -> None:
 
 @pytest.mark.parametrize("content", [b"no database at all" * 100, b"SQLite format 3\0" + b"x" * 500])
 def test_what_is_no_database_is_told(tmp_path: Path, content: bytes, golden) -> None:
-    """A file that is something else is refused with what can be done."""
+    """A file that is not a valid SQLite database gives an error that says what to do."""
     (tmp_path / "index.sqlite").write_bytes(content)
     with pytest.raises(HistoryProblem) as raised:
         open_sqlite(tmp_path / "index.sqlite")
@@ -155,7 +157,7 @@ def test_what_is_no_database_is_told(tmp_path: Path, content: bytes, golden) -> 
 
 
 def test_the_connection_keeps_what_was_accepted(tmp_path: Path) -> None:
-    """Write-ahead log, full sync and foreign keys are on in every connection."""
+    """Every connection has the write-ahead log, full sync, foreign keys and a busy timeout enabled."""
     with opened(tmp_path) as history, history.database.reading() as connection:
         said = {
             name: connection.exec_driver_sql(f"PRAGMA {name}").scalar()
@@ -165,7 +167,7 @@ def test_the_connection_keeps_what_was_accepted(tmp_path: Path) -> None:
 
 
 def test_readers_do_not_wait_for_a_writer(tmp_path: Path) -> None:
-    """While somebody writes, questions are answered from what was there before."""
+    """During a write transaction, another connection can read the previous state."""
     with opened(tmp_path / "h") as history, opened(tmp_path / "h") as other:
         history.add(written(evidence_of(), tmp_path / "out"))
         with history.database.writing() as connection:
@@ -175,7 +177,7 @@ def test_readers_do_not_wait_for_a_writer(tmp_path: Path) -> None:
 
 
 def test_the_missing_driver_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without psycopg, a PostgreSQL history says which extra to install."""
+    """Without psycopg, opening a PostgreSQL history fails with a hint that names the extra to install."""
     monkeypatch.setitem(sys.modules, "psycopg", None)
     with pytest.raises(HistoryProblem) as told:
         open_postgres("postgresql://localhost/x")
@@ -183,7 +185,7 @@ def test_the_missing_driver_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_server_that_is_not_there_is_told_without_the_password(golden) -> None:
-    """The address is told, the password is not."""
+    """The error for an unreachable server contains its address, with the password masked."""
     with pytest.raises(HistoryProblem) as told:
         open_postgres("postgresql://jo:hunter2@127.0.0.1:1/x?connect_timeout=2")
     assert str(told.value) == golden
@@ -193,13 +195,13 @@ def test_a_server_that_is_not_there_is_told_without_the_password(golden) -> None
 
 @pytest.mark.parametrize("location", ["mysql://x/y", "s3://bucket", "git:.#x"])
 def test_what_is_no_history_is_refused(location: str) -> None:
-    """A location that cannot be an index is a usage error."""
+    """A location that cannot hold an index is a usage error."""
     with pytest.raises(UsageError):
         open_history_at(location, SystemClock())
 
 
 def test_reading_begins_no_history(tmp_path: Path, golden) -> None:
-    """Where there is none, whoever reads is told so, and no empty one comes to be that a gate could ask."""
+    """Reading a missing history is an error, and creates no empty history that the gate could then query."""
     for location in (str(tmp_path / "none"), f"sqlite:///{tmp_path / 'none.sqlite'}"):
         with pytest.raises(HistoryProblem) as raised:
             open_history_at(location, SystemClock())
@@ -208,7 +210,7 @@ def test_reading_begins_no_history(tmp_path: Path, golden) -> None:
 
 
 def test_help_does_not_pay_for_the_database() -> None:
-    """``--help`` of the program imports no SQLAlchemy, and opening a history of the newest schema no alembic."""
+    """``--help`` does not import SQLAlchemy, so that it starts quickly."""
     code = "import sys; from meshkit_chaos.cli.app import run; run(['--help']); sys.exit('sqlalchemy' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, check=False, timeout=300).returncode == 0
 
@@ -227,7 +229,7 @@ def test_alembic_is_for_migrations_only(tmp_path: Path) -> None:
 
 
 def note(path: Path, channel: str) -> None:
-    """One row in a database of its own."""
+    """Open the database at ``path`` and insert one row that identifies it."""
     with closing(open_sqlite(path)) as database, database.writing() as connection:
         connection.execute(rates.insert().values(bucket=channel, tokens="", at=0, closed_until=0))
 
@@ -238,7 +240,7 @@ def noted(database: Database) -> list[str]:
 
 
 def test_a_file_in_the_place_of_another_is_seen(tmp_path: Path) -> None:
-    """Whoever restores a backup while pages are served is shown what is in it, and not the file that was there before."""
+    """If a backup replaces the index file while it is open, readers see the backup's content."""
     note(tmp_path / "index.sqlite", "before")
     note(tmp_path / "backup.sqlite", "after")
     with closing(open_sqlite(tmp_path / "index.sqlite")) as database:
@@ -250,7 +252,7 @@ def test_a_file_in_the_place_of_another_is_seen(tmp_path: Path) -> None:
 
 
 def test_a_file_that_is_gone_is_told_and_no_other_is_made(tmp_path: Path, golden) -> None:
-    """An empty history in its place would look like one in which nothing ever failed."""
+    """A vanished index is an error, because an empty replacement would look as if nothing had ever failed."""
     path = tmp_path / "index.sqlite"
     note(path, "before")
     with closing(open_sqlite(path)) as database:

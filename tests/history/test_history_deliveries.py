@@ -1,4 +1,4 @@
-"""Records of deliveries: they travel, join in any order, and what was delivered anywhere is never waiting again."""
+"""Tests that delivery records are transferred, merge in any order, and never go back from delivered to pending."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def put(history: History, *deliveries: DeliveryRecord) -> None:
 
 
 def test_a_record_is_read_back_as_it_was() -> None:
-    """Name and bytes say the same, and the same state gives the same file."""
+    """A record is decoded unchanged, and the same state always gives the same name and bytes."""
     name, data = encode_delivery(DELIVERED)
     assert is_delivery(name)
     assert name.startswith("deliveries/2026/01/")
@@ -52,7 +52,7 @@ def test_a_record_is_read_back_as_it_was() -> None:
 
 
 def test_a_storm_of_thousands_of_scenarios_travels(tmp_path: Path) -> None:
-    """What tells of five thousand causes is a large record, and the next job knows of it all the same."""
+    """A record about five thousand causes is large, but still reaches the next job."""
     causes = [f"v1:scenario-{number:05d}: " + 200 * "x" for number in range(5000)]
     storm = structs.replace(DELIVERED, action=encode(causes).decode())
     with opened(tmp_path / "a") as first, opened(tmp_path / "b") as second:
@@ -64,7 +64,7 @@ def test_a_storm_of_thousands_of_scenarios_travels(tmp_path: Path) -> None:
 
 
 def test_a_record_that_is_too_large_is_called_so() -> None:
-    """Nobody is sent looking for an alteration that is none."""
+    """The error names the size limit, so that nobody searches for tampering that did not happen."""
     name, data = encode_delivery(structs.replace(DELIVERED, action=" " * 2**26))
     with pytest.raises(HistoryProblem, match="larger than"):
         read_delivery(name, data)
@@ -72,7 +72,7 @@ def test_a_record_that_is_too_large_is_called_so() -> None:
 
 @pytest.mark.parametrize("hurt", ["digest", "name", "unknown", "large"])
 def test_what_was_altered_is_refused(hurt: str) -> None:
-    """A record whose bytes or name do not fit, or that no row can hold, is not taken in."""
+    """A record whose content does not match its name, or whose values do not fit a row, is rejected."""
     name, data = encode_delivery(DELIVERED)
     match hurt:
         case "digest":
@@ -90,13 +90,13 @@ def test_what_was_altered_is_refused(hurt: str) -> None:
 
 @given(st.permutations([WAITING, SENDING, DELIVERED, FAILED]))
 def test_delivered_anywhere_is_delivered(states: list[DeliveryRecord]) -> None:
-    """In whatever order states come, also those of two jobs that knew nothing of each other, delivered holds."""
+    """The delivered state wins whatever the order of states, even if they come from two independent jobs."""
     assert latest_by_key(states)["v1:a"] == DELIVERED
     assert latest_by_key([one for one in states if one != DELIVERED])["v1:a"] == FAILED
 
 
 def test_files_join_in_any_order(tmp_path: Path) -> None:
-    """The index says the same, in whatever order records came to it."""
+    """The index ends up with the delivered state, whatever order the records were added in."""
     for number, states in enumerate(itertools.permutations([WAITING, SENDING, DELIVERED, FAILED])):
         with opened(tmp_path / str(number % 3)) as history:
             for one in states:
@@ -106,7 +106,7 @@ def test_files_join_in_any_order(tmp_path: Path) -> None:
 
 
 def test_what_was_told_travels(tmp_path: Path) -> None:
-    """Pushed and pulled, what waits waits there too, and what was delivered is delivered; a second time moves nothing."""
+    """Pending and delivered messages keep their state after a push and pull, and a repeat transfers nothing."""
     shelf = FolderStore(tmp_path / "shelf")
     with opened(tmp_path / "a") as first, opened(tmp_path / "b") as second:
         put(first, WAITING, structs.replace(DELIVERED, key="v1:b"))
@@ -122,10 +122,10 @@ def test_what_was_told_travels(tmp_path: Path) -> None:
 
 
 def test_a_pull_that_was_cut_short_sends_nothing_again(tmp_path: Path) -> None:
-    """All records are taken in at once: an earlier state is never there alone."""
+    """Records are imported all at once, so an outdated pending state never appears alone and causes a resend."""
 
     class Breaking(FolderStore):
-        """Breaks at the third file."""
+        """A store that fails on the third read."""
 
         count = 0
 
@@ -146,7 +146,7 @@ def test_a_pull_that_was_cut_short_sends_nothing_again(tmp_path: Path) -> None:
 
 
 def test_an_altered_record_is_refused_by_name(tmp_path: Path) -> None:
-    """One that cannot be believed is told, and the rest is taken in."""
+    """A pull rejects an altered record by name, and imports the other records."""
     shelf = FolderStore(tmp_path / "shelf")
     name, data = encode_delivery(DELIVERED)
     shelf.add({name: data.replace(b"sent", b"SENT"), **dict([encode_delivery(structs.replace(WAITING, key="v1:b"))])})
@@ -158,7 +158,7 @@ def test_an_altered_record_is_refused_by_name(tmp_path: Path) -> None:
 
 
 def test_an_index_that_is_made_again_remembers(tmp_path: Path) -> None:
-    """With the index gone, results and what was told of them come back from the shelf; `verify` says so before."""
+    """After the index is lost, ``verify`` reports the missing deliveries and a rebuild restores them from the store."""
     with opened(tmp_path / "a") as history:
         history.add(written(evidence_of(), tmp_path / "out"))
         put(history, WAITING, DELIVERED)
@@ -174,7 +174,7 @@ def test_an_index_that_is_made_again_remembers(tmp_path: Path) -> None:
 
 
 def test_writing_records_is_idempotent(tmp_path: Path) -> None:
-    """The same state is one file, however often it is written."""
+    """The same state is stored as one file, however often it is written."""
     with opened(tmp_path / "a") as history:
         put(history, DELIVERED)
         names = history.write_deliveries()
@@ -183,7 +183,10 @@ def test_writing_records_is_idempotent(tmp_path: Path) -> None:
 
 
 def test_old_threads_are_forgotten(tmp_path: Path) -> None:
-    """A thread that was silent for as long as failures are kept goes, and so do earlier states; what waits stays."""
+    """A thread that has been idle for longer than failures are kept is removed, as are earlier states.
+
+    Pending messages stay.
+    """
     clock = ManualClock(wall_ns=START + 400 * 24 * 3600 * 10**9)
     rules = RetentionRules(keep=Duration.parse("90d"), keep_failing=Duration.parse("365d"), keep_last=1)
     with opened(tmp_path / "a", clock=clock) as history:

@@ -1,4 +1,4 @@
-"""Binaries in history: what a run found out about them is kept with it, and compared with what was built later."""
+"""Tests that facts about a run's binaries are stored in the history and compared with later builds."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MESH = BinaryFacts(
 
 
 def deployed_with(facts: BinaryFacts) -> Evidence:
-    """A run whose members were all deployed from one binary of the environment."""
+    """Return the evidence of a run whose members were all deployed from one binary with these facts."""
     evidence = evidence_of()
     lines = [json.loads(line) for line in evidence[JOURNAL].splitlines()]
     done = [line["event"] for line in lines if line["event"]["kind"] == "deploy.done"]
@@ -49,7 +49,7 @@ def built(folder: Path, facts: BinaryFacts) -> Path:
 
 
 def test_what_was_found_out_about_a_binary_is_kept_once_with_its_run(kept: Path) -> None:
-    """Size, class, libraries and digest come back as they were recorded, however many members ran the binary."""
+    """Size, class, libraries and digest are read back as recorded, once, however many members ran the binary."""
     with opened(kept) as history:
         assert [one.executables for past in everything(history) for one in past.runs] == [(MESH,)]
 
@@ -57,7 +57,7 @@ def test_what_was_found_out_about_a_binary_is_kept_once_with_its_run(kept: Path)
 def test_a_build_is_compared_with_the_last_release(
     kept: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """The binaries of a subject come from history; growth and new libraries against them are told, and can be too much."""
+    """``native compare`` reports growth and new libraries against a build in the history, and fails above ``--max-growth``."""
     now = built(tmp_path, structs.replace(MESH, digest="b" * 64, size=1500, linked=("libc.so.6", "libssl.so.3")))
     command = ["native", "compare", "version=1", str(now), "--history", str(kept)]
     assert run(command) == 0
@@ -70,6 +70,6 @@ def test_a_build_is_compared_with_the_last_release(
 def test_a_subject_without_binaries_is_no_comparison(
     kept: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """A subject that history does not know is an error that says so, never "nothing got worse"."""
+    """A build that the history does not contain is an error, and is never reported as "nothing got worse"."""
     assert run(["native", "compare", "version=0.9", str(built(tmp_path, MESH)), "--history", str(kept)]) == 4
     assert capsys.readouterr().err == golden

@@ -1,4 +1,4 @@
-"""Taking results in: twice is once, order does not matter, what grew replaces what it was, what contradicts is refused."""
+"""Tests that importing results is idempotent and order-independent, accepts updates, and rejects contradictions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from meshkit_chaos.history.result_conversion import to_history_values
 
 
 def test_what_was_taken_in_is_what_the_results_say(tmp_path: Path) -> None:
-    """Every value that is derived from results comes back from the tables as it was."""
+    """Every value that is derived from the results is read back from the tables unchanged."""
     out = written(evidence_of(TWO), tmp_path / "out")
     invocation, scenarios = to_history_values(read_results(out))
     with opened(tmp_path / "history") as history:
@@ -27,7 +27,7 @@ def test_what_was_taken_in_is_what_the_results_say(tmp_path: Path) -> None:
 
 
 def test_twice_is_once(tmp_path: Path) -> None:
-    """A second import changes nothing, in the index or on the shelf."""
+    """A second import changes nothing in the index or the artifact store."""
     out = written(evidence_of(), tmp_path / "out")
     with opened(tmp_path / "history") as history:
         history.add(out)
@@ -37,7 +37,7 @@ def test_twice_is_once(tmp_path: Path) -> None:
 
 
 def test_order_does_not_matter(tmp_path: Path) -> None:
-    """However invocations and the states of one of them arrive, the index says the same in the end."""
+    """The index ends up the same, whatever order invocations and their states arrive in."""
     whole = evidence_of()
     states = [crashed(whole), whole, variant(whole, 5), variant(whole, 9)]
     outs = [written(state, tmp_path / f"out-{number}") for number, state in enumerate(states)]
@@ -52,7 +52,7 @@ def test_order_does_not_matter(tmp_path: Path) -> None:
 
 
 def test_a_run_that_grew_replaces_what_it_was(tmp_path: Path) -> None:
-    """A crashed run is no pass; once it is whole, what it says then counts; an older copy that comes late is no step back."""
+    """A crashed run is not a pass. Its completed state replaces it, and a late copy of the older state changes nothing."""
     whole = evidence_of()
     before, after = written(crashed(whole), tmp_path / "before"), written(whole, tmp_path / "after")
     with opened(tmp_path / "history") as history:
@@ -66,7 +66,7 @@ def test_a_run_that_grew_replaces_what_it_was(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("altered", [JOURNAL, LOG, "samples"])
 def test_what_contradicts_is_refused(tmp_path: Path, altered: str) -> None:
-    """Evidence of a known invocation that does not continue what is known is refused by name, and leaves nothing behind."""
+    """Evidence that does not continue the stored invocation is rejected with the file's name, and nothing is stored."""
     whole = evidence_of()
     name = next(name for name in whole if altered in name)
     changed: Evidence = {**whole, name: whole[name].replace(b"1", b"2", 1) if name.endswith("jsonl") else b"other"}
@@ -79,7 +79,7 @@ def test_what_contradicts_is_refused(tmp_path: Path, altered: str) -> None:
 
 
 def test_a_run_belongs_to_one_invocation(tmp_path: Path) -> None:
-    """A folder put together from another invocation's runs is refused."""
+    """A directory that contains runs of another invocation is rejected."""
     whole = evidence_of()
     told = whole[LOG].partition(b'"invocation":"')[2][:26]
     mixed = {**whole, LOG: whole[LOG].replace(told, b"01KDVDNA00AAAAAAAAAAAAAAAA")}
@@ -91,7 +91,7 @@ def test_a_run_belongs_to_one_invocation(tmp_path: Path) -> None:
 
 
 def test_an_announced_run_without_a_record_is_kept_as_missing(tmp_path: Path) -> None:
-    """What was announced and left nothing is in history, and no pass."""
+    """An announced run that left no record is stored as inconclusive."""
     out = written(evidence_of(TWO), tmp_path / "out")
     shutil.rmtree(out / "runs" / "leader-killed")
     with opened(tmp_path / "history") as history:
@@ -101,7 +101,7 @@ def test_an_announced_run_without_a_record_is_kept_as_missing(tmp_path: Path) ->
 
 
 def test_a_folder_without_an_invocation_is_refused(tmp_path: Path) -> None:
-    """Trap 21: results that are missing or empty are an error, never an empty history."""
+    """Trap 21: a missing or empty results directory is an error, and is never imported as an empty result."""
     with opened(tmp_path / "history") as history:
         for name in ("none", "empty"):
             (tmp_path / "empty").mkdir(exist_ok=True)
@@ -111,7 +111,7 @@ def test_a_folder_without_an_invocation_is_refused(tmp_path: Path) -> None:
 
 
 def test_links_in_results_are_not_followed(tmp_path: Path) -> None:
-    """Trap 28: a journal that is a link to elsewhere is not taken in; its run is missing."""
+    """Trap 28: a journal that is a symlink is not imported, so its run counts as missing."""
     out = written(evidence_of(), tmp_path / "out")
     journal = out / JOURNAL
     journal.rename(tmp_path / "elsewhere")
@@ -123,7 +123,7 @@ def test_links_in_results_are_not_followed(tmp_path: Path) -> None:
 
 
 def test_a_record_that_a_secret_leaked_into_is_not_copied(tmp_path: Path) -> None:
-    """Trap 19: evidence that holds a secret is refused, and no file of it comes to lie on the shelf."""
+    """Trap 19: evidence that contains a secret is rejected, and none of its files reach the artifact store."""
     whole = evidence_of()
     lines = whole[JOURNAL].splitlines(keepends=True)
     leaked = b'{"seq":%d,"t":9,"event":{"kind":"secret.leaked","secret":"TOKEN","file":"samples/x"}}\n' % len(lines)
@@ -134,7 +134,7 @@ def test_a_record_that_a_secret_leaked_into_is_not_copied(tmp_path: Path) -> Non
 
 
 def test_marks_leave_the_baselines_and_come_back(tmp_path: Path, golden) -> None:
-    """A run that people invalidated is left out unless asked for, says why, and counts again when that is undone."""
+    """An invalidated run is returned only on request, with its reason, and counts again once the mark is undone."""
     with opened(tmp_path / "history") as history:
         history.add(written(evidence_of(), tmp_path / "out"))
         run = everything(history)[0].runs[0].run
@@ -142,13 +142,13 @@ def test_marks_leave_the_baselines_and_come_back(tmp_path: Path, golden) -> None
         assert history.results(ResultQuery()) == ()
         assert everything(history)[0].runs[0].invalidated == golden
         assert not everything(history)[0].counts
-        history.clock.advance_to(10**9)  # type: ignore[attr-defined]  # the builder's clock is a manual one
+        history.clock.advance_to(10**9)  # type: ignore[attr-defined]  # the test history has a ManualClock
         history.mark(run, counts=True, reason="the disk was another lab's", by="jo")
         assert len(history.results(ResultQuery())) == 1
 
 
 def test_a_mark_survives_that_its_run_grows(tmp_path: Path) -> None:
-    """What people said of a run holds for its later states."""
+    """A run stays invalidated when a later state of it is imported."""
     whole = evidence_of()
     with opened(tmp_path / "history") as history:
         history.add(written(crashed(whole), tmp_path / "before"))

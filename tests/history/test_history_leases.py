@@ -1,4 +1,4 @@
-"""Leases: one holder, a bounded time, a fencing token that only grows; and two processes never hold one at once."""
+"""Tests of leases: a single holder, a limited duration, and a fencing token that only increases."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MINUTE = Duration.parse("1m")
 
 
 def test_only_one_holds_it(tmp_path: Path) -> None:
-    """The second one is refused until the first gives it back; then it gets a higher token."""
+    """A second contender is rejected until the holder releases the lease, and then gets a higher token."""
     with opened(tmp_path) as history:
         leases = Leases(history.database)
         first = leases.take("lab", holder="a", lasting=MINUTE)
@@ -39,7 +39,7 @@ def test_only_one_holds_it(tmp_path: Path) -> None:
 
 
 def test_a_lease_that_ended_is_lost(tmp_path: Path) -> None:
-    """Once its time is over, somebody else may take it; the first one can neither renew nor release it."""
+    """Once a lease has expired, someone else can take it, and the former holder can neither renew nor release it."""
     with opened(tmp_path) as history:
         leases = Leases(history.database)
         leases.take("lab", holder="a", lasting=MINUTE)
@@ -53,8 +53,8 @@ def test_a_lease_that_ended_is_lost(tmp_path: Path) -> None:
 
 
 def test_the_databases_clock_is_the_clock(tmp_path: Path) -> None:
-    """What counts is the time that the database says: wall-clock nanoseconds of this machine, for SQLite."""
-    from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # the one test that compares with a real clock
+    """Leases use the database's time, which for SQLite is this machine's wall clock in nanoseconds."""
+    from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # only this test needs a real clock
 
     with opened(tmp_path) as history, history.database.reading() as connection:
         before = SystemClock().wall_ns()
@@ -63,7 +63,7 @@ def test_the_databases_clock_is_the_clock(tmp_path: Path) -> None:
 
 
 class LeaseLife(RuleBasedStateMachine):
-    """Holders come, go, and run out of time, in any order; tokens and holders follow a plain model."""
+    """A state machine that takes, renews, releases and expires a lease, and compares it with a simple model."""
 
     folder: Path
 
@@ -113,13 +113,13 @@ class LeaseLife(RuleBasedStateMachine):
 
 
 def test_leases_live_as_a_plain_model_says(tmp_path: Path) -> None:
-    """For any course of taking, renewing, releasing and running out: one holder at most, tokens only grow."""
+    """For any sequence of taking, renewing, releasing and expiring, there is at most one holder and tokens only increase."""
     LeaseLife.folder = tmp_path
     run_state_machine_as_test(LeaseLife, settings=settings(max_examples=examples(20), stateful_step_count=15, deadline=None))
 
 
 def test_waiting_for_a_lease(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """Who waits gets it once it is free; whose wait is over is told who holds it."""
+    """A waiter gets the lease once it is free, and a wait that times out reports who holds it."""
     with opened(tmp_path) as history:
         leases = Leases(history.database)
         leases.take("lab", holder="a", lasting=MINUTE)

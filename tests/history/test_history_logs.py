@@ -1,4 +1,4 @@
-"""Logs in history: bounded, apart from the evidence, and nothing of them that a run did not collect."""
+"""Tests that member logs in the history are size-limited, separate from the evidence, and only those that a run collected."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ TWO_LOGS = {"node-1/node-1.log": b"2026-01-01T00:00:01Z up\n", "node-2/data/serv
 
 
 def held(history: History) -> LogArchive | None:
-    """The logs of its only invocation."""
+    """Return the logs of the history's only invocation, or None."""
     (invocation,) = history.bundles()
     found = fetch_log_archive(history.database, history.store, invocation)
     return unpack_logs(*found) if found is not None else None
@@ -55,7 +55,7 @@ def collected(out: Path) -> LogArchive:
 
 
 def test_logs_lie_beside_their_bundle_and_come_back(tmp_path: Path) -> None:
-    """What members said comes back as it was; the bundle is the same as without the files."""
+    """Member logs are read back unchanged, and the bundle is the same as without the log files."""
     with opened(tmp_path / "history") as history:
         added = history.add(logged(tmp_path / "out", TWO_LOGS))
         found = held(history)
@@ -70,7 +70,7 @@ def test_logs_lie_beside_their_bundle_and_come_back(tmp_path: Path) -> None:
 
 
 def test_a_run_without_logs_has_none(tmp_path: Path) -> None:
-    """Nothing is written beside the bundle of a run that collected none, and that is no problem."""
+    """A run that collected no logs gets no log archive, and verification accepts that."""
     with opened(tmp_path / "history") as history:
         history.add(written(evidence_of(), tmp_path / "out"))
         assert held(history) is None
@@ -79,13 +79,13 @@ def test_a_run_without_logs_has_none(tmp_path: Path) -> None:
 
 
 def test_the_same_logs_are_the_same_bytes(tmp_path: Path) -> None:
-    """Two machines that take in the same results write the same file."""
+    """Two machines that import the same results write identical log archives."""
     one, two = (pack_logs(BUNDLE, collected(logged(tmp_path / name, TWO_LOGS))) for name in ("a", "b"))
     assert one == two
 
 
 def test_of_long_logs_the_end_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of each file the last bytes from the start of a line on, and how much there was is told."""
+    """A long log is cut to its last whole lines, and its original size is recorded."""
     monkeypatch.setattr(kept_logs, "MAX_BYTES_PER_FILE", 100)
     monkeypatch.setattr(kept_logs, "MAX_BYTES_PER_RUN", 120)
     lines = b"".join(b"line %04d\n" % number for number in range(1000))
@@ -95,7 +95,7 @@ def test_of_long_logs_the_end_is_kept(tmp_path: Path, monkeypatch: pytest.Monkey
 
 
 def test_a_line_of_the_journal_that_is_no_text_tells_of_no_log(tmp_path: Path) -> None:
-    """The reader of the record tells of the damage; the logs of which the others tell are kept."""
+    """A damaged journal line is left for the record reader to report, and the logs of the other lines are kept."""
     out = logged(tmp_path, TWO_LOGS)
     evidence = {**collect_evidence(out)}
     evidence[JOURNAL] = evidence[JOURNAL].replace(b'"member":"node-2"', b'"member":"node-\xe6"')
@@ -103,14 +103,14 @@ def test_a_line_of_the_journal_that_is_no_text_tells_of_no_log(tmp_path: Path) -
 
 
 def test_a_run_that_leaked_a_secret_keeps_no_logs(tmp_path: Path) -> None:
-    """Where a secret was found in the record, nothing that members said is copied, and why is told."""
+    """If a secret leaked into a run's results, none of its logs are copied, and the reason is recorded."""
     found = collected(logged(tmp_path, TWO_LOGS, leaked="logs/node-1/node-1.log"))
     assert not found.data
     assert {one.why for one in found.files} == {"a secret leaked into the results of this run"}
 
 
 def test_only_what_the_journal_tells_of_is_taken(tmp_path: Path) -> None:
-    """A file that no run collected, another one in its place, a link, a pipe, a folder, and names upwards are left out."""
+    """Unlisted, changed and missing files, symlinks, directories and paths outside the run are left out."""
     names = ["a/linked.log", "a/changed.log", "a/folder", "a/gone.log", "linked/a.log", "../../../x", "a/good.log"]
     out = written(with_logs(dict.fromkeys(names, b"told\n")), tmp_path / "out")
     folder = out / RUN / "logs"
@@ -141,14 +141,14 @@ BYTES = {
 
 @pytest.mark.parametrize("case", BYTES)
 def test_any_bytes_are_kept(tmp_path: Path, case: str) -> None:
-    """History does not read what members said: it keeps it."""
+    """Logs are stored as opaque bytes, so any content survives a round trip."""
     logs = collected(logged(tmp_path, {"a/a.log": BYTES[case]}))
     assert unpack_logs(*pack_logs(BUNDLE, logs)) == logs
     assert logs.data[f"{RUN}/logs/a/a.log"] == BYTES[case]
 
 
 def test_a_hundred_megabytes_are_not_read(tmp_path: Path) -> None:
-    """Only the end of a large file is."""
+    """Of a 100 MB log, only the end is kept, up to the per-file limit."""
     out = logged(tmp_path, {"a/a.log": b"x\n" * (50 * 2**20)})
     found = collected(out)
     assert found.files[0].bytes == 100 * 2**20
@@ -157,7 +157,7 @@ def test_a_hundred_megabytes_are_not_read(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("case", HOSTILE)
 def test_logs_that_we_did_not_write_are_refused(case: str) -> None:
-    """Links, paths, bombs and whatever else ``pack_logs`` does not write."""
+    """Archives with links, unsafe paths or anything else that ``pack_logs`` does not write are rejected."""
     with pytest.raises(HistoryProblem):
         unpack_logs(log_archive_name(BUNDLE), gzip.compress(HOSTILE[case]))
 
@@ -175,7 +175,7 @@ def test_logs_that_we_did_not_write_are_refused(case: str) -> None:
     ],
 )
 def test_logs_that_do_not_hold_what_they_say_are_refused(about: bytes) -> None:
-    """Every file is told of, with its size."""
+    """The manifest must be valid and must list every file with its size."""
     tar = tar_of(("about.json", about, lambda _: None), (f"{RUN}/logs/a/a.log", b"x", lambda _: None))
     with pytest.raises(HistoryProblem):
         unpack_logs(log_archive_name(BUNDLE), gzip.compress(tar))
@@ -184,7 +184,7 @@ def test_logs_that_do_not_hold_what_they_say_are_refused(about: bytes) -> None:
 @settings(deadline=None, max_examples=examples(200))
 @given(st.binary(max_size=2000), st.integers(0, 5000), st.integers(1, 255))
 def test_any_bytes_are_logs_or_refused(junk: bytes, place: int, flip: int) -> None:
-    """Junk, and good logs with one byte changed, never give anything but logs or a HistoryProblem."""
+    """Random bytes, or a valid archive with one byte changed, either unpack consistently or raise ``HistoryProblem``."""
     one = LogFileInfo(name=f"{RUN}/logs/a/a.log", member="a", bytes=3, kept=3, truncated=False)
     name, data = pack_logs(BUNDLE, LogArchive(files=(one,), data={one.name: b"abc"}))
     tar = bytearray(gzip.decompress(data))
@@ -196,7 +196,7 @@ def test_any_bytes_are_logs_or_refused(junk: bytes, place: int, flip: int) -> No
 
 
 def test_names_of_logs_and_bundles_are_apart(golden) -> None:
-    """From each the other follows, and nothing else is the name of logs."""
+    """A log archive's name and its bundle's name determine each other, and no other name is accepted for logs."""
     told = bundle_of_logs(log_archive_name(BUNDLE))
     assert told is not None
     assert told.name == BUNDLE
@@ -208,7 +208,7 @@ def test_names_of_logs_and_bundles_are_apart(golden) -> None:
 
 
 def test_logs_travel_with_their_bundle_and_altered_ones_are_refused(tmp_path: Path) -> None:
-    """They are pushed and pulled once; an altered file is refused by name while its evidence is taken in."""
+    """Logs are pushed and pulled once. An altered archive is rejected by name, while its evidence is still imported."""
     remote = FolderStore(tmp_path / "remote")
     with opened(tmp_path / "a") as ours:
         ours.add(logged(tmp_path / "out", TWO_LOGS))
@@ -226,7 +226,7 @@ def test_logs_travel_with_their_bundle_and_altered_ones_are_refused(tmp_path: Pa
 
 
 def test_logs_go_before_the_evidence_and_stay_away(tmp_path: Path) -> None:
-    """Old logs are thrown away while the results stay, and a pull does not bring them back."""
+    """Old logs are removed while their results stay, and a pull does not bring them back."""
     remote = FolderStore(tmp_path / "remote")
     late = ManualClock(wall_ns=START + 31 * DAY)
     with opened(tmp_path / "history", clock=late) as history:
@@ -244,7 +244,7 @@ def test_logs_go_before_the_evidence_and_stay_away(tmp_path: Path) -> None:
 
 
 def test_logs_of_what_was_thrown_away_go_with_it(tmp_path: Path) -> None:
-    """A prune leaves no logs of an invocation that it forgets, nor of an earlier state of one that it keeps."""
+    """A prune removes the logs of pruned invocations, and those of earlier states of the invocations that it keeps."""
     rules = RetentionRules(keep=Duration(DAY), keep_failing=Duration(DAY), keep_last=0)
     with opened(tmp_path / "history", clock=ManualClock(wall_ns=START + 9 * DAY)) as history:
         whole = with_logs(TWO_LOGS, variant(evidence_of(), 8 * 86_400))
@@ -263,7 +263,7 @@ def test_logs_of_what_was_thrown_away_go_with_it(tmp_path: Path) -> None:
 
 
 def test_logs_that_went_with_their_evidence_are_not_counted_again(tmp_path: Path) -> None:
-    """One prune may forget an invocation and mean to forget its logs: whoever comes second finds nothing to do."""
+    """If a prune has already removed an invocation with its logs, removing its expired logs finds nothing to do."""
     rules = RetentionRules(keep=Duration(DAY), keep_failing=Duration(DAY), keep_last=0)
     with opened(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY)) as history:
         history.add(logged(tmp_path / "old", TWO_LOGS))
@@ -275,7 +275,7 @@ def test_logs_that_went_with_their_evidence_are_not_counted_again(tmp_path: Path
 
 
 def test_altered_logs_keep_nobody_from_the_evidence(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """An export of a history leaves them out and says so; every invocation is there."""
+    """An export warns about altered logs and leaves them out, but still writes the invocation's evidence."""
     place = tmp_path / "history"
     with opened(place) as history:
         history.add(logged(tmp_path / "out", TWO_LOGS))
@@ -290,7 +290,7 @@ def test_altered_logs_keep_nobody_from_the_evidence(tmp_path: Path, caplog: pyte
 
 
 def test_taken_in_again_its_logs_are_there_again(tmp_path: Path) -> None:
-    """Who still has the results folder can bring back what was thrown away, or what an earlier version left out."""
+    """Importing a results directory again restores logs that were removed, or that an earlier version left out."""
     out = logged(tmp_path / "out", TWO_LOGS)
     with opened(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY + SECOND)) as history:
         history.add(out)

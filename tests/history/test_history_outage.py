@@ -1,4 +1,4 @@
-"""A database or a bucket that is away is waited for, as long as people say; one that refuses is not."""
+"""Tests that an unavailable database or bucket is retried for the configured time, and that a rejection is not retried."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NEVER_WAITS = Retry(wait_s=60, warn=pytest.fail)
 
 
 def test_it_gives_up_when_the_time_is_over(golden) -> None:
-    """Also where one retry is inside another. Each pause is told."""
+    """Retrying stops after the configured time, even if retries are nested, and a pause causes a warning."""
     clock, said = ManualClock(), list[str]()
     began = clock.monotonic_ns()
 
@@ -52,14 +52,14 @@ def test_it_gives_up_when_the_time_is_over(golden) -> None:
 def test_commands_wait_as_the_variable_says(
     wait: str, code: int, told: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without it they end at once, and name it."""
+    """Commands retry for the time in the environment variable. Without it, they fail at once and name the variable."""
     monkeypatch.setenv(WAIT_VARIABLE, wait)
     ended = command("history", "list", "--history", f"postgresql:///chaos?host={tmp_path}")
     assert (ended.code, told in ended.err) == (code, True), ended
 
 
 def test_a_bucket_gets_a_file_once_unless_it_went_and_a_refusal_is_final(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Making sure of a file asks for it, and uploads it again only where a prune has swept it."""
+    """Adding a file again only checks that it exists, and uploads it if a prune removed it. A rejection is not retried."""
     statuses, methods = [200, 200, 404, 200, 403], list[str]()
 
     async def bucket(request: Request) -> HttpResponse:
@@ -80,7 +80,7 @@ def test_a_bucket_gets_a_file_once_unless_it_went_and_a_refusal_is_final(monkeyp
 def test_the_gate_waits_for_a_bucket_that_is_away(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: int, code: int
 ) -> None:
-    """One that may not be listed is a note."""
+    """An unavailable bucket closes the gate, but a bucket that may not be listed only causes a note."""
 
     async def bucket(_: Request) -> HttpResponse:
         return HttpResponse(status=status)
@@ -97,7 +97,7 @@ def test_the_gate_waits_for_a_bucket_that_is_away(
 
 @pytest.mark.slow
 def test_a_lease_is_given_back_to_a_server_that_crashed_meanwhile() -> None:
-    """Else its cluster would count as broken the next night."""
+    """The release is retried until the server is back, because the cluster would otherwise count as broken the next night."""
     with server() as url, contextlib.ExitStack() as stack:
         database = open_postgres(url, retry=Retry(wait_s=300, sleep=lambda _: stack.enter_context(started_again(url))))
         stack.callback(database.close)
@@ -109,7 +109,7 @@ def test_a_lease_is_given_back_to_a_server_that_crashed_meanwhile() -> None:
 
 @pytest.mark.slow
 def test_a_free_connection_is_waited_for_and_a_wrong_name_is_not() -> None:
-    """The server takes one connection only, and another job has it."""
+    """ "Too many clients" is retried until a connection is free, but an unknown database fails at once."""
     with server(max_connections=1, superuser_reserved_connections=0) as url:
         other, said = open_postgres(url, retry=Retry(wait_s=300)), list[str]()
         open_postgres(url, retry=Retry(wait_s=300, warn=said.append, sleep=lambda _: other.close())).close()

@@ -1,4 +1,4 @@
-"""Texts that name no place are refused without their passwords."""
+"""Tests that errors about history locations never contain a password."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshkit_chaos.history.location_parser import open_history_at, open_remote_s
 
 @pytest.mark.parametrize("url", ["pg://me:secret@db/chaos", "pg://me:a/b@secret@db/chaos", "pg://db/chaos?password=secret"])
 def test_a_mistyped_url_is_told_without_its_password(url: str, tmp_path: Path) -> None:
-    """As a history, as its artifacts and as a remote."""
+    """The error omits the password, whether the URL is given as the history, as its artifacts or as a remote."""
     with pytest.raises(UsageError, match="db/chaos") as history:
         open_history_at(url, SystemClock())
     with pytest.raises(UsageError, match="db/chaos") as artifacts:
@@ -24,7 +24,7 @@ def test_a_mistyped_url_is_told_without_its_password(url: str, tmp_path: Path) -
 
 
 def test_a_server_that_is_away_is_named_without_its_password(tmp_path: Path) -> None:
-    """Also where that is a parameter of the URL."""
+    """The error omits the password even if it is a query parameter of the URL."""
     with pytest.raises(HistoryProblem) as away:
         open_history_at(f"postgresql://me@/chaos?host={tmp_path}&password=secret", SystemClock())
     assert "secret" not in away.value.message

@@ -1,4 +1,4 @@
-"""A history in a real PostgreSQL: the same laws as in SQLite, with many writers and with killed ones."""
+"""Tests that a history in a real PostgreSQL behaves like one in SQLite, also with concurrent and killed writers."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def running() -> Iterator[str]:
 
 @pytest.fixture
 def location(running: str, request: pytest.FixtureRequest) -> str:
-    """A database of its own for every test."""
+    """Create a separate database for the test and return its URL."""
     name = f"t{abs(hash(request.node.name))}"
     engine = sa.create_engine(running.replace("postgresql:", "postgresql+psycopg:"), isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:
@@ -51,7 +51,7 @@ def location(running: str, request: pytest.FixtureRequest) -> str:
 
 
 def test_the_schema_is_the_same(location: str) -> None:
-    """The migrations make in PostgreSQL what the tables say."""
+    """In PostgreSQL too, the migrations produce exactly the defined tables."""
     database = open_postgres(location)
     assert differences(database) == []
     assert changed_since(database, None).moment.form, "the database notes changes itself"
@@ -59,7 +59,7 @@ def test_the_schema_is_the_same(location: str) -> None:
 
 
 def test_both_databases_say_the_same(location: str, tmp_path: Path) -> None:
-    """New, grown and older states, marks and questions: the answers are those of SQLite."""
+    """After the same imports, updates and marks, queries return the same results as in SQLite."""
     whole = evidence_of()
     states = (crashed(whole), whole, crashed(whole), *(variant(whole, number, subject=str(number)) for number in range(3)))
     outs = [written(state, tmp_path / f"out-{number}") for number, state in enumerate(states)]
@@ -80,7 +80,7 @@ def test_both_databases_say_the_same(location: str, tmp_path: Path) -> None:
 
 
 def test_a_connection_that_the_server_just_ended_is_replaced(location: str) -> None:
-    """No error comes of it, although the connection answered a moment ago."""
+    """A connection that the server has terminated is replaced without an error, even if it worked a moment ago."""
     with closing(open_postgres(location)) as database, closing(open_postgres(location)) as other:
         with database.reading() as connection:
             ended = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar()
@@ -91,7 +91,7 @@ def test_a_connection_that_the_server_just_ended_is_replaced(location: str) -> N
 
 
 def test_any_text_and_number_is_written_as_it_is_or_not_at_all(location: str) -> None:
-    """Rows come back the same. A query without a snapshot does not make the next transaction commit by itself."""
+    """Unusual text and numbers are stored unchanged, and a read without a snapshot does not leave autocommit on."""
     state = evaluate_evidence(evidence_of())
     odd = [structs.replace(one, title="\"\\u0000' %s :name\n\x01😀", owner="null", at=2**63 - 1) for one in state.scenarios]
     with open_history_at(location, SystemClock()) as history:
@@ -105,23 +105,23 @@ def test_any_text_and_number_is_written_as_it_is_or_not_at_all(location: str) ->
 
 
 def test_two_hundred_writers(location: str, tmp_path: Path) -> None:
-    """200 writers, of which the first ones also migrate: every invocation is there once."""
+    """With 200 writers, of which the first also run the migrations, every invocation is stored exactly once."""
     nothing_lost_nothing_doubled(location, tmp_path)
 
 
 def test_killed_writers(location: str, tmp_path: Path) -> None:
-    """SIGKILL at any instant leaves an index in which everything is whole."""
+    """SIGKILL at any point leaves no partly written invocation in the index."""
     killed_writers_leave_nothing_half(location, tmp_path, kills=5)
 
 
 def test_a_lease_has_one_holder(location: str, tmp_path: Path) -> None:
-    """However many ask at once, one has it, and tokens only grow."""
+    """Of many concurrent contenders, only one holds the lease at a time, and fencing tokens only increase."""
     one_holder_at_a_time(location, tmp_path)
 
 
 @pytest.mark.parametrize("act", ["grows", "is pruned"])
 def test_what_people_say_of_a_run_holds_whatever_becomes_of_it_meanwhile(location: str, tmp_path: Path, act: str) -> None:
-    """A run is set aside while its invocation is written anew: it stays set aside. Neither of the two waits for ever."""
+    """A run that is invalidated while its invocation is rewritten or pruned stays invalidated, and nothing deadlocks."""
     whole = evidence_of()
     with (
         open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history,
@@ -133,7 +133,7 @@ def test_what_people_say_of_a_run_holds_whatever_becomes_of_it_meanwhile(locatio
 
         def mark_meanwhile(*_: object) -> None:
             said.append(pool.submit(history.mark, run, counts=False, reason="wrong build", by="sre"))
-            wait({said[0]}, timeout=1)  # until it waits for us, or is done
+            wait({said[0]}, timeout=1)  # until it blocks on our lock or finishes
 
         if act == "grows":
             assert history.add(written(whole, tmp_path / "after"), hook=mark_meanwhile).status == "grew"
@@ -148,7 +148,7 @@ def test_what_people_say_of_a_run_holds_whatever_becomes_of_it_meanwhile(locatio
 
 
 def test_artifacts_must_be_named(location: str, tmp_path: Path) -> None:
-    """Reading needs the database only; what needs bundles says that nobody told where they are."""
+    """Reading needs only the database, but an import fails with a clear error if no artifacts location is given."""
     with open_history_at(location, SystemClock()) as history:
         assert history.invocations() == ()
         with pytest.raises(UsageError, match="needs a separate location for its evidence bundles"):
@@ -156,7 +156,7 @@ def test_artifacts_must_be_named(location: str, tmp_path: Path) -> None:
 
 
 def test_a_newer_schema_is_refused(location: str) -> None:
-    """As in SQLite."""
+    """A database with a newer schema version is rejected, as it is in SQLite."""
     database = open_postgres(location)
     with database.writing() as connection:
         connection.execute(sa.text("UPDATE alembic_version SET version_num = '9999'"))
@@ -166,7 +166,7 @@ def test_a_newer_schema_is_refused(location: str) -> None:
 
 
 def test_users_with_few_rights_go_on_with_an_index_of_an_older_version(location: str, tmp_path: Path) -> None:
-    """Who may make no tables reads and writes without the additions. Once the owner has opened it, all may use them."""
+    """A user who cannot create tables works without the optional ones, and uses them once the owner has created them."""
     own = open_postgres(location)
     with own.writing() as connection:
         for table in OPTIONAL_TABLES:
@@ -191,7 +191,9 @@ def test_users_with_few_rights_go_on_with_an_index_of_an_older_version(location:
 
 
 def test_more_are_pruned_at_once_than_the_server_has_locks(tmp_path: Path) -> None:
-    """With PostgreSQL's usual settings that is a few months of two hundred clusters; this server has room for fewer."""
+    """A prune can remove more invocations than the server has locks, by default a few months' worth for two
+    hundred clusters.
+    """
     small = server(max_connections=10, max_locks_per_transaction=10)
     with small as url, open_history_at(url, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
         history.add(written(evidence_of(), tmp_path / "out"))

@@ -1,4 +1,4 @@
-"""Projects that share a history or a remote never see each other's results or messages."""
+"""Tests that projects which share a history or a remote never see each other's results or messages."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def shared(request, tmp_path, monkeypatch):
 
 @pytest.fixture
 def enter(tmp_path, monkeypatch):
-    """Change to a project's checkout, which has a name in its routes file, a git remote, or both."""
+    """Return a function that changes to a project's checkout, with a name in its routes file, a git remote, or both."""
 
     def entered(folder, *, name="", origin=""):
         write_documents(tmp_path / folder)
@@ -66,7 +66,7 @@ def commits(*more):
 @pytest.mark.usefixtures("shared")
 @pytest.mark.parametrize("by", ["name", "origin"])
 def test_each_project_has_its_own_results(enter, by):
-    """Pruning one project leaves the other whole."""
+    """Each project lists only its own results, and pruning one project leaves the others intact."""
     for project in ("alpha", "beta", "gamma"):
         enter(project, **{by: f"git@forge.invalid:team/{project}.git" if by == "origin" else project})
         assert command("history", "import", run(project)).code == 0
@@ -79,7 +79,7 @@ def test_each_project_has_its_own_results(enter, by):
 
 @pytest.mark.usefixtures("shared")
 def test_each_project_has_its_own_outbox_and_dashboard(enter):
-    """Both have a channel called chat. Outside a checkout, the name selects the project."""
+    """Two projects with a channel of the same id have separate messages. Outside a checkout, ``--project`` selects one."""
     for project in ("alpha", "beta"):
         enter(project, name=project)
         command("notify", "send", run(f"{project}-commit"), "--wait", "0s")
@@ -93,7 +93,9 @@ def test_each_project_has_its_own_outbox_and_dashboard(enter):
 
 @pytest.mark.usefixtures("shared")
 def test_a_project_that_never_wrote_reads_nothing_but_shares_leases(enter):
-    """It would send the other project's messages to its own channels."""
+    """A project that never wrote cannot flush the outbox, because it would send the other project's messages to its own
+    channels.
+    """
     enter("alpha", name="alpha")
     command("notify", "send", run("a"), "--wait", "0s")
     enter("beta", name="beta")
@@ -105,7 +107,7 @@ def test_a_project_that_never_wrote_reads_nothing_but_shares_leases(enter):
 
 @pytest.mark.usefixtures("shared")
 def test_a_project_keeps_its_history_when_its_name_or_its_repository_changes(enter):
-    """One of the two is enough to recognise it."""
+    """A project is still recognised if either its name or its repository stays the same."""
     for number, (name, repository) in enumerate([("alpha", "one"), ("Alpha 2", "one"), ("Alpha 2", "two"), ("", "two")]):
         enter(f"checkout-{number}", name=name, origin=f"https://forge.invalid/team/{repository}")
         command("history", "import", run(f"c{number}"))
@@ -114,7 +116,7 @@ def test_a_project_keeps_its_history_when_its_name_or_its_repository_changes(ent
 
 @pytest.mark.parametrize("remote", ["folder", "git"])
 def test_projects_share_a_remote(enter, tmp_path, remote):
-    """Each job starts with an empty history."""
+    """Projects that push to one remote pull only their own results into an empty history."""
     subprocess.run(["git", "init", "-q", "--bare", str(tmp_path / "far.git")], check=True)
     place = f"git:{tmp_path}/far.git" if remote == "git" else str(tmp_path / "far")
     for project in ("alpha", "beta"):
@@ -131,7 +133,7 @@ def test_projects_share_a_remote(enter, tmp_path, remote):
 @pytest.mark.slow
 @pytest.mark.usefixtures("shared")
 def test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_names(enter, tmp_path):
-    """Its runners go on writing to that project, although another one has joined."""
+    """Records of an earlier release go to the project that the operator names, even after another project has joined."""
     archive = subprocess.run(
         ["git", "archive", RELEASE, "src"], cwd=Path(__file__).parents[2], capture_output=True, check=False
     )
@@ -170,19 +172,19 @@ def test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_n
     ],
 )
 def test_all_addresses_of_a_repository_are_one(url):
-    """No credentials are kept."""
+    """HTTPS and SSH URLs of a repository normalise to the same value, without credentials."""
     assert normalise_repository_url(url) == "forge.invalid/team/a"
 
 
 def test_the_operator_takes_the_main_area_away_from_the_first_writer():
-    """The first writer then gets an area of its own."""
+    """The project that the operator names gets the main area, and the first writer then needs an area of its own."""
     registered = [Project(name="beta", repository="b"), Project(name="alpha", by_operator=True)]
     assert (area_of(Project(name="alpha", repository="a"), registered), area_of(registered[0], registered)) == (MAIN_AREA, None)
 
 
 @pytest.mark.usefixtures("shared")
 def test_the_starter_routes_file_does_not_join_two_repositories(enter):
-    """Neither the name that ``notify init`` writes now, nor the placeholder of earlier versions."""
+    """Neither the name that ``notify init`` writes nor the placeholder of earlier versions merges two repositories."""
     for project in ("alpha", "beta", "gamma", "delta"):
         enter(project, origin=f"https://forge.invalid/team/{project}", name="the mesh" * (project in {"alpha", "beta"}))
         command("notify", "init")
@@ -193,7 +195,9 @@ def test_the_starter_routes_file_does_not_join_two_repositories(enter):
 
 @pytest.mark.usefixtures("shared")
 def test_a_directory_without_a_project_writes_nothing_to_a_history_of_several(enter, monkeypatch):
-    """Its results would count for the first project."""
+    """A directory without a project cannot import into a shared history, because its results would count for
+    the first project.
+    """
     for project in ("alpha", "beta"):
         enter(project, name=project)
         command("history", "import", run(project))
@@ -206,7 +210,7 @@ def test_a_directory_without_a_project_writes_nothing_to_a_history_of_several(en
 
 @pytest.mark.parametrize("name", ["alpha", ""])
 def test_a_second_project_does_not_take_over_the_branch_of_the_first_repository(enter, tmp_path, name):
-    """The first project also keeps its results when its repository moves."""
+    """Two projects on one git branch stay separate, and the first keeps its results when its repository moves."""
     subprocess.run(["git", "init", "-q", "--bare", str(tmp_path / "alpha.git")], check=True)
     for project, named, place in (("alpha", name, "git:origin"), ("beta", "beta", f"git:{tmp_path}/alpha.git")):
         enter(project, name=named, origin=str(tmp_path / f"{project}.git"))
@@ -220,7 +224,7 @@ def test_a_second_project_does_not_take_over_the_branch_of_the_first_repository(
 @pytest.mark.usefixtures("shared")
 @pytest.mark.parametrize(("first_is_called", "expected"), [("alpha", ["b"]), ("beta", ["a", "b"])])
 def test_a_name_is_not_assumed_to_be_that_of_an_unnamed_project(enter, monkeypatch, first_is_called, expected):
-    """The operator settles it by naming the first project."""
+    """A project name is not matched to an unnamed project until the operator names that first project."""
     enter("checkout", origin="https://forge.invalid/team/alpha")
     command("history", "import", run("a"))
     monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", "beta")
@@ -232,7 +236,7 @@ def test_a_name_is_not_assumed_to_be_that_of_an_unnamed_project(enter, monkeypat
 @pytest.mark.usefixtures("shared")
 @pytest.mark.parametrize("variable", ["", "beta"])
 def test_the_gate_of_a_project_that_never_wrote_does_not_open_on_another_one(enter, monkeypatch, variable):
-    """Neither repository has a project name, and the commit is the same, as in a fork."""
+    """A fork with the same commit and no project name cannot open its gate with the original project's results."""
     for project in ("alpha", "beta"):
         enter(project, origin=f"https://forge.invalid/team/{project}")
         policy = 'version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ["*"]}]\n'
@@ -246,7 +250,10 @@ def test_the_gate_of_a_project_that_never_wrote_does_not_open_on_another_one(ent
 
 @pytest.mark.parametrize("path", ["/ci/job/../origin.git", "/ci/./origin", "file:///ci//origin.git/"])
 def test_all_paths_to_a_repository_are_one_project(path):
-    """``git clone ../origin.git`` records such a path. A project that was registered under it keeps its area."""
+    """Unnormalised paths, as ``git clone ../origin.git`` records, are one project.
+
+    One registered under such a path keeps its area.
+    """
     first, clone = Project(repository="/ci/origin"), Project(repository=normalise_repository_url(path))
     assert area_of(clone, [first]) == MAIN_AREA
     assert area_of(clone, [first, Project(repository=clone.repository, area="own")]) == "own"

@@ -1,4 +1,4 @@
-"""What history knows of runs in which nothing was done to the mesh."""
+"""Tests of how the history records runs that inject no fault."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ QUIET = document(scenario_text(steps="[{wait: 3s}]", objectives="[{stay: one-lea
 
 
 def test_the_index_tells_what_was_only_watched(tmp_path: Path, golden) -> None:
-    """The database and the plain rule agree on it, and the sentence that is kept says for how long."""
+    """A run without faults is marked as watched in both the database and the Python summary, and its sentence gives the
+    duration.
+    """
     with opened(tmp_path / "h") as history:
         for number, evidence in enumerate((evidence_of(), evidence_of(QUIET))):
             history.add(written(variant(evidence, number), tmp_path / f"out-{number}"))

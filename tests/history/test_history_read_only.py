@@ -1,4 +1,4 @@
-"""A history in a folder that may only be read, such as a mounted cache or another user's."""
+"""Tests of a history in a read-only directory, such as a mounted cache or another user's directory."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NOBODY = 65534
 
 @pytest.fixture
 def index() -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(dir="/tmp") as folder:  # other users cannot enter pytest's folders
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:  # other users cannot access pytest's tmp_path
         file = Path(folder) / "index.sqlite"
         open_sqlite(file).close()
         file.chmod(0o444)
@@ -41,13 +41,13 @@ def unprivileged(index: Path) -> Iterator[ReadOnlyHistory | None]:
 
 
 def test_it_is_read(index: Path) -> None:
-    """Although SQLite cannot make the files of its locks there."""
+    """The history can be read, although SQLite cannot create its lock files there."""
     with unprivileged(index) as history:
         assert history is not None
         assert history.invocations() == ()
 
 
 def test_what_was_read_while_its_owner_wrote_is_refused(index: Path) -> None:
-    """Without locks it may be half of one state and half of another."""
+    """If the file changes during a read without locks, the result could mix two states, so it is an error."""
     with pytest.raises(HistoryProblem, match="changed while it was being read"), unprivileged(index):
         os.utime(index, ns=(0, 0))

@@ -1,4 +1,4 @@
-"""Questions to the index: the same answers as a plain filter over all values would give."""
+"""Tests that queries on the index return the same results as a simple filter over all values."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ SUBJECTS = ({}, {"version": "1"}, {"version": "2", "branch": "main"}, {"branch":
 
 
 def plain(everything: Sequence[PastScenario], ask: ResultQuery) -> tuple[PastScenario, ...]:
-    """What an ``Ask`` means, written as simply as can be."""
+    """Apply a ``ResultQuery`` in the simplest possible way, as a reference for the index."""
     found: list[PastScenario] = []
     taken: dict[str, int] = {}
     for one in sorted(everything, key=lambda past: (past.at, past.invocation), reverse=True):
@@ -117,7 +117,7 @@ def empty(history: History) -> None:
 
 @pytest.mark.parametrize("few", [1000, 1])
 def test_answers_are_those_of_a_plain_filter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, few: int) -> None:
-    """For any history and question: the same results whole, newest first, whichever way the index is walked."""
+    """For any history and query, the index returns the same results as the reference, newest first, with either query plan."""
     monkeypatch.setattr(result_queries, "_RARE_SUBJECT_LIMIT", few)
     with opened(tmp_path / "history") as history:
 
@@ -146,7 +146,7 @@ def key(past: PastScenario) -> tuple[int, str, str]:
 
 
 def test_invocations_come_newest_first_and_bounded(tmp_path: Path) -> None:
-    """``since`` is inclusive, ``before`` exclusive."""
+    """Invocations are listed newest first. ``since`` is inclusive and ``before`` is exclusive."""
     with opened(tmp_path / "history") as history:
         for at in range(4):
             invocation = PastInvocation(
@@ -159,7 +159,7 @@ def test_invocations_come_newest_first_and_bounded(tmp_path: Path) -> None:
 
 
 def test_whoever_reads_for_others_answers_every_question() -> None:
-    """A question that a reader forgets would be answered with nothing at all, by the protocol itself."""
+    """Each reader overrides every ``HistoryReader`` method, because an inherited stub would silently return None."""
     asked = {name for name in vars(HistoryReader) if not name.startswith("_")}
     readers = [IndexReader, MemoryHistory, HistoryAsOf, YieldingReader, CachedReader, RenamingReader]
     assert {one for one in HistoryReader.__subclasses__() if one is not OverviewReader} <= {*readers, *IndexReader.__mro__}

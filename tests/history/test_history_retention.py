@@ -1,4 +1,4 @@
-"""Retention as rules over values: what goes, what stays, and why."""
+"""Tests of the retention rules on plain values: which invocations are pruned, which are kept, and why."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Pair = tuple[PastInvocation, PastScenario]
 
 
 def past(name: str, days: int, verdict: VerdictName = "pass", subject: dict[str, str] | None = None) -> Pair:
-    """One scenario in one invocation, so many days ago."""
+    """Build an invocation with one scenario that ran ``days`` days ago."""
     at, about = NOW - days * DAY, subject or {}
     invocation = PastInvocation(
         invocation=name, at=at, subject=about, verdict=verdict, environment="clean", sentence="", tool="", file_digest="",
@@ -32,26 +32,27 @@ def past(name: str, days: int, verdict: VerdictName = "pass", subject: dict[str,
 
 
 def said(pasts: list[Pair], rules: RetentionRules = RULES) -> dict[str, str]:
+    """Return why each expired invocation is kept, by id. An empty reason means that it is pruned."""
     newest = sorted(pasts, key=lambda pair: -pair[0].at)
     told = decide_retention([one for one, _ in newest], [one for _, one in newest], rules, now=NOW)
     return {fate.invocation.invocation: fate.kept for fate in told}
 
 
 def test_young_ones_and_failures_stay() -> None:
-    """Passes go after 90 days, everything else after a year."""
+    """Passes are pruned after 90 days, and all other verdicts after a year."""
     pasts = [past(f"new-{day}", day) for day in (1, 2, 3)]
     pasts += [past("pass", 91), past("fail", 91, "fail"), past("old fail", 366, "fail"), past("invalid", 300, "invalid")]
     assert said(pasts) == {"pass": "", "old fail": ""}
 
 
 def test_the_last_good_one_stays_and_is_said() -> None:
-    """However old it is, what a gate names as the last good result is kept, with that reason."""
+    """The last passing result, which the gate reports as last good, is kept at any age, with that reason."""
     pasts = [past(f"bad-{day}", day, "fail") for day in (1, 2, 3)] + [past("good", 500), past("older good", 501)]
     assert said(pasts) == {"good": "the last passing result of s", "older good": ""}
 
 
 def test_the_last_few_stay() -> None:
-    """A scenario that is seldom run keeps its newest results."""
+    """A scenario that rarely runs keeps its newest results."""
     assert said([past("a", 500), past("b", 600), past("c", 700)]) == {
         "a": "one of the last 2 results of s",
         "b": "one of the last 2 results of s",
@@ -60,7 +61,7 @@ def test_the_last_few_stay() -> None:
 
 
 def test_named_subjects_stay() -> None:
-    """Releases that baselines are made of are kept by their subject."""
+    """``keep_subjects`` keeps the releases that baselines are made of."""
     rules = RetentionRules(
         keep=RULES.keep, keep_failing=RULES.keep_failing, keep_last=0, keep_subjects={"version": "", "branch": "main"}
     )
@@ -69,7 +70,7 @@ def test_named_subjects_stay() -> None:
 
 
 def test_what_a_gate_compares_with_stays(golden) -> None:
-    """The runs that a baseline is made of now or later are kept, however old, and no more of them; invalid ones are none."""
+    """Exactly the runs of a current or future baseline are kept at any age. Inconclusive runs are not part of a baseline."""
     frozen = BaselineRetention(subject={"branch": "main"}, before=NOW - 450 * DAY, newest=2)
     rules = RetentionRules(keep=RULES.keep, keep_failing=RULES.keep, keep_last=0, compared=frozen)
     main = {"branch": "main"}
@@ -85,7 +86,7 @@ def test_what_a_gate_compares_with_stays(golden) -> None:
 def test_every_scenario_keeps_its_last_good_result(
     pasts: list[tuple[PastInvocation, tuple[PastScenario, ...]]], last: int, age: int
 ) -> None:
-    """Whatever the rules and the history: of each scenario and class that ever passed and counts, the newest pass stays."""
+    """For any rules and history, the newest valid pass of each scenario and environment class is kept."""
     invocations = sorted((one for one, _ in pasts), key=lambda one: (one.at, one.invocation), reverse=True)
     order = [one.invocation for one in invocations]
     results = sorted((one for _, scenarios in pasts for one in scenarios), key=lambda one: order.index(one.invocation))
@@ -99,7 +100,7 @@ def test_every_scenario_keeps_its_last_good_result(
 
 
 def test_each_cluster_keeps_its_own() -> None:
-    """Its last results and its last good one; a name that was used once keeps nothing."""
+    """Each cluster keeps its newest results and its last pass, but a cluster name that was used only once keeps nothing."""
     pasts = [past(f"us-{day}", day, subject={"cluster": "us"}) for day in (1, 2)]
     pasts += [past(f"bad-{day}", day, "fail", {"cluster": "eu"}) for day in (3, 400)]
     pasts += [past("good", 500, subject={"cluster": "eu"}), past("once", 501, subject={"cluster": "kind-7"})]
@@ -111,7 +112,7 @@ def test_each_cluster_keeps_its_own() -> None:
 
 
 def test_the_baseline_of_each_compared_cluster_stays(golden) -> None:
-    """Newer results of other clusters do not push it out."""
+    """A cluster's baseline is kept, although other clusters have newer results."""
     compared = BaselineRetention(subject={}, before=NOW - 450 * DAY, newest=1, clusters={"eu": 1})
     rules = RetentionRules(keep=RULES.keep, keep_failing=RULES.keep, keep_last=0, compared=compared)
     days = ((1, "eu"), (500, "us"), (501, "eu"), (502, "eu"))

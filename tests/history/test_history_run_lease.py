@@ -1,4 +1,4 @@
-"""A run under a lease: refused while somebody else holds it, recorded with its fencing token, aborted when it is lost."""
+"""Tests of a run under a lease: rejected if the lease is held, recorded with its fencing token, and aborted if it is lost."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_run_holds_its_lease_and_says_so(tmp_path: Path) -> None:
-    """The invocation's log has the lease and its fencing token; afterwards the lease is free."""
+    """The invocation log has the lease and its fencing token, and the lease is free afterwards."""
     documents = write_documents(tmp_path / "docs")
     for token in (1, 2):
         out = tmp_path / f"out-{token}"
@@ -43,7 +43,7 @@ def test_a_run_holds_its_lease_and_says_so(tmp_path: Path) -> None:
 
 
 def test_a_held_lease_refuses_a_run(tmp_path: Path, golden) -> None:
-    """Trap 20: while somebody holds it nothing is begun: exit 2, who holds it, no results folder."""
+    """Trap 20: if the lease is held, the command names the holder, exits with code 2 and creates no results directory."""
     command("history", "lease", "take", "lab", "--holder", "another pipeline", "--history", "h")
     documents = write_documents(tmp_path / "docs")
     ended = command("run", "--file", documents, "--out", tmp_path / "out", "--lease", "lab", "--history", "h")
@@ -53,7 +53,7 @@ def test_a_held_lease_refuses_a_run(tmp_path: Path, golden) -> None:
 
 
 class Held:
-    """A staged run under a lease that somebody else takes away in the middle of it."""
+    """A staged run whose lease is taken by someone else once the fault is injected."""
 
     def __init__(self, leases: Leases, lose: Callable[[], None]) -> None:
         taken = leases.take("lab", holder="me", lasting=MINUTE)
@@ -69,7 +69,7 @@ class Held:
 
 
 def test_a_lost_lease_aborts_the_run(tmp_path: Path, caplog: pytest.LogCaptureFixture, golden) -> None:
-    """Whoever lost the environment to somebody else stops: rollback, aborted, no pass, and no further run begins."""
+    """A run that loses its lease rolls back and is recorded as aborted, and no further run starts."""
     with opened(tmp_path / "h") as history:
         leases = Leases(history.database)
 
@@ -79,27 +79,27 @@ def test_a_lost_lease_aborts_the_run(tmp_path: Path, caplog: pytest.LogCaptureFi
             assert leases.take("lab", holder="the lease is still held by someone else", lasting=MINUTE) is not None
 
         staged = Held(leases, lose)
-        ended = invoke(tmp_path / "out", staged=staged)  # type: ignore[arg-type]  # of a staged run only its execute is asked for
+        ended = invoke(tmp_path / "out", staged=staged)  # type: ignore[arg-type]  # only its execute method is used
         assert ended.code == 2
         (run,) = read_results(tmp_path / "out").verdict.runs
         assert (run.outcome, run.environment) == ("aborted", "clean")
         assert "".join(f"{message}\n" for message in caplog.messages) == golden
         with pytest.raises(EnvironmentBusy, match="was lost"):
-            staged.execute(None, None)  # type: ignore[arg-type]  # it is refused before either is looked at
+            staged.execute(None, None)  # type: ignore[arg-type]  # it raises before using the arguments
 
 
 class Silent:
-    """Leases of a database that does not answer."""
+    """A stand-in for ``Leases`` whose database is unavailable."""
 
     def renew(self, name: str, *, token: int, lasting: Duration) -> Lease | None:
         raise HistoryProblem(f"{name} {token} {lasting}: the database is away")
 
 
 def test_a_silent_database_is_borne_until_the_lease_ends() -> None:
-    """Renewals that fail are tried again; shortly before the lease ends by itself it counts as lost."""
+    """Failed renewals are retried, and the lease counts as lost shortly before it would expire."""
     clock = ManualClock()
     lease = Lease(name="lab", holder="me", token=1, left=MINUTE.ns)
-    held = HeldLease(Silent(), lease, lasting=MINUTE, clock=clock)  # type: ignore[arg-type]  # the fake has what is used
+    held = HeldLease(Silent(), lease, lasting=MINUTE, clock=clock)  # type: ignore[arg-type]  # the fake has the methods that are used
     lost = []
     for second in range(0, 60, 10):
         clock.advance_to(second * 10**9)
@@ -109,10 +109,10 @@ def test_a_silent_database_is_borne_until_the_lease_ends() -> None:
 
 
 def test_a_database_that_never_answers_does_not_keep_the_lease(golden) -> None:
-    """Where a renewal hangs, the clock alone tells that the lease is nearly over: it is lost before another can take it."""
+    """If a renewal hangs, the local clock marks the lease as lost before anyone else can take it."""
     clock = ManualClock()
     lease = Lease(name="lab", holder="me", token=1, left=MINUTE.ns)
-    held = HeldLease(Silent(), lease, lasting=MINUTE, clock=clock)  # type: ignore[arg-type]  # the fake has what is used
+    held = HeldLease(Silent(), lease, lasting=MINUTE, clock=clock)  # type: ignore[arg-type]  # the fake has the methods that are used
     lost = []
     for second in (0, 30, 49, 50):
         clock.advance_to(second * 10**9)
@@ -123,7 +123,7 @@ def test_a_database_that_never_answers_does_not_keep_the_lease(golden) -> None:
 
 
 def test_the_lease_is_renewed_while_it_is_held(tmp_path: Path) -> None:
-    """Without anybody's doing the lease lasts longer than it was taken for, and it is given back at the end."""
+    """The lease is extended in the background while it is held, and released at the end."""
     with hold_lease(str(tmp_path / "h"), "lab", wait=Duration(0), duration=Duration.parse("6s")) as held:
         first = held._expires_at
         for _ in range(200):

@@ -1,4 +1,4 @@
-"""When runs struck is kept, added up over the nights, and told apart."""
+"""Tests that injection offsets are stored, summarised across nightly runs, and grouped by injection window."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ SECOND = 10**9
 
 
 def test_the_index_knows_when_runs_struck(tmp_path: Path) -> None:
-    """As the verdict says it. An index without that table says nothing of it, and the same for runs that are not spread."""
+    """The index stores each run's offset and window.
+
+    Without those rows, runs look like runs without a window until a rebuild.
+    """
     with opened(tmp_path / "h") as history:
         for number, evidence in enumerate((evidence_of(), evidence_of(SPREAD))):
             history.add(written(variant(evidence, number), tmp_path / f"out-{number}"))
@@ -42,7 +45,7 @@ def test_the_index_knows_when_runs_struck(tmp_path: Path) -> None:
 
 
 def test_moments_are_added_up_over_the_nights(tmp_path: Path, golden) -> None:
-    """Of the window in which the newest night struck; where that is none, nothing is said."""
+    """The summary covers the offsets in the newest run's window, and is empty if that run has no window."""
     with opened(tmp_path / "h") as history:
         history.add(written(variant(evidence_of(), 0), tmp_path / "plain"))
         assert describe_offsets(everything(history)) == ""
@@ -58,7 +61,7 @@ def test_moments_are_added_up_over_the_nights(tmp_path: Path, golden) -> None:
 
 
 def test_runs_at_a_chosen_moment_are_like_no_others(tmp_path: Path, golden) -> None:
-    """They are kept, and neither added up nor compared; the cells of both readers agree, also where only some were chosen."""
+    """Runs at a chosen offset are stored, but neither summarised nor compared. Both readers agree, also for mixed results."""
     with opened(tmp_path / "h") as history:
         for number, kept in enumerate((0, 1, 3)):
             history.add(written(variant(evidence_of(SPREAD), number), tmp_path / f"out-{number}"))

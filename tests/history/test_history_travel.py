@@ -1,4 +1,4 @@
-"""Histories between machines: a folder, and a branch of a git repository with pushers at the same time."""
+"""Tests of pushing and pulling histories through a directory or a git branch, also with concurrent pushes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def remote(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 
 
 def filled(folder: Path, *numbers: int) -> Path:
-    """A history of that many invocations."""
+    """Create a history in ``folder`` with one invocation for each of ``numbers``."""
     with opened(folder) as history:
         for number in numbers:
             history.add(written(variant(evidence_of(), number), folder / f"out-{number}"))
@@ -57,7 +57,7 @@ def pulled(folder: Path, remote: str) -> TransferReport:
 
 @pytest.mark.parametrize("kind", ["folder", "git"])
 def test_a_history_arrives_whole(tmp_path: Path, remote: str, kind: str) -> None:
-    """What was pushed and pulled says the same on the other machine, marks included; a second time moves nothing."""
+    """The other machine gets the same results and marks, and a repeated push or pull transfers nothing."""
     place = remote if kind == "git" else str(tmp_path / "share")
     with opened(filled(tmp_path / "here", 1, 2)) as here:
         here.mark(everything(here)[0].runs[0].run, counts=False, reason="bad lab", by="jo")
@@ -73,7 +73,7 @@ def test_a_history_arrives_whole(tmp_path: Path, remote: str, kind: str) -> None
 
 @pytest.mark.parametrize("kind", ["folder", "git"])
 def test_two_histories_become_one(tmp_path: Path, remote: str, kind: str) -> None:
-    """Two machines that push and pull in turns know the same in the end."""
+    """Two machines that both push and pull end up with the same results."""
     place = remote if kind == "git" else str(tmp_path / "share")
     for name, number in (("here", 1), ("there", 2)):
         pushed(filled(tmp_path / name, number), place)
@@ -85,7 +85,7 @@ def test_two_histories_become_one(tmp_path: Path, remote: str, kind: str) -> Non
 
 
 def test_a_run_that_grew_travels(tmp_path: Path, remote: str) -> None:
-    """A recovered run replaces, on the other machine, the crashed one that was pulled before."""
+    """On the other machine, a recovered run replaces the crashed state that was pulled before."""
     whole = evidence_of()
     for state in (crashed(whole), whole):
         with opened(tmp_path / "here") as here:
@@ -97,7 +97,7 @@ def test_a_run_that_grew_travels(tmp_path: Path, remote: str) -> None:
 
 
 def test_a_pull_may_be_bounded(tmp_path: Path) -> None:
-    """Of three invocations those that began at the given instant or later are taken in; a later pull takes the rest."""
+    """A pull with ``since`` imports only invocations from that time on, and a later pull imports the rest."""
     pushed(filled(tmp_path / "here", 1, 2, 3), str(tmp_path / "share"))
     with opened(tmp_path / "there") as there, open_remote_store(str(tmp_path / "share")) as shelf:
         assert pull(there, shelf, since=START + 2 * SECOND) == TransferReport(invocations=2)
@@ -106,7 +106,7 @@ def test_a_pull_may_be_bounded(tmp_path: Path) -> None:
 
 
 def test_an_altered_bundle_is_refused_and_the_rest_goes_on(tmp_path: Path) -> None:
-    """Of three bundles in a shared folder one was altered: it is named, the other two arrive, and it is refused again later."""
+    """An altered bundle is rejected by name on every pull, and the other two bundles are imported."""
     pushed(filled(tmp_path / "here", 1, 2, 3), str(tmp_path / "share"))
     altered = sorted((tmp_path / "share").rglob("*.tar.gz"))[1]
     altered.write_bytes(altered.read_bytes()[:-20] + bytes(20))
@@ -117,7 +117,7 @@ def test_an_altered_bundle_is_refused_and_the_rest_goes_on(tmp_path: Path) -> No
 
 
 def test_what_else_lies_in_a_remote_is_left_alone(tmp_path: Path) -> None:
-    """Other files, links and names that lead elsewhere are no bundles."""
+    """Other files and symlinks in a remote are not treated as bundles."""
     pushed(filled(tmp_path / "here", 1), str(tmp_path / "share"))
     good = next((tmp_path / "share").rglob("*.tar.gz"))
     (good.parent / "notes.txt").write_text("x")
@@ -126,7 +126,7 @@ def test_what_else_lies_in_a_remote_is_left_alone(tmp_path: Path) -> None:
 
 
 def test_a_branch_survives_pushers_at_the_same_time(tmp_path: Path, remote: str) -> None:
-    """Four that push at once all arrive: each puts its own on top of what others pushed, and nothing is forced."""
+    """Four concurrent pushes all arrive in a linear history, because each retries on top of the others without forcing."""
     folders = [filled(tmp_path / f"job-{number}", number) for number in range(4)]
     with ThreadPoolExecutor(4) as crowd:
         moved = list(crowd.map(lambda folder: pushed(folder, remote), folders))
@@ -137,7 +137,7 @@ def test_a_branch_survives_pushers_at_the_same_time(tmp_path: Path, remote: str)
 
 
 def test_a_push_does_not_fetch_what_is_there(tmp_path: Path, remote: str) -> None:
-    """Where the server can leave contents out, a push to a large history takes its names only; a pull takes everything."""
+    """If the server supports partial clones, a push fetches only the names of existing files. A pull fetches everything."""
     git(tmp_path / "remote.git", "config", "uploadpack.allowFilter", "true")
     served = remote.replace("git:", "git:file://")
     pushed(filled(tmp_path / "first", 1, 2, 3), served)
@@ -150,7 +150,7 @@ def test_a_push_does_not_fetch_what_is_there(tmp_path: Path, remote: str) -> Non
 
 
 def test_the_users_repository_is_not_touched(tmp_path: Path, remote: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A push by the name of a remote leaves work tree, index, branches and the rest of the user's repository as they were."""
+    """A push to a named remote leaves every file of the user's repository and working tree unchanged."""
     work = tmp_path / "work"
     work.mkdir()
     git(work, "init", "--quiet")
@@ -169,7 +169,7 @@ def test_the_users_repository_is_not_touched(tmp_path: Path, remote: str, monkey
 
 
 def test_a_checkouts_token_is_handed_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """The header that a CI's checkout leaves in its configuration reaches our git, once, and no file of ours."""
+    """The auth header that a CI checkout leaves in its git configuration reaches our git once, and is written to no file."""
     for name, value in GIT_HOME.items():
         monkeypatch.setenv(name, value)
     git(tmp_path, "init", "--quiet", "work")
@@ -186,7 +186,7 @@ def test_a_checkouts_token_is_handed_on(tmp_path: Path, monkeypatch: pytest.Monk
 
 
 def test_a_branch_of_source_code_is_refused(tmp_path: Path, remote: str, golden) -> None:
-    """A branch that holds something else is neither pushed to nor pulled from."""
+    """A branch that contains anything other than a history is neither pushed to nor pulled from."""
     work = tmp_path / "work"
     work.mkdir()
     git(work, "init", "--quiet")
@@ -201,7 +201,7 @@ def test_a_branch_of_source_code_is_refused(tmp_path: Path, remote: str, golden)
 
 
 def test_gits_refusal_is_told(tmp_path: Path, remote: str) -> None:
-    """No such repository, and a server that declines, are told in git's own words, without a password."""
+    """A missing repository or a rejected push is reported with git's own message, and no error contains the password."""
     here = filled(tmp_path / "here", 1)
     with pytest.raises(HistoryProblem, match="does not appear to be a git repository"):
         pushed(here, f"git:{tmp_path / 'nowhere.git'}")
@@ -219,13 +219,13 @@ def test_gits_refusal_is_told(tmp_path: Path, remote: str) -> None:
     "place", ["git:", "git:#x", "git:--upload-pack=x", "git:x#a b", "git:x#-d", "ftp://x", "s3://", "gti:x#y", "s3:bucket"]
 )
 def test_what_is_no_place_is_refused(place: str) -> None:
-    """Nothing that git would take for an option gets to it, and a misspelt kind of place does not become a folder."""
+    """Nothing that looks like an option is passed to git, and a misspelt scheme is not treated as a directory."""
     with pytest.raises(UsageError), open_remote_store(place):
         pass
 
 
 def test_a_link_inside_a_store_leads_nowhere(tmp_path: Path, golden) -> None:
-    """Trap 28: a folder that is a link out of the store is not written through, and a file that is one is not read."""
+    """Trap 28: the store neither writes nor reads through symlinks that lead outside it, and rejects unsafe names."""
     (tmp_path / "outside").mkdir()
     (tmp_path / "store").mkdir()
     (tmp_path / "store" / "runs").symlink_to(tmp_path / "outside")
@@ -248,7 +248,7 @@ def test_a_link_inside_a_store_leads_nowhere(tmp_path: Path, golden) -> None:
 
 
 def test_a_push_needs_nothing_but_the_command(tmp_path: Path, remote: str, golden) -> None:
-    """The command does it from a folder that is no repository."""
+    """``history push`` works from a directory that is not a git repository."""
     filled(tmp_path / "here", 1)
     with contextlib.chdir(tmp_path):
         done = command("history", "push", remote, "--history", "here")
@@ -257,8 +257,10 @@ def test_a_push_needs_nothing_but_the_command(tmp_path: Path, remote: str, golde
 
 
 def test_a_checkout_of_another_user_is_told_as_that(tmp_path: Path, remote: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """In a job's container git refuses the checkout: its own reason comes with what to do, for the remote's name and for an
-    address that needs what the checkout knows of authentication."""
+    """If git rejects a checkout's owner, as in a job's container, the error has git's reason and the fix.
+
+    This applies to a named remote, and to a URL that needs the checkout's credentials.
+    """
     git(tmp_path, "init", "--quiet", "work")
     git(tmp_path / "work", "remote", "add", "origin", remote.removeprefix("git:"))
     monkeypatch.chdir(tmp_path / "work")
@@ -270,7 +272,7 @@ def test_a_checkout_of_another_user_is_told_as_that(tmp_path: Path, remote: str,
 
 
 def test_a_remote_that_is_not_there(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Git says whether there is no repository, or no such remote."""
+    """The error distinguishes a missing repository from a missing remote, in git's own words."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("GIT_CEILING_DIRECTORIES", str(tmp_path.parent))
     with pytest.raises(HistoryProblem, match="not a git repository"), open_remote_store("git:origin"):

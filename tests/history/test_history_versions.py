@@ -1,4 +1,4 @@
-"""The first released version and this one write one index at the same time: nothing is lost, and nothing refused."""
+"""Tests that the first release and the current version can write to one index concurrently without losses or errors."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def first(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The source of the first release, as git has it."""
+    """Extract the first release's source from git and return its directory."""
     packed = subprocess.run(
         ["git", "archive", "--format=tar", FIRST, "src"], cwd=ROOT, capture_output=True, check=False, timeout=60
     )
@@ -54,7 +54,7 @@ def location(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
 
 
 def said_by(source: Path, folder: Path, location: str, *arguments: str) -> str:
-    """What a command of that version prints."""
+    """Run a command with the version whose code is in ``source``, and return its stdout."""
     given = ["--history", location, "--artifacts", str(folder / "artifacts")]
     done = subprocess.run(
         [sys.executable, "-m", "meshkit_chaos", *arguments, *given],
@@ -66,7 +66,7 @@ def said_by(source: Path, folder: Path, location: str, *arguments: str) -> str:
 
 
 def both_write(location: str, folder: Path, first: Path, outs: Sequence[Path]) -> None:
-    """Half of the folders are taken in by each version, at the same time."""
+    """Import half of the directories with each version, concurrently."""
     crowds = [writer(location, folder / "artifacts", outs[0::2], threads=4, source=first)]
     crowds += [writer(location, folder / "artifacts", outs[1::2], threads=4)]
     for process in crowds:
@@ -75,7 +75,7 @@ def both_write(location: str, folder: Path, first: Path, outs: Sequence[Path]) -
 
 
 def test_the_first_release_and_this_one_write_one_index(location: str, tmp_path: Path, first: Path) -> None:
-    """Each sees what the other wrote. Only this one knows former names, and when runs struck."""
+    """Each version sees what the other wrote, but only the current one records former ids and injection offsets."""
     states = [variant(evidence_of(RENAMED if number < 8 else SPREAD), number) for number in range(12)]
     outs = [written(state, tmp_path / "outs" / f"{number:02d}") for number, state in enumerate(states)]
     said_by(first, tmp_path, location, "history", "import", str(outs[0]))
@@ -90,7 +90,7 @@ def test_the_first_release_and_this_one_write_one_index(location: str, tmp_path:
 
 
 def test_what_one_version_writes_anew_or_throws_away_holds_for_the_other(location: str, tmp_path: Path, first: Path) -> None:
-    """A run that grew under the first release keeps the former name; a failure that it pruned leaves nothing, as it did."""
+    """A run that the first release updates keeps its former id, and a failure that it prunes leaves no summary, as before."""
     whole = evidence_of(RENAMED)
     before, after = written(crashed(whole), tmp_path / "before"), written(whole, tmp_path / "after")
     rules = ("--keep", "0s", "--keep-failing", "0s", "--keep-last", "0", "--yes")
@@ -109,7 +109,7 @@ def test_what_one_version_writes_anew_or_throws_away_holds_for_the_other(locatio
 
 
 def test_both_versions_tell_of_the_same_causes_once(location: str, tmp_path: Path, first: Path) -> None:
-    """They decide and send at the same time, from one outbox."""
+    """When both versions decide and send concurrently from one outbox, each cause gets one ticket and one message."""
     outs = [str(out) for out in prepare(tmp_path / "outs", 6 * len(CAUSES))]
     tracker, chat = FakeGitHub(token=TOKENS["TRACKER_TOKEN"]), FakeSlack(token=TOKENS["CHAT_TOKEN"])
     said_by(first, tmp_path, location, "history", "import", outs[0])

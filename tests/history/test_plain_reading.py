@@ -1,4 +1,6 @@
-"""A history in a file answers the same without SQLAlchemy, and whatever is unusual about it is left to the usual way."""
+"""Tests that reading a SQLite history without SQLAlchemy gives the same results, and that unusual cases still
+get clear errors.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +44,7 @@ def altered(place: Path, script: str) -> None:
 
 @pytest.mark.parametrize("missing", [(), OPTIONAL_TABLE_NAMES])
 def test_it_answers_the_same_and_leaves_no_file(place: Path, missing: tuple[str, ...]) -> None:
-    """Also for an index of the first release, and in a folder whose name means something in a URI."""
+    """The results are the same, even without the optional tables and in a directory whose name has special URI characters."""
     altered(place, "".join(f"DROP TABLE {table};" for table in missing))
     files = sorted(place.iterdir())
     with read_history(str(place), artifacts=None) as plain:
@@ -55,7 +57,7 @@ def test_it_answers_the_same_and_leaves_no_file(place: Path, missing: tuple[str,
 
 
 def test_a_writer_is_not_held_up_and_not_half_seen(place: Path, tmp_path: Path) -> None:
-    """One decision reads one moment; the next one sees what is still in the writer's log."""
+    """A reader sees one snapshot while a writer continues, and the next reader sees what is still in the write-ahead log."""
     with opened(place) as history:
         with read_history(str(place), artifacts=None) as plain:
             history.add(written(variant(evidence_of(), 1), tmp_path / "second"))
@@ -69,14 +71,14 @@ def test_a_writer_is_not_held_up_and_not_half_seen(place: Path, tmp_path: Path) 
     [("UPDATE alembic_version SET version_num = '9999'", "has schema version 9999"), ("DROP TABLE runs", "runs")],
 )
 def test_an_index_that_cannot_be_read_is_told(place: Path, script: str, told: str) -> None:
-    """Whether that shows when it is opened or only when it is asked."""
+    """An unreadable index raises ``HistoryProblem``, whether the problem shows on opening or only on a query."""
     altered(place, script)
     with pytest.raises(HistoryProblem, match=told), read_history(str(place), artifacts=None) as plain:
         answers(plain)
 
 
 def test_no_history_is_begun_by_looking(tmp_path: Path) -> None:
-    """An empty index would turn "there is no history" into "nothing was tested"."""
+    """Reading creates no index, because an empty one would turn "there is no history" into "nothing was tested"."""
     with pytest.raises(HistoryProblem, match="there is no history"), read_history(str(tmp_path), artifacts=None):
         pass
     assert not list(tmp_path.iterdir())

@@ -1,4 +1,4 @@
-"""Sample blocks: bit for bit, bounded, and refused where they are not what was written."""
+"""Tests that sample blocks round-trip bit for bit, are bounded in size, and are rejected if damaged."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def form(**changes: Any) -> bytes:
 @settings(deadline=None)
 @given(blocks)
 def test_a_block_comes_back_bit_for_bit(block: Block) -> None:
-    """Times, labels, rounds and every bit of every value survive, payloads of NaN included."""
+    """Times, labels, rounds and every bit of every value survive encoding, including NaN payloads."""
     again = decode_block(encode_block(block))
     assert again.rounds == block.rounds
     assert [(one.labels, one.times) for one in again.series] == [(one.labels, one.times) for one in block.series]
@@ -74,7 +74,7 @@ def test_a_block_comes_back_bit_for_bit(block: Block) -> None:
 
 
 def test_the_staleness_marker_stays_one() -> None:
-    """A staleness marker is told from a NaN after the way to disk and back."""
+    """A staleness marker is still distinct from an ordinary NaN after a round trip."""
     block = Block(rounds=(), series=(Series(make_labels("m", {}), (1, 2), (STALE, math.nan)),))
     stale, nan = decode_block(encode_block(block)).series[0].values
     assert is_stale(stale)
@@ -82,14 +82,14 @@ def test_the_staleness_marker_stays_one() -> None:
 
 
 def test_even_rounds_pack_small() -> None:
-    """An hour of one steady series at five rounds a second takes a few kilobytes."""
+    """An hour of one constant series at five rounds per second takes a few kilobytes."""
     times = tuple(range(10**15, 10**15 + 18_000 * 200_000_000, 200_000_000))
     packed = encode_block(Block(rounds=(), series=(Series(make_labels("m", {}), times, (1.0,) * len(times)),)))
     assert len(packed) < 5_000
 
 
 def test_a_bomb_is_refused_unopened(golden) -> None:
-    """A small block that unpacks to more than the limit is refused without holding what it unpacks to."""
+    """A small block that expands beyond the limit is rejected without being expanded in full."""
     bomb = zlib.compress(b" " * 10_000_000)
     with pytest.raises(JournalDamaged) as raised:
         decode_block(bomb, max_bytes=1000)
@@ -122,7 +122,7 @@ def test_a_bomb_is_refused_unopened(golden) -> None:
     ],
 )
 def test_what_was_not_written_so_is_refused(data: bytes, said: str) -> None:
-    """Cut, altered or impossible blocks raise JournalDamaged and say what is wrong."""
+    """A truncated, altered or impossible block raises ``JournalDamaged`` with the reason."""
     with pytest.raises(JournalDamaged, match=said):
         decode_block(data)
 
@@ -130,7 +130,7 @@ def test_what_was_not_written_so_is_refused(data: bytes, said: str) -> None:
 @settings(deadline=None)
 @given(st.binary(max_size=60), blocks, st.integers(0, 300), st.integers(1, 255))
 def test_damage_is_the_only_way_to_fail(junk: bytes, block: Block, place: int, flip: int) -> None:
-    """Whatever a disk does to the bytes, the answer is a block or JournalDamaged."""
+    """Any corrupted bytes either decode to a block or raise ``JournalDamaged``."""
     packed = bytearray(encode_block(block))
     packed[place % len(packed)] ^= flip
     for data in (junk, zlib.compress(junk), bytes(packed)):
@@ -139,7 +139,7 @@ def test_damage_is_the_only_way_to_fail(junk: bytes, block: Block, place: int, f
 
 
 def test_joining_puts_the_pieces_of_a_series_together() -> None:
-    """Series that go on in a later block become one; rounds are sorted by source."""
+    """A series that continues in a later block is joined, and rounds are grouped by source."""
     up = make_labels("up", {"member": "n1"})
     first = Block(
         rounds=(Round(source="scrape", tick=1, start=1, end=2), Round(source="p", tick=1, start=1, end=2)),
@@ -162,7 +162,7 @@ def test_joining_nothing_gives_nothing() -> None:
 
 
 def test_joining_refuses_time_that_goes_back(golden) -> None:
-    """The same block twice, or blocks in the wrong order, are damage: no sample may count double."""
+    """A repeated block counts as damage, because no sample may be counted twice."""
     block = Block(rounds=(), series=(Series(make_labels("up", {}), (1, 2), (1.0, 1.0)),))
     with pytest.raises(JournalDamaged) as raised:
         join_blocks([block, block])
@@ -176,7 +176,7 @@ def test_joining_refuses_time_that_goes_back(golden) -> None:
 @settings(deadline=None)
 @given(one_series(), st.data())
 def test_cutting_and_joining_change_nothing(series: Series, data: st.DataObject) -> None:
-    """However a series is cut into blocks, joined it is the same."""
+    """A series that is split into blocks in any way is the same after joining."""
     cut = sorted(data.draw(st.sets(st.integers(0, len(series.times)))) | {0, len(series.times)})
     parts = [
         Block(rounds=(), series=(Series(series.labels, series.times[low:high], series.values[low:high]),))

@@ -1,4 +1,4 @@
-"""What a power failure must not take: every folder that was made is synced into the one above it."""
+"""Tests durability against power failure: every new directory is synced in its parent."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshkit_chaos.journal.store import Journal
 
 @pytest.fixture
 def synced(monkeypatch: pytest.MonkeyPatch) -> list[Path]:
-    """What was synced, in order; each sync is really done."""
+    """The paths that were synced, in order. Each sync is really executed."""
     seen: list[Path] = []
     real = os.fsync
 
@@ -30,13 +30,13 @@ def synced(monkeypatch: pytest.MonkeyPatch) -> list[Path]:
 
 
 def test_a_new_results_folder_is_on_disk_with_all_that_was_made_above_it(tmp_path: Path, synced: list[Path]) -> None:
-    """From the first folder that was missing down to the log itself, each name is on disk before anything is announced."""
+    """Every new directory down to the invocation log is on disk before any run is announced."""
     InvocationLog(tmp_path / "a" / "b" / "out").close()
     assert {tmp_path, tmp_path / "a", tmp_path / "a" / "b", tmp_path / "a" / "b" / "out"} <= set(synced)
 
 
 def test_a_new_run_is_on_disk_with_all_that_was_made_above_it(tmp_path: Path, synced: list[Path]) -> None:
-    """The folders between the invocation's and the run's are new, too."""
+    """The directories between the invocation's and the run's are new, so they are synced too."""
     (tmp_path / "out").mkdir()
     Journal.create(tmp_path / "out" / "runs" / "one" / "001", ManualClock()).close()
     runs = tmp_path / "out" / "runs"
@@ -45,7 +45,7 @@ def test_a_new_run_is_on_disk_with_all_that_was_made_above_it(tmp_path: Path, sy
 
 
 def test_a_lease_is_on_disk_with_all_that_was_made_above_it(tmp_path: Path, synced: list[Path]) -> None:
-    """The folder of an environment holds what would undo a fault: it must not be lost either."""
+    """An environment's directory holds what is needed to revert a fault, so it must not be lost."""
     os.close(take_lease(tmp_path / "state" / "environments" / "lab", holder="one"))
     assert {tmp_path, tmp_path / "state", tmp_path / "state" / "environments"} <= set(synced)
 
@@ -53,7 +53,7 @@ def test_a_lease_is_on_disk_with_all_that_was_made_above_it(tmp_path: Path, sync
 def test_a_relative_folder_is_made_where_one_stands(
     tmp_path: Path, synced: list[Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As `--out results` is given."""
+    """A relative path, as in ``--out results``, is created and synced under the working directory."""
     monkeypatch.chdir(tmp_path)
     make_folders(Path("results") / "tonight")
     assert (tmp_path / "results" / "tonight").is_dir()
@@ -61,13 +61,13 @@ def test_a_relative_folder_is_made_where_one_stands(
 
 
 def test_what_is_there_is_left_as_it_is(tmp_path: Path, synced: list[Path]) -> None:
-    """Made again, nothing is made and nothing is synced."""
+    """Creating a directory that already exists changes and syncs nothing."""
     make_folders(tmp_path)
     assert synced == []
 
 
 def test_a_file_that_cannot_be_replaced_stays_as_it_was(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """The old content stays, whole, and no half of the new one lies about."""
+    """If a replacement fails, the old content stays intact and no partial file is left."""
     path = tmp_path / "note"
     write_durably(path, b"old")
 
@@ -85,7 +85,7 @@ def test_a_file_that_cannot_be_replaced_stays_as_it_was(tmp_path: Path, monkeypa
 
 
 def test_a_folder_that_cannot_be_synced_begins_no_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An input/output error while making folders is told as a record that cannot be written."""
+    """An I/O error while creating directories is reported as an unwritable journal."""
 
     def broken(_: int) -> None:
         raise OSError(5, "Input/output error")

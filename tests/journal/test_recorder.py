@@ -1,4 +1,4 @@
-"""What the recorder makes of rounds: live series, staleness, blocks."""
+"""Tests how the recorder turns rounds into live series, staleness markers and blocks."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def shown(recorder: Recorder, name: str) -> dict[str, list[tuple[int, float | st
 
 
 def test_series_grow_as_rounds_come() -> None:
-    """A sample's instant is its round's tick, and the same series, asked for again, shows it at once."""
+    """A sample has its round's tick as its time, and appears immediately in the existing series object."""
     recorder = Recorder()
     recorder.add(at(10), {"n1": [(m("n1"), 1.0)]})
     live = recorder.named("m")[0]
@@ -46,7 +46,7 @@ def test_series_grow_as_rounds_come() -> None:
 
 
 def test_a_series_that_its_member_drops_goes_stale_once() -> None:
-    """The marker stands at the first tick without the series; coming back, it goes on."""
+    """The staleness marker is at the first tick without the series, and the series can continue later."""
     recorder = Recorder()
     for tick, samples in ((1, [(m("n1"), 1.0)]), (2, []), (3, []), (4, [(m("n1"), 5.0)])):
         recorder.add(at(tick), {"n1": samples})
@@ -54,7 +54,7 @@ def test_a_series_that_its_member_drops_goes_stale_once() -> None:
 
 
 def test_a_failed_scrape_makes_all_series_of_its_member_stale() -> None:
-    """Only the failed member's series end; what is said about it (``up`` 0) is recorded."""
+    """Only the failed member's series end, and its ``up`` 0 is recorded."""
     recorder = Recorder()
     good = {name: [(m(name), 1.0), (m(name, "up"), 1.0)] for name in ("n1", "n2")}
     recorder.add(at(1), good)
@@ -64,7 +64,7 @@ def test_a_failed_scrape_makes_all_series_of_its_member_stale() -> None:
 
 
 def test_a_member_that_nobody_mentions_any_more_goes_stale() -> None:
-    """A member missing from a round altogether leaves no series that looks alive."""
+    """A member that is missing from a round entirely leaves no series that looks current."""
     recorder = Recorder()
     recorder.add(at(1), {"n1": [(m("n1"), 1.0)], "n2": [(m("n2"), 1.0)]})
     recorder.add(at(2), {"n1": [(m("n1"), 1.0)]})
@@ -72,7 +72,7 @@ def test_a_member_that_nobody_mentions_any_more_goes_stale() -> None:
 
 
 def test_sources_do_not_end_each_others_series() -> None:
-    """A probe's round says nothing about what is scraped."""
+    """A probe's round does not affect scraped series."""
     recorder = Recorder()
     recorder.add(at(1), {"n1": [(m("n1"), 1.0)]})
     recorder.add(at(2, source="p"), {"n1": [(m("n1", "probe_success"), 0.0)]})
@@ -81,7 +81,7 @@ def test_sources_do_not_end_each_others_series() -> None:
 
 
 def test_refuses_time_that_does_not_go_forward() -> None:
-    """A round at or before the last one of its source, or a series twice in one round, is our own error."""
+    """A round that is not after the previous one of its source, or a series twice in one round, is a programming error."""
     recorder = Recorder()
     recorder.add(at(5), {"n1": [(m("n1"), 1.0)]})
     with pytest.raises(ValueError, match="cannot follow"):
@@ -91,7 +91,7 @@ def test_refuses_time_that_does_not_go_forward() -> None:
 
 
 def test_a_block_is_what_came_since_the_last_one() -> None:
-    """Blocks do not overlap, a quiet series is not in them, and no round means no block."""
+    """Blocks do not overlap and omit series without new samples. Without a new round, there is no block."""
     recorder = Recorder()
     assert recorder.take_block() is None
     recorder.add(at(1), {"n1": [(m("n1"), 1.0)]})
@@ -121,7 +121,7 @@ def content(samples: Samples) -> list[tuple[Labels, tuple[int, ...], list[bytes]
 def test_blocks_hold_everything_whenever_they_are_taken(
     history: list[tuple[str, dict[str, frozenset[str]], bool, float]],
 ) -> None:
-    """The blocks of any flushing, joined, are the samples the recorder itself has."""
+    """Whenever blocks are taken, joining them gives exactly the recorder's own samples."""
     recorder, blocks = Recorder(), list[Block | None]()
     for tick, (source, present, flush, value) in enumerate(history):
         samples: dict[str, list[Sample]] = {
@@ -140,7 +140,7 @@ def test_blocks_hold_everything_whenever_they_are_taken(
 @settings(deadline=None)
 @given(st.lists(st.dictionaries(members, name_sets), min_size=1, max_size=8))
 def test_a_series_is_alive_exactly_while_it_is_given(history: list[dict[str, frozenset[str]]]) -> None:
-    """After any history the series whose last sample is no marker are those of the last round."""
+    """After any history, the series that are not stale are exactly those of the last round."""
     recorder = Recorder()
     for tick, present in enumerate(history):
         recorder.add(
@@ -157,9 +157,9 @@ ROWS = st.lists(st.tuples(st.integers(1, 4), st.sets(st.sampled_from(NAMES), max
 
 @given(st.lists(st.tuples(st.dictionaries(st.sampled_from(["x", "y"]), ROWS), st.booleans()), max_size=12))
 def test_rows_give_what_single_samples_give(rounds: list[tuple[dict[str, list[tuple[int, set[Labels]]]], bool]]) -> None:
-    """Whatever series come together, from whichever member, and whenever one looks: each has its samples and its ends.
+    """For any grouping of series into rows, and any reads in between, the recorder matches a simple per-sample model.
 
-    What time does not allow is refused by both, at the same round; an end comes after whatever was stamped ahead of it.
+    Both reject out-of-order times at the same round. A staleness marker comes after any sample with a later timestamp.
     """
     recorder, tick, headers = Recorder(), 0, HeaderCache()
     plain: dict[Labels, list[tuple[int, float]]] = {}
@@ -193,14 +193,14 @@ def test_rows_give_what_single_samples_give(rounds: list[tuple[dict[str, list[tu
 
 
 def test_a_row_has_a_value_for_each_series() -> None:
-    """A row of another length than its header is refused."""
+    """A row whose length differs from its header is rejected."""
     header = Header((m("n1", "a"), m("n1", "b")))
     with pytest.raises(ValueError, match="1 values"):
         Recorder().add_timed(at(1), {"n1": TimedSamples([Row(1, header, [1.0])], 1)})
 
 
 def test_series_that_come_and_go_for_ever_are_not_all_remembered() -> None:
-    """Headers are forgotten when there are too many; what was recorded under them stays."""
+    """Headers are evicted when there are too many, and the samples recorded under them remain."""
     headers, recorder = HeaderCache(), Recorder()
     first = headers.get_or_create((m("n1", "a"),))
     assert headers.get_or_create((m("n1", "a"),)) is first

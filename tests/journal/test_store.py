@@ -1,4 +1,4 @@
-"""The store: what is torn, damaged, foreign, full or written by two at once, and every prefix of a journal."""
+"""Tests the journal store with torn, damaged and foreign data, full disks, concurrent writers and every prefix."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def written(folder: Path, events: tuple[ev.AnyEvent, ...] = EVENTS) -> bytes:
 
 
 def test_what_is_written_is_read(tmp_path: Path) -> None:
-    """Lines are dense from 0, in order, and nothing is said to be damaged."""
+    """Entries are read back in order, numbered from 0 without gaps, and no damage is reported."""
     written(tmp_path / "run")
     entries, damage, _ = read_journal(tmp_path / "run")
     assert [entry.event for entry in entries] == list(EVENTS)
@@ -49,7 +49,7 @@ def test_what_is_written_is_read(tmp_path: Path) -> None:
 
 
 def test_every_prefix_is_readable(tmp_path: Path) -> None:
-    """Wherever a journal is cut, all whole lines before the cut are read and a torn one is named."""
+    """Wherever a journal is cut, all complete lines before the cut are read, and a torn line is reported."""
     data = written(tmp_path / "run")
     ends = [0, *(place + 1 for place, byte in enumerate(data) if byte == ord("\n"))]
     for cut in range(len(data) + 1):
@@ -62,7 +62,7 @@ def test_every_prefix_is_readable(tmp_path: Path) -> None:
 @settings(max_examples=examples(200), deadline=None)
 @given(st.binary(max_size=200))
 def test_any_bytes_are_survived(data: bytes) -> None:
-    """Whatever is in the file, reading raises nothing, and what is not a journal is said to be damaged."""
+    """Reading arbitrary bytes raises nothing, and anything that is not a journal is reported as damage."""
     entries, good, damage = parse_lines(data)
     assert 0 <= good <= len(data)
     assert damage or (not data and not entries)
@@ -84,7 +84,7 @@ def test_any_bytes_are_survived(data: bytes) -> None:
     ],
 )
 def test_garbage_ends_the_record_there(tmp_path: Path, line: bytes, said: str) -> None:
-    """A line that cannot be read ends the record there; which one it is, and how many stand behind it, is said."""
+    """An unreadable line ends the record. The damage report gives its number and how many lines follow it."""
     data = written(tmp_path / "run")
     entries, good, (damage,) = parse_lines(data + line + b'{"seq":5,"t":1,"event":{"kind":"x"}}\n')
     assert (len(entries), good) == (4, len(data))
@@ -94,7 +94,7 @@ def test_garbage_ends_the_record_there(tmp_path: Path, line: bytes, said: str) -
 
 
 def test_a_line_that_is_missing_is_seen(tmp_path: Path, golden) -> None:
-    """Where a line was taken out, the record ends before the gap."""
+    """If a line was removed, the record ends before the gap."""
     lines = written(tmp_path / "run").splitlines(keepends=True)
     entries, _, (damage,) = parse_lines(b"".join((*lines[:1], *lines[2:])))
     assert len(entries) == 1
@@ -102,7 +102,7 @@ def test_a_line_that_is_missing_is_seen(tmp_path: Path, golden) -> None:
 
 
 def test_an_unknown_kind_is_kept(tmp_path: Path) -> None:
-    """An event of a newer version is read as it stands, and what follows is read too."""
+    """An event from a newer version is kept unchanged, and the following entries are read too."""
     data = written(tmp_path / "run")
     newer = b'{"seq":4,"t":9,"event":{"kind":"quantum.leap","far":[1,{"a":null}]}}\n'
     entries, _, damage = parse_lines(data + newer + b'{"seq":5,"t":9,"event":{"kind":"phase.entered","phase":"hold"}}\n')
@@ -112,7 +112,7 @@ def test_an_unknown_kind_is_kept(tmp_path: Path) -> None:
 
 
 def test_a_record_is_never_begun_twice(tmp_path: Path, golden) -> None:
-    """A folder that holds a record is refused, and the record is untouched."""
+    """Creating a journal in a directory that already has one is rejected, and leaves that one untouched."""
     before = written(tmp_path / "run")
     with pytest.raises(JournalUnwritable) as raised:
         Journal.create(tmp_path / "run", ManualClock())
@@ -121,7 +121,7 @@ def test_a_record_is_never_begun_twice(tmp_path: Path, golden) -> None:
 
 
 def test_a_takeover_cuts_the_torn_line_and_says_so(tmp_path: Path) -> None:
-    """A second writer cuts what is torn, records who it is and how much it cut, and goes on in seq."""
+    """A second writer removes the torn line, records its identity and the bytes removed, and continues the numbering."""
     data = written(tmp_path / "run")
     torn = b'{"seq":4,"t":12,"ev'
     (tmp_path / "run" / JOURNAL).write_bytes(data + torn)
@@ -136,7 +136,7 @@ def test_a_takeover_cuts_the_torn_line_and_says_so(tmp_path: Path) -> None:
 
 
 def test_a_takeover_keeps_what_it_cuts_from_a_damaged_record(tmp_path: Path) -> None:
-    """Where more than a torn line cannot be read, it is kept beside the journal: it may be evidence."""
+    """If more than a torn line is unreadable, the removed data is saved next to the journal, because it may be evidence."""
     lines = written(tmp_path / "run").splitlines(keepends=True)
     rest = b"gar\xffbage\n" + lines[2] + lines[3]
     (tmp_path / "run" / JOURNAL).write_bytes(lines[0] + lines[1] + rest)
@@ -146,7 +146,7 @@ def test_a_takeover_keeps_what_it_cuts_from_a_damaged_record(tmp_path: Path) -> 
 
 
 def test_a_takeover_that_cannot_keep_what_it_cuts_says_so(tmp_path: Path) -> None:
-    """Its caller goes on without a journal: an error that it does not expect would keep it from undoing."""
+    """The takeover raises ``JournalUnwritable``, because an unexpected error would keep its caller from rolling back."""
     data = written(tmp_path / "run") + b"garbage\n"
     (tmp_path / "run" / JOURNAL).write_bytes(data)
     (tmp_path / "run" / DAMAGED_TAIL).mkdir()
@@ -158,7 +158,7 @@ def test_a_takeover_that_cannot_keep_what_it_cuts_says_so(tmp_path: Path) -> Non
 
 
 def test_one_writer_at_a_time(tmp_path: Path) -> None:
-    """Nobody takes a journal over while its writer lives, and the journal is untouched by the attempt."""
+    """A journal cannot be taken over while its writer lives, and the attempt leaves it untouched."""
     with Journal.create(tmp_path / "run", ManualClock()) as journal:
         journal.append(EVENTS[0])
         before = (tmp_path / "run" / JOURNAL).read_bytes()
@@ -200,7 +200,7 @@ def test_a_link_is_never_followed(tmp_path: Path) -> None:
 
 @pytest.fixture
 def small_files() -> Callable[[int], None]:
-    """Files of this process may not grow beyond so many bytes; undone by the test's end."""
+    """A function that limits the size of files that this process writes, until the test ends."""
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     old = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
 
@@ -213,7 +213,7 @@ def small_files() -> Callable[[int], None]:
 
 
 def test_a_write_that_fails_leaves_the_file_as_it_was(tmp_path: Path, small_files: Callable[[int], None]) -> None:
-    """Where there is no room for a line, nothing of it stays, the error names the place, and what fits can still be written."""
+    """A line that does not fit leaves no fragment, the error names the directory, and later lines can still be written."""
     folder = tmp_path / "run"
     with Journal.create(folder, ManualClock()) as journal:
         journal.append(EVENTS[0])
@@ -228,7 +228,7 @@ def test_a_write_that_fails_leaves_the_file_as_it_was(tmp_path: Path, small_file
 
 
 def test_a_record_that_cannot_be_begun_leaves_no_journal(tmp_path: Path, small_files: Callable[[int], None]) -> None:
-    """An empty journal would be taken for a damaged one, and hide why there is none."""
+    """An empty journal would look like a damaged one, and hide the reason why there is none."""
     small_files(100)
     with pytest.raises(JournalUnwritable):
         Journal.create(tmp_path / "run", ManualClock())
@@ -237,7 +237,7 @@ def test_a_record_that_cannot_be_begun_leaves_no_journal(tmp_path: Path, small_f
 
 
 def test_a_block_that_cannot_be_written_leaves_nothing(tmp_path: Path, small_files: Callable[[int], None]) -> None:
-    """Half a sample block is worse than none."""
+    """A failed block write leaves no partial file, which would be worse than none."""
     with Journal.create(tmp_path / "run", ManualClock()) as journal:
         small_files(100)
         with pytest.raises(JournalUnwritable):
@@ -247,7 +247,7 @@ def test_a_block_that_cannot_be_written_leaves_nothing(tmp_path: Path, small_fil
 
 
 def test_space_for_the_rollback_is_kept(tmp_path: Path) -> None:
-    """While a run goes on, some space is set aside; it is given back when asked for, and at the end."""
+    """Disk space is reserved during a run, and released on request or at the end."""
     with Journal.create(tmp_path / "run", ManualClock()) as journal:
         (reserve,) = [path for path in (tmp_path / "run").iterdir() if path.name.endswith("reserve")]
         assert reserve.stat().st_blocks * 512 >= 128 * 1024
@@ -257,7 +257,7 @@ def test_space_for_the_rollback_is_kept(tmp_path: Path) -> None:
 
 
 def test_a_folder_that_cannot_be_made_is_said(tmp_path: Path, golden) -> None:
-    """The place and the cause are in the message."""
+    """The error message gives the path and the cause."""
     (tmp_path / "file").touch()
     with pytest.raises(JournalUnwritable) as raised:
         Journal.create(tmp_path / "file" / "run", ManualClock())
@@ -266,7 +266,7 @@ def test_a_folder_that_cannot_be_made_is_said(tmp_path: Path, golden) -> None:
 
 @pytest.mark.parametrize("name", ["../../etc/passwd", "x" * 32, "", "0" * 31, "a/b"])
 def test_a_block_outside_the_record_is_never_read(tmp_path: Path, name: str) -> None:
-    """A block name that could lead elsewhere is damage, not a path."""
+    """A block name that could point outside the record is treated as damage, not as a path."""
     written(tmp_path / "run", (ev.SamplesFlushed(block=name, bytes=1, rounds=1, samples=1),))
     (damage,) = read_record(tmp_path / "run").damage
     assert "sample block" in damage
@@ -289,7 +289,7 @@ def test_one_changed_byte_never_goes_unnoticed_and_never_raises(tmp_path: Path, 
 
 
 def test_readers_see_entries_once_they_are_written(tmp_path: Path) -> None:
-    """A reader is shown each entry after it is in the file, and a failed write never."""
+    """A follower receives each entry only after it is in the file."""
     seen: list[int] = []
 
     def reader(entry: ev.Entry) -> None:
@@ -305,7 +305,7 @@ def test_readers_see_entries_once_they_are_written(tmp_path: Path) -> None:
 
 
 def test_the_journal_belongs_to_its_owner_alone(tmp_path: Path) -> None:
-    """Nobody else may write a journal, whatever the umask: what is undone is read from it."""
+    """Only the owner can write a journal, whatever the umask, because the rollback reads its undo calls from it."""
     old = os.umask(0)
     try:
         written(tmp_path / "run")
@@ -315,7 +315,7 @@ def test_the_journal_belongs_to_its_owner_alone(tmp_path: Path) -> None:
 
 
 def test_a_lock_is_not_inherited(tmp_path: Path) -> None:
-    """A program that the runner starts does not keep the journal locked when the runner is gone."""
+    """A child process of the runner does not keep the journal locked after the runner closes it."""
     journal = Journal.create(tmp_path / "run", ManualClock())
     with subprocess.Popen(["sleep", "30"]) as child:
         journal.close()

@@ -1,4 +1,4 @@
-"""Write every ``expected-verdict.json`` again. The difference is to be reviewed line by line."""
+"""Rewrites every ``expected-verdict.json``. Review the resulting diff line by line."""
 
 from __future__ import annotations
 

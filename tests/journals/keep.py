@@ -1,7 +1,8 @@
-"""Keep a run's record for ever: ``python tests/journals/keep.py RUN_FOLDER NAME "what it shows"``.
+"""Archives a run's record as a regression test: ``python tests/journals/keep.py RUN_FOLDER NAME "what it shows"``.
 
-Copies the journal and the sample blocks that it names into ``tests/journals/NAME``, judges it, and writes the verdict that
-every later version must give, byte for byte. Look at that verdict before you commit it: from then on it is what is right.
+The script copies the journal and its sample blocks into ``tests/journals/NAME``, evaluates the record, and writes the verdict
+that every later version must reproduce byte for byte. Review that verdict before you commit it, because it becomes the
+reference.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ LARGEST = 60_000
 
 
 def keep(run: Path, name: str, why: str) -> Path:
-    """Copy, judge, describe. Refuses what is too large, or names a place on the machine that it was recorded on."""
+    """Copy and evaluate a record, and write its README. Reject one that is too large or contains a local path."""
     folder = HERE / name
     folder.mkdir()
     (folder / SAMPLES).mkdir()

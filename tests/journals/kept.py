@@ -1,4 +1,4 @@
-"""Records that are kept for ever, one folder each, and how one is judged."""
+"""Lists and evaluates the archived run records, one per directory."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ HERE = Path(__file__).parent
 
 
 def folders() -> list[Path]:
-    """Every kept record."""
+    """Return the directory of every archived record."""
     return sorted(path.parent for path in HERE.glob(f"*/{JOURNAL}"))
 
 
 def judged(folder: Path) -> bytes:
-    """The verdict's bytes."""
+    """Evaluate the record in ``folder``, and return the encoded verdict."""
     return encode_pretty(judge(read_record(folder)))

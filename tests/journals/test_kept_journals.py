@@ -1,4 +1,4 @@
-"""Kept records: judged again they say what they said, and every beginning of one is readable, foldable and no pass."""
+"""Tests that archived records keep their verdicts, and that every prefix of one is readable and does not pass."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ def test_judged_again_it_says_the_same(folder: Path) -> None:
 
 @each_kept
 def test_it_says_why_it_is_kept(folder: Path) -> None:
-    """A README says what it shows; it is small, and names no place of the machine that it came from."""
+    """Each record has a README, is small, and contains no home directory path."""
     assert len((folder / "README").read_text(encoding="utf-8")) > 40
     assert sum(path.stat().st_size for path in folder.rglob("*") if path.is_file()) < 60_000
     assert b"/home/" not in (folder / JOURNAL).read_bytes()
 
 
 def _cuts(data: bytes) -> Iterator[int]:
-    """Behind every line, and in the middle of each."""
+    """Yield cut positions in the middle of every line, and just before and after its newline."""
     end = 0
     for line in data.splitlines(keepends=True):
         yield end + len(line) // 2
@@ -46,7 +46,7 @@ def _cuts(data: bytes) -> Iterator[int]:
 
 
 def _beginning(folder: Path, cut: int, whole: Record) -> Record:
-    """The record of a run whose machine stopped when ``cut`` bytes were on its disk."""
+    """Return the record of a run whose machine stopped after ``cut`` bytes were on disk."""
     data = (folder / JOURNAL).read_bytes()[:cut]
     entries, _, damage = parse_lines(data)
     digest = hashlib.sha256(data).hexdigest()
@@ -56,7 +56,7 @@ def _beginning(folder: Path, cut: int, whole: Record) -> Record:
 @pytest.mark.parametrize("every", [15, pytest.param(1, marks=pytest.mark.slow)], ids=["some cuts", "every cut"])
 @each_kept
 def test_no_beginning_of_it_is_a_pass(folder: Path, every: int) -> None:
-    """Cut anywhere before its last line a journal can be read and folded, and its verdict is no pass, whatever was sampled."""
+    """A journal that is cut before its last line can be read and processed, and does not pass, whatever was sampled."""
     whole = read_record(folder)
     data = (folder / JOURNAL).read_bytes()
     for cut in list(_cuts(data))[::-every]:
@@ -74,7 +74,7 @@ def test_no_beginning_of_it_is_a_pass(folder: Path, every: int) -> None:
 
 @each_kept
 def test_every_beginning_says_what_is_to_be_undone(folder: Path) -> None:
-    """At every line, what is in force is what was intended and not reverted, newest first, each with its own undo."""
+    """At every line, the outstanding faults are those intended and not reverted, newest first, each with its own undo."""
     lines = (folder / JOURNAL).read_bytes().splitlines(keepends=True)
     in_force: dict[str, list[object]] = {}
     for count, line in enumerate(lines, start=1):
@@ -95,7 +95,7 @@ def test_every_beginning_says_what_is_to_be_undone(folder: Path) -> None:
 
 
 def test_every_kind_of_ending_is_kept() -> None:
-    """Among the kept records is every verdict and every outcome that a run can have, and both states of an environment."""
+    """The archived records cover every verdict and outcome, and clean, dirty and untouched environments."""
     verdicts = [judge(read_record(folder)) for folder in folders()]
     assert {"pass", "fail", "inconclusive", "invalid", "not-run"} <= {verdict.verdict for verdict in verdicts}
     assert {"completed", "aborted", "crashed"} <= {verdict.outcome for verdict in verdicts}

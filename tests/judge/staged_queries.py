@@ -1,4 +1,4 @@
-"""Queries over a staged run in which m1 is killed from 3 s to 7 s. The record has addresses, `up` and a wall clock."""
+"""Evaluates queries over a synthetic run in which m1 is down from 3 s to 7 s, with addresses, ``up`` and a wall clock."""
 
 from __future__ import annotations
 
@@ -56,5 +56,5 @@ def in_hold(record: Record, query: str, good: str = "", **options: Any) -> Indic
 
 
 def states(record: Record, query: str, good: str = "", **options: Any) -> set[str]:
-    """From 2 s on, when every range has samples."""
+    """Return the states of a query from 2 s on, when every range has samples."""
     return {point.state for point in points(record, query, good, **options) if point.tick >= T0 + 2 * S}

@@ -1,4 +1,4 @@
-"""A staged run: the record of a mesh of three whose leader is killed, with every fact under the control of the test."""
+"""Builds the synthetic record of a run that kills the leader of three members, with every detail under the test's control."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ DESCRIBED = ev.SourceDescribed(
     source="scrape", server="http://prom:9090", flavour="prometheus", version="2.42.0", range_boundaries="closed",
     offset=0, error=1, every=S, lag=S,
 )  # fmt: skip
-"""A server that scrapes the members in our place."""
+"""The event that describes an external server that scrapes the members."""
 MEMBERS = ("m1", "m2", "m3")
 ONE_LEADER = Indicator(name="one-leader", query="sum(is_leader)", band=Band.parse("== 1"))
 ERRORS = Indicator(name="errors", query="errors_total", band=Band.parse("== 0"), kind="event")
@@ -36,7 +36,7 @@ Value = Callable[[str, int], float | None]
 
 
 def leader_killed(down: int = 1_500 * MS) -> Value:
-    """m1 leads until the fault at 3 s; m2 from ``down`` after it. Instants are relative to the run's start."""
+    """Return a leader metric: m1 leads until the fault at 3 s, and m2 from ``down`` ns later."""
 
     def value(member: str, at: int) -> float | None:
         if at < 3 * S:
@@ -48,10 +48,10 @@ def leader_killed(down: int = 1_500 * MS) -> Value:
 
 @dataclass(frozen=True, kw_only=True)
 class Staged:
-    """How the run went; instants are ns from its start. ``series``: by name, with labels of their own where they have any.
+    """A synthetic run. Times are ns from its start, and the keys of ``series`` are metric names with optional labels.
 
-    Baseline 1–3 s, fault at 3 s (acknowledged 10 ms later), hold 4 s, reverted at 7 s (acknowledged at 7.3 s), settle until
-    14 s.
+    The baseline is 1–3 s. The fault is injected at 3 s (acknowledged 10 ms later), held for 4 s and reverted at 7 s
+    (acknowledged at 7.3 s). The settle phase lasts until 14 s.
     """
 
     objectives: tuple[Objective, ...] = (CONVERGE,)
@@ -207,18 +207,18 @@ class Staged:
 
 
 def numbered(events: list[tuple[int, ev.AnyEvent]]) -> tuple[ev.Entry, ...]:
-    """Give events their line numbers and their instants on the run's clock."""
+    """Return the events as journal entries, with sequence numbers and times on the run's clock."""
     return tuple(ev.Entry(seq=seq, t=T0 + at, event=event) for seq, (at, event) in enumerate(events))
 
 
 def without(record: Record, *kinds: type[ev.Event]) -> Record:
-    """The record without events of some kinds, renumbered."""
+    """Return the record without events of the given types, renumbered."""
     kept = [entry for entry in record.entries if not isinstance(entry.event, kinds)]
     return replace(record, entries=tuple(structs.replace(entry, seq=seq) for seq, entry in enumerate(kept)))
 
 
 def with_events(record: Record, *events: tuple[int, ev.AnyEvent]) -> Record:
-    """The record with further events at their instants, before those that happen at the same one."""
+    """Return the record with extra events, each placed before existing events with the same time."""
     known = [(entry.t - T0, entry.event) for entry in record.entries]
-    joined = sorted([*events, *known], key=lambda pair: pair[0])  # type: ignore[arg-type, list-item]  # no unknown kinds are staged
+    joined = sorted([*events, *known], key=lambda pair: pair[0])  # type: ignore[arg-type, list-item]  # synthetic runs have no unknown events
     return replace(record, entries=numbered(joined))  # type: ignore[arg-type]  # as above

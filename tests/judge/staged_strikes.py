@@ -1,4 +1,4 @@
-"""Verdicts of runs that struck at a moment of a window of ten seconds, with the time that the mesh took."""
+"""Builds verdicts of runs with a given injection offset in a ten-second window and a given recovery time."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ _NUMBERS = count(1)
 
 
 def strike(at: float, *, took: float, seen: bool = True) -> Verdict:
-    """Struck ``at`` seconds into the window; a leader was there again after ``took`` seconds at most, if that was seen."""
+    """Return the verdict of a run that injected ``at`` seconds into the window and recovered within ``took`` seconds.
+
+    Without ``seen``, no recovery was observed.
+    """
     end = round(took * SECOND)
     verdict: VerdictName = "fail" if end - _RESOLUTION > _LIMIT or not seen else "pass"
     measured = Measurement(

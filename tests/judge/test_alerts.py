@@ -33,7 +33,7 @@ RATIO = 'sum(rate(requests_total{code="500"}[1s])) / sum(rate(requests_total[1s]
         ("lag > 5 unless ready", "good"),
         ("lag > 20 unless in_maintenance", "good"),
         ("rate(idle_total[1s]) / rate(idle_total[1s]) > 0.1", "good"),
-        # Something that it reads is not there.
+        # A series that the alert reads is missing.
         ("redy == 0", "unknown"),
         ('ready{job="etcd"} == 0', "unknown"),
         ("ready == 0 or redy == 0", "unknown"),
@@ -56,7 +56,7 @@ RATIO = 'sum(rate(requests_total{code="500"}[1s])) / sum(rate(requests_total[1s]
         ("absent(dropped)", "good"),
         ("gone == 0 or absent(gone)", "bad"),
         ("absent_over_time(gone[1s])", "bad"),
-        # m1 is held by the fault.
+        # m1 is down because of the fault.
         ("up == 0", "bad"),
         ("count(ready) < 3", "bad"),
         ('absent(ready{instance="m1"})', "bad"),
@@ -102,13 +102,13 @@ def test_missing_skip_needs_only_some_series(alert: str, expected: str) -> None:
 
 
 def test_absent_names_a_matcher_that_selects_nothing() -> None:
-    """A wrong label makes absent() fire, and the reason says so."""
+    """A wrong label makes ``absent()`` fire, and the reason names the matcher."""
     assert 'matches job="etcd"' in in_hold(record_of(PAGE), 'absent(up{job="etcd"})', alert=True).reason
 
 
 @pytest.mark.parametrize(("down_s", "verdict"), [(1, "pass"), (3, "fail")])
 def test_an_alert_is_timed_like_the_equivalent_query(down_s: int, verdict: str) -> None:
-    """A convergence time of an alert equals that of the query with the opposite band."""
+    """An alert gives the same convergence time as the query with the opposite threshold."""
     alert = Indicator(name=ONE_LEADER.name, query="sum(is_leader) != 1", band=Band.parse("== 0"), alert=True)
     objective = Objective(id="back", form="converge", indicator=alert.name, within=Duration(2 * S))
     series = {"is_leader": leader_killed(down_s * S)}

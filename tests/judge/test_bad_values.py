@@ -1,4 +1,4 @@
-"""A missed objective is told with the values that were seen: no leader and two leaders are different defects."""
+"""Tests that a failed objective reports the values seen, because no leader and two leaders are different defects."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ STAY = Objective(id="stays", form="stay", indicator="one-leader", during="hold")
 
 
 def leaders(*turns: tuple[int, int]) -> Staged:
-    """``(since, number)``: from so many ns after the start on, so many say that they lead. The first member is killed."""
+    """Return a run in which each ``(since, number)`` sets the number of leaders from ``since`` ns on. m1 is killed."""
 
     def value(member: str, at: int) -> float:
         number = next(number for since, number in reversed(turns) if at >= since)
@@ -35,14 +35,14 @@ def leaders(*turns: tuple[int, int]) -> Staged:
     ],
 )
 def test_bad_values_are_told_in_their_order(staged: Staged, said: str) -> None:
-    """Of many, the first three and the last one; for times and for shares."""
+    """The hints of both ``converge`` and ``stay`` list the bad values, shortened to the first three and the last."""
     found = {finding.id: finding for finding in judge(staged.record()).findings}
     for name in ("converges", "stays"):
         assert (found[name].verdict, found[name].hint.partition("; ")[0]) == ("fail", said)
 
 
 def test_a_mesh_that_stays_bad_is_not_advised_to_be_allowed_to(golden) -> None:
-    """Whoever took the first recovery alone would no longer see the second leader that came afterwards, and stayed."""
+    """Counting only the first recovery would hide the second leader that appeared later and stayed."""
     turns = leaders((0, 1), (3 * S, 0), (3400 * MS, 1), (6 * S, 2))
     (found,) = [finding for finding in judge(turns.record()).findings if finding.id == "converges"]
     assert found.sentence == golden

@@ -1,4 +1,4 @@
-"""The control arm blames a fault that does nothing at most as often as it says, and the page about it says what is true."""
+"""Tests that control runs blame a harmless fault at most as often as documented."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def study() -> ModuleType:
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules["control_arm"] = module  # where dataclasses look for the annotations of their module
+    sys.modules["control_arm"] = module  # dataclasses resolve annotations through sys.modules
     spec.loader.exec_module(module)
     return module
 
 
 @given(st.integers(1, 12), st.integers(1, 12), st.data())
 def test_the_chance_is_that_of_the_gates_own_test(runs: int, control_runs: int, data: st.DataObject) -> None:
-    """Two rooms that must not import each other compute the same."""
+    """Two packages that must not import each other compute the same probability."""
     failures, without = data.draw(st.integers(0, runs)), data.draw(st.integers(0, control_runs))
     told = by_chance(failures, runs, control_failures=without, control_runs=control_runs)
     assert told == fisher(old_failures=without, old_runs=control_runs, new_failures=failures, new_runs=runs)
@@ -43,20 +43,22 @@ def test_the_chance_is_that_of_the_gates_own_test(runs: int, control_runs: int, 
 
 @pytest.mark.parametrize(("without", "doing"), [((8, 8, 1), "mesh"), ((8, 1, 1), "open"), ((1, 1, 1), "fault")])
 def test_whose_doing_it_is(without: tuple[int, ...], doing: str) -> None:
-    """Three of three runs failed. The mesh does it anyway where that is hardly more than it does without the fault."""
+    """With three of three runs failed, the system is blamed if the control runs fail nearly as often."""
     (blame,) = attribute_failures([strike(1, took=8) for _ in range(3)], [strike(1, took=seconds) for seconds in without])
     assert blame.doing == doing, blame.sentence
 
 
 def test_a_harmless_fault_is_blamed_at_most_as_often_as_stated(study: ModuleType) -> None:
-    """Exactly, for every repeat plan up to twelve runs, though a plan stops early, and whatever the mesh does by itself."""
+    """The exact false-blame rate stays within the significance level for every repeat plan of up to twelve runs, despite early
+    stopping.
+    """
     plans = [Repeats(up_to=most, fail_at=at) for most in range(1, 13) for at in range(1, most + 1)]
     assert max(study.blamed(plan, share / 20, share / 20) for plan in plans for share in range(21)) <= SIGNIFICANCE_LEVEL
     assert study.blamed(Repeats(up_to=5, fail_at=3), 1.0, 0.0) == 1.0
 
 
 def test_the_page_says_that_the_rate_is_kept(study: ModuleType) -> None:
-    """For each plan, whatever the mesh does; and the exact numbers are those of today."""
+    """The docs show a rate within the significance level for each plan, and their exact numbers match the current code."""
     page = study.written()
     rows = re.findall(r"\| fail at (\d) of (\d) \| ([\d.]+) % \|", page)
     assert [(int(at), int(most)) for at, most, _ in rows] == [(plan.fail_at, plan.up_to) for plan in study.PLANS]
@@ -66,6 +68,6 @@ def test_the_page_says_that_the_rate_is_kept(study: ModuleType) -> None:
 
 
 def test_a_few_runs_say_the_same(study: ModuleType) -> None:
-    """A small part of the study: with and without a harmless fault, a flapping mesh fails; a steadier one seldom does."""
+    """In a small part of the study, a system that often flaps fails most control runs, and a steadier one fails few."""
     often, seldom = (study.failures(share, control=True, runs=8) for share in (0.4, 0.01))
     assert often.rate > 0.5 > seldom.rate

@@ -1,4 +1,4 @@
-"""A counter's threshold is about one sampling interval, also where scrapes are late or a member restarts."""
+"""Tests that a counter's threshold applies to one sampling interval, even if scrapes are late or a member restarts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ EVERY_MS = 200
 
 
 def states(good: str, count: Callable[[int], float], late_ms: Sequence[int], *, where: str) -> set[str]:
-    """Each scrape is delayed by so much. ``count`` is the counter at a time in ms."""
+    """Return the states of a counter whose scrapes are delayed by ``late_ms``. ``count`` maps a time in ms to its value."""
     follower = IndicatorTracker(Indicator(name="i", query="x_total", band=Band.parse(good), kind="event"), {})
     recorder, facts, found = Recorder(), JournalFacts(), set()
     facts.scrape_every = EVERY_MS * MS
@@ -53,7 +53,7 @@ def states(good: str, count: Callable[[int], float], late_ms: Sequence[int], *, 
 def test_a_late_scrape_never_changes_the_state_of_a_steady_counter(
     good: str, per_interval: int, truth: str, late: int, where: str
 ) -> None:
-    """The step before it is too long and the next one too short. They may be unknown, but only if a scrape was late."""
+    """A late scrape makes one step too long and the next too short. Those steps may be unknown, but never wrong."""
     found = states(good, lambda ms: ms * per_interval // EVERY_MS, [0, 0, late, 0, 0], where=where)
     assert found - {"unknown" if late else ""} == {truth}
 
@@ -62,7 +62,7 @@ def test_a_late_scrape_never_changes_the_state_of_a_steady_counter(
     ("before", "after", "state"), [(100, 100, "unknown"), (100, 101, "bad"), (100, 1, "bad"), (100, 0, "good"), (0, 1, "bad")]
 )
 def test_a_restarted_member_may_have_kept_its_counter(before: int, after: int, state: str) -> None:
-    """m1 is down from 3 s to 7.3 s."""
+    """After m1 is down from 3 s to 7.3 s, an unchanged counter is unknown, zero is good, and any other value is bad."""
 
     def errors(member: str, at: int) -> float:
         return 0 if member != "m1" else before if at < 5 * S else after

@@ -1,4 +1,4 @@
-"""Whether a time depends on the moment: seldom told where it does not, and found where there is a cycle."""
+"""Tests detecting that recovery time depends on the injection offset: few false positives, and cycles are found."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ SECOND = 10**9
 
 
 def told(strikes: int, *, cycle: float, scenarios: int, rises: float = 0, jumps: float = 0) -> int:
-    """For how many scenarios it is told; their meshes lead by a lease with such a cycle, or (0) take any time.
+    """Return in how many simulated scenarios a dependence is detected. ``cycle`` is the lease period, or 0 for random times.
 
-    From the first run to the last, the time ``rises`` by so many seconds, or ``jumps`` once.
+    Between the first and the last run, the time drifts by ``rises`` seconds, or changes once by ``jumps``.
     """
     draw = random.Random(f"{strikes} {cycle}")
     found = 0
@@ -34,19 +34,19 @@ def told(strikes: int, *, cycle: float, scenarios: int, rises: float = 0, jumps:
 @pytest.mark.parametrize("course", [{}, {"rises": 5}, {"jumps": 5}], ids=["steady", "rising", "jumping"])
 @pytest.mark.parametrize("strikes", [8, 12])
 def test_no_dependence_is_seldom_told(strikes: int, course: dict[str, float]) -> None:
-    """The stated error rate holds, also where a mesh gets slower from run to run: 11 of 400 are what chance allows at 1 %."""
+    """The 1 % error rate holds even if recovery times drift between runs. Chance allows up to 11 of 400."""
     assert SIGNIFICANCE_LEVEL == 0.01
     assert told(strikes, cycle=0, scenarios=400, **course) <= 11
 
 
 def test_a_lease_is_found() -> None:
-    """A dozen strikes show the sawtooth of a lease that is renewed every 5 s, or every 9 s."""
+    """Twelve injections reveal the sawtooth of a lease that is renewed every 5 s or every 9 s."""
     assert told(12, cycle=5, scenarios=20) >= 18
     assert told(12, cycle=9, scenarios=20) >= 18
 
 
 def test_too_little_tells_nothing() -> None:
-    """Few strikes, or times that are all the same, are no evidence; and the same values always give the same answer."""
+    """Too few injections or identical times are no evidence, and the order of the inputs does not matter."""
     rising = [(number * SECOND, number) for number in range(9)]
     assert depends_on_offset(rising, window=WINDOW.ns)
     assert depends_on_offset(rising[::-1], window=WINDOW.ns)

@@ -1,4 +1,4 @@
-"""What a counter did is drawn where it did it."""
+"""Tests that a counter's increases are plotted at the time when they happened."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from meshkit_chaos.report.report_data import build_run_report
 
 
 def test_a_span_is_drawn_from_its_begin_to_its_end() -> None:
-    """Errors between the rounds at 8.9 and 9.1 s are drawn there, and not after the round that told of them."""
+    """Errors between the rounds at 8.9 s and 9.1 s are plotted there, not after the round that reported them."""
     series = {"is_leader": leader_killed(), "errors_total": lambda member, at: 5.0 * (at >= 9 * S)}
     run = Staged(indicators=(ONE_LEADER, ERRORS), objectives=(CONVERGE,), series=series)
     report = build_run_report(run.record(), judge(run.record()))

@@ -1,4 +1,4 @@
-"""The estimator by hand: small windows whose answers can be read off."""
+"""Tests the recovery time estimator on small examples whose results can be read off directly."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ASK = RecoveryQuery(kind="state", since=0, origin=(0, 2), limit=40, settle=20, w
 
 
 def rounds(text: str, *, first: int = -25) -> list[Reading]:
-    """One round for each character, every 10, taking 4; a blank is a round that is missing."""
+    """Return one reading per character, 10 apart and 4 long. A space is a missing round."""
     ticks = [(first + 10 * place, mark) for place, mark in enumerate(text)]
     return [Reading(tick=tick, start=tick, end=tick + 4, state=STATES[mark], beyond=1.0) for tick, mark in ticks if mark != " "]
 
@@ -33,7 +33,7 @@ def measured(text: str, question: RecoveryQuery = ASK) -> MeasuredInterval:
 
 
 def test_the_interval_reaches_from_the_last_bad_to_the_first_good_round() -> None:
-    """The bad round counts from its start, the good one from its end, less the injection's two ends."""
+    """The interval runs from the start of the last bad round to the end of the first good one, minus the injection time."""
     found = measured("...XX......")  # rounds at 5 and 15 are bad, the one at 25 is good
     assert (found.measurement.lo, found.measurement.hi) == (15 - 2, 29 - 0)
     assert found.measurement.recovered == (15, 29)
@@ -44,7 +44,7 @@ def test_the_interval_reaches_from_the_last_bad_to_the_first_good_round() -> Non
 
 
 def test_unknown_rounds_move_the_upper_end_only() -> None:
-    """Adjoining or later unknown rounds move the end behind them; earlier ones change nothing."""
+    """Unknown rounds after the last bad one move the upper bound past them. Earlier ones have no effect."""
     assert measured("...XX?......").measurement.hi == 39
     assert measured("...XX..?....").measurement.hi == 59
     assert measured("...X?X......").measurement.hi == 39
@@ -52,40 +52,40 @@ def test_unknown_rounds_move_the_upper_end_only() -> None:
 
 
 def test_two_missing_rounds_are_unknown_and_one_is_not() -> None:
-    """A gap that could hide an outage of two rounds moves the end behind it."""
+    """A gap that could hide an outage of two rounds moves the upper bound past it."""
     assert measured("...XX.. .....").measurement.hi == 29
     assert measured("...XX..  .....").measurement.hi == 69
 
 
 def test_what_is_not_sustained_has_no_upper_end() -> None:
-    """Good for less than the settle time, bad, unknown, or not watched for long enough: 'more than'."""
+    """There is no upper bound if the window ends unsettled, bad or unknown, or is too short."""
     for text, why in (("...X....X.", "unsettled"), ("...X....X", "bad"), ("...X...??", "unknown"), ("...X...", "short")):
         found = measured(text)
         assert (found.measurement.hi, found.censored) == (None, why), text
 
 
 def test_a_missing_end_is_unknown() -> None:
-    """Where there must have been rounds and there are none, nothing is known."""
+    """If the rounds at the end of the window are missing, the result is unknown."""
     found = measured("...X.......", replace(ASK, ended=200))
     assert (found.measurement.hi, found.censored) == (None, "unknown")
 
 
 def test_an_open_interval_fails_only_if_the_limit_has_surely_passed() -> None:
-    """Bad beyond the limit is a fail however it ends; before it, nothing is decided."""
+    """An indicator that is still bad after the limit fails. Otherwise, an open interval is inconclusive."""
     assert compare_with_limit(measured("...XXXXXXX").measurement) == "fail"
     assert compare_with_limit(measured("...XX").measurement) == "inconclusive"
     assert compare_with_limit(measured("...XX????????").measurement) == "inconclusive"
 
 
 def test_bad_before_the_injection_is_not_the_fault_seen() -> None:
-    """Only a bad round that began after the injection shows that the indicator saw the fault."""
+    """Only a bad round that started after the injection shows that the indicator detected the fault."""
     found = estimate_recovery(rounds("X.X........"), ASK)  # the last of them at -5 to -1
     assert isinstance(found, NoOutageSeen)
     assert estimate_recovery(rounds(""), ASK) == NoOutageSeen(instants=0, unknown=0, resolution=0, window=(0, 0))
 
 
 def test_without_a_required_disturbance_the_resolution_is_the_answer() -> None:
-    """Nothing seen: [0, resolution]; with unknown rounds, until behind the last of them; with no rounds, open."""
+    """Without a bad round, the interval is [0, resolution]. Unknown rounds extend it, and without rounds it is open."""
     calm = replace(ASK, required=False)
     assert (measured("...........", calm).measurement.lo, measured("...........", calm).measurement.hi) == (0, 14)
     assert measured("....?.......", calm).measurement.hi == 29
@@ -94,7 +94,7 @@ def test_without_a_required_disturbance_the_resolution_is_the_answer() -> None:
 
 
 def test_flaps_are_counted_and_can_be_allowed() -> None:
-    """The last bad instant counts; where flaps are allowed, the first good stretch that lasts."""
+    """The last bad round counts by default. If flaps are allowed, the first good stretch that lasts long enough counts."""
     text = "...XX....X........"
     assert (measured(text).measurement.lo, measured(text).measurement.flaps) == (63, 1)
     allowed = measured(text, replace(ASK, flaps_allowed=True))
@@ -104,19 +104,19 @@ def test_flaps_are_counted_and_can_be_allowed() -> None:
 
 
 def test_rounds_between_an_acts_two_ends_widen_the_interval() -> None:
-    """An injection that took long is subtracted at both its ends."""
+    """The lower bound counts from the end of the injection, and the upper bound from its start."""
     found = measured("...XX......", replace(ASK, origin=(0, 12)))
     assert (found.measurement.lo, found.measurement.hi) == (3, 29)
 
 
 def test_recovery_before_the_revert_is_nothing() -> None:
-    """Counted from an act after the recovery, the time is [0, 0]."""
+    """Measured from an action that came after the recovery, the interval is [0, 0]."""
     found = measured("...XX................", replace(ASK, origin=(100, 102)))
     assert (found.measurement.lo, found.measurement.hi) == (0, 0)
 
 
 def test_the_last_bad_span_holds_the_last_event() -> None:
-    """For an event indicator recovery lies in the last bad span itself."""
+    """For an event indicator, the recovery lies within the last bad span itself."""
     spans = [
         Reading(tick=tick, start=tick - 10, end=tick + 4, state="bad" if tick in (15, 25) else "good")
         for tick in range(-25, 90, 10)
@@ -132,7 +132,7 @@ def _interval(lo: int, hi: int | None, limit: int) -> Measurement:
 
 
 def test_the_interval_that_would_decide() -> None:
-    """Half of the larger side, less what no sampling can narrow; none where that leaves nothing or nothing is open."""
+    """The suggested interval is half of the larger side minus the fixed uncertainty, or None if faster sampling cannot help."""
     assert required_sampling_interval(_interval(10, 50, 20), fixed=5) == 10
     assert required_sampling_interval(_interval(10, 50, 20), fixed=15) is None
     assert required_sampling_interval(_interval(10, None, 20), fixed=0) is None

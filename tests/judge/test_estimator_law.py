@@ -1,4 +1,4 @@
-"""The estimator's law against simulated outages whose true instants are known."""
+"""Property tests of the recovery time estimator against simulated outages with known true times."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ DRAWS = examples(1_500)
 
 @dataclass(frozen=True)
 class World:
-    """A simulated truth: outages, the true injection instant, and what was sampled of it."""
+    """Simulated outages, the true injection time, and the readings that were sampled from them."""
 
     outages: tuple[tuple[int, int], ...]
     injected: int
@@ -42,7 +42,7 @@ class World:
 
 
 def _reading(rng: Random, looks: list[int], outages: tuple[tuple[int, int], ...]) -> Goodness:
-    """What a query over members says that were each asked at another moment: all must be good, or one suffices."""
+    """Return the state of a query over members that were read at different times, requiring either all or one to be good."""
     bad = [any(begin <= look < end for begin, end in outages) for look in looks]
     return "bad" if (any(bad) if rng.random() < 0.5 else all(bad)) else "good"
 
@@ -111,7 +111,7 @@ def _holds(world: World, seed: int) -> None:
 
 @pytest.mark.parametrize(("unknown", "dropped"), [(0.0, 0.0), (0.2, 0.0), (0.0, 0.2), (0.15, 0.1)])
 def test_the_interval_contains_the_truth_of_an_outage_of_two_rounds(unknown: float, dropped: float) -> None:
-    """Whatever the phases, lengths, gaps and unknown rounds: a measured outage's end lies in the interval."""
+    """For any phases, durations, gaps and unknown rounds, the interval contains the end of a measured outage."""
     for seed in range(DRAWS):
         _holds(_world(seed, least=4 * EVERY + EVERY // 2, unknown=unknown, dropped=dropped), seed)
 
@@ -151,7 +151,9 @@ def test_without_unknown_rounds_an_outage_of_two_rounds_is_always_seen() -> None
 
 
 def test_the_interval_is_as_narrow_as_promised() -> None:
-    """No wider than one span, the unknown spans behind the last bad round, the round's own length and the injection's."""
+    """The width is at most one interval plus the unknown rounds after the last bad one, the round duration and the injection
+    duration.
+    """
     decided = 0
     for seed in range(DRAWS):
         world = _world(seed, least=4 * EVERY, unknown=0.1 if seed % 2 else 0, dropped=0)
@@ -169,7 +171,7 @@ def test_the_interval_is_as_narrow_as_promised() -> None:
 
 
 def _spans(seed: int, world: World) -> tuple[Reading, ...]:
-    """The same world seen through an error counter: events all through the outages, the last one at their very end."""
+    """Return the readings of an error counter with events throughout each outage, including its very end."""
     rng = Random(seed)
     events = sorted(moment for begin, end in world.outages for moment in (*range(begin, end, EVERY // 4), end))
     rounds = _rounds(rng, until=world.instants[-1].tick, outages=(), unknown=0.1 if seed % 3 else 0, dropped=0.1)
@@ -192,7 +194,7 @@ def test_the_last_event_lies_in_the_interval() -> None:
 
 
 def test_recovery_is_counted_from_the_revert() -> None:
-    """Counted from the revert the interval contains the truth, which is nothing where recovery came before it."""
+    """Measured from the revert, the interval contains the true time, which is zero if the recovery came first."""
     before = 0
     for seed in range(DRAWS):
         world = _world(seed, least=4 * EVERY + EVERY // 2, unknown=0.1, dropped=0)

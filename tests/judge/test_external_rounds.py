@@ -1,4 +1,4 @@
-"""Rounds that another server scraped, judged: warnings are never a pass, and the server's own rules evaluate."""
+"""Tests evaluating rounds from an external server: warnings never give a pass, and the server's query rules apply."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WARNING = "the metrics source warns that its response may be incomplete: No Stor
 
 
 def doubted(record: Record, since: int, until: int) -> Record:
-    """The same record, with a warning in every round of a while."""
+    """Return the record with a warning on every round in the given period."""
     rounds = {
         source: tuple(
             structs.replace(one, doubt=WARNING) if since <= one.tick - record.entries[0].t < until else one for one in several
@@ -33,7 +33,7 @@ def doubted(record: Record, since: int, until: int) -> Record:
 
 @pytest.mark.parametrize(("since", "until"), [(0, 60 * S), (3 * S, 14 * S), (4 * S, 8 * S)])
 def test_a_warning_is_never_a_pass_and_is_quoted(since: int, until: int) -> None:
-    """Rounds with a warning are unknown, even if a fault holds every member that is missing in them."""
+    """Rounds with a warning are unknown, even if every missing member is under a fault."""
     record = Staged().record()
     assert judge(record).verdict == "pass"
     verdict = judge(doubted(record, since, until))
@@ -43,7 +43,7 @@ def test_a_warning_is_never_a_pass_and_is_quoted(since: int, until: int) -> None
 
 
 def test_a_warning_counts_although_a_fault_holds_the_member() -> None:
-    """What a fault explains is the silence of its member, not that of the source."""
+    """A fault explains missing data from its member, but not incomplete data from the source."""
     points = series_of(doubted(Staged().record(), 3 * S, 7 * S), ONE_LEADER)
     assert {point.state for point in points if point.reason} == {"unknown"}
     assert sum(point.reason == WARNING for point in points) >= 15
@@ -59,7 +59,7 @@ def test_the_servers_version_decides_how_queries_are_evaluated() -> None:
 
 
 def test_near_names_of_the_server_are_suggested(golden) -> None:
-    """For a metric that was never recorded, what the server has is named; trap 8."""
+    """For a metric that was never recorded, the hint lists similar names that the server has (trap 8)."""
     staged = Staged()
     missing = ev.MetricMissing(source="scrape", metric="is_leadr", near=("etcd_server_is_leader",))
     record = Record(entries=numbered([*staged.events(), (14 * S, missing)]), samples=staged.samples())
@@ -68,7 +68,7 @@ def test_near_names_of_the_server_are_suggested(golden) -> None:
 
 
 def test_what_a_rule_says_is_as_old_as_the_scrapes_behind_it() -> None:
-    """A rule's value rests on scrapes of up to an interval before it, and of as long as one lasts; other values do not."""
+    """A recording rule's point starts one interval plus the scrape duration earlier. Directly scraped values do not."""
     recorder = Recorder()
     for number in range(1, 5):
         tick = T0 + number * S

@@ -86,7 +86,7 @@ def test_only_a_real_increase_is_added(value: Value, query: str, good: str, expe
 
 
 def test_an_increase_that_cannot_be_placed_is_unknown() -> None:
-    """After failed scrapes nobody knows when a counter rose, and with `missing: skip` a new series may be old."""
+    """After failed scrapes, the time of an increase is unknown. With ``missing: skip``, a new series may really be old."""
     gap = record_of(BORN, failed=lambda member, at: "timeout" if member == "m2" and 3 * S < at < 5 * S else "")
     assert in_hold(gap, "sum(increase(errors_total[1s]))", "== 0").state == "unknown"
     assert in_hold(record_of(BORN), "sum(increase(errors_total[1s]))", "== 0", missing="skip").state == "unknown"

@@ -1,4 +1,4 @@
-"""What went wrong beside the mesh is called by its name."""
+"""Tests that problems outside the system under test are identified as such."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from meshkit_chaos.judge.run_evaluation import judge
     [(8, GATEWAY, 7, "inconclusive"), (8, GATEWAY, 13, "fail"), (8, "logs", 7, "fail"), (1, GATEWAY, 13, "pass")],
 )
 def test_only_what_an_outage_may_have_caused_is_excused(back_after: int, where: str, noted: int, verdict: str) -> None:
-    """A limit that was missed before the API server went away stays missed."""
+    """An API server outage excuses only a failure that it may have caused, not a limit that was missed before it."""
     record = Staged(series={"is_leader": leader_killed(back_after * S)}).record()
     assert judge(with_events(record, (noted * S, ev.ProblemNoted(where=where, message="it is away")))).verdict == verdict
 
 
 def test_pressure_that_was_never_felt_did_not_end_early(golden) -> None:
-    """Nobody brought the member back, so the hint of a process manager would mislead."""
+    """Nothing restored the member, so a hint about a process manager would be misleading."""
     unfelt = ev.EffectObserved(node="leader-dies", member="m1", bit=False, detail="the member was never throttled, because")
     findings = judge(with_events(Staged(fault="cpu-pressure").record(), (6 * S, unfelt))).findings
     assert [one.sentence.partition(":")[0] for one in findings if one.verdict == "invalid"] == golden

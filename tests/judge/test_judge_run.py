@@ -1,4 +1,4 @@
-"""Whole records through the judge: a pass is one only with all of its evidence."""
+"""Tests evaluating whole records: a run passes only if all its evidence is present."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def told(verdict: Verdict, name: str) -> Finding:
 
 
 def test_a_leader_that_is_replaced_in_time_passes(golden) -> None:
-    """A complete record with its evidence passes, and says by how much in a plain sentence."""
+    """A complete record passes, and the finding states the measured recovery time."""
     verdict = judge(Staged().record())
     assert verdict.verdict == "pass", verdict.findings
     assert (verdict.outcome, verdict.environment) == ("completed", "clean")
@@ -36,7 +36,7 @@ def test_a_leader_that_is_replaced_in_time_passes(golden) -> None:
 
 
 def test_the_same_record_gives_the_same_bytes() -> None:
-    """Judging is deterministic to the byte."""
+    """Evaluation is deterministic, byte for byte."""
     assert encode(judge(Staged().record())) == encode(judge(Staged().record()))
 
 
@@ -91,7 +91,7 @@ def test_a_record_with_a_hole_is_invalid() -> None:
 
 
 def test_without_samples_nothing_passes(golden) -> None:
-    """A record without any sample is not a pass."""
+    """A record without any samples is inconclusive."""
     verdict = judge(replace(Staged().record(), samples=Samples()))
     assert verdict.verdict == "inconclusive"
     assert told(verdict, "converges").sentence == golden
@@ -110,7 +110,7 @@ def test_removing_rounds_never_turns_a_late_recovery_into_a_pass() -> None:
 
 
 def test_a_late_recovery_fails(golden) -> None:
-    """A recovery that surely came after the limit fails, with the limit in the sentence."""
+    """A recovery that certainly came after the limit fails, and the finding states the limit."""
     objective = structs.replace(CONVERGE, within=Duration(500 * MS))
     verdict = judge(Staged(objectives=(objective,)).record())
     assert verdict.verdict == "fail"
@@ -118,7 +118,7 @@ def test_a_late_recovery_fails(golden) -> None:
 
 
 def test_a_limit_inside_the_interval_is_inconclusive_and_says_what_would_decide(golden) -> None:
-    """A limit inside the interval decides nothing; the hint names a sampling interval."""
+    """A limit inside the measured interval is inconclusive, and the hint suggests a sampling interval."""
     objective = structs.replace(CONVERGE, within=Duration(1_420 * MS))
     verdict = judge(Staged(objectives=(objective,)).record())
     assert verdict.verdict == "inconclusive"
@@ -126,7 +126,7 @@ def test_a_limit_inside_the_interval_is_inconclusive_and_says_what_would_decide(
 
 
 def test_a_leader_that_never_comes_back_fails(golden) -> None:
-    """Bad until observation ended is a fail, 'more than', and the rollback finds it bad too."""
+    """An indicator that stays bad until the end fails with an open interval, and also fails the rollback verification."""
     verdict = judge(Staged(series={"is_leader": leader_killed(60 * S)}).record())
     assert verdict.verdict == "fail"
     assert told(verdict, "converges").sentence == golden
@@ -134,7 +134,7 @@ def test_a_leader_that_never_comes_back_fails(golden) -> None:
 
 
 def test_an_indicator_that_does_not_see_the_fault_is_inconclusive(golden) -> None:
-    """No bad round: inconclusive with the count, or [0, resolution] where no disturbance is required."""
+    """Without a bad round, the result is inconclusive, or [0, resolution] if no disturbance is required."""
     calm = Staged(series={"is_leader": lambda member, at: float(member == "m2")})
     verdict = judge(calm.record())
     assert verdict.verdict == "inconclusive"
@@ -147,7 +147,7 @@ def test_an_indicator_that_does_not_see_the_fault_is_inconclusive(golden) -> Non
 
 
 def test_a_failed_scrape_of_a_member_that_no_fault_held_makes_rounds_unknown() -> None:
-    """Across the moment of recovery it widens the interval; of the killed member absence is a fact."""
+    """Failed scrapes around the recovery widen the interval. The absence of the killed member is expected."""
     staged = Staged(failed=lambda member, at: "time-out" if member == "m3" and 4_300 * MS < at < 6_000 * MS else "")
     measured = told(judge(staged.record()), "converges").measured
     assert measured is not None
@@ -156,7 +156,7 @@ def test_a_failed_scrape_of_a_member_that_no_fault_held_makes_rounds_unknown() -
 
 
 def test_a_query_that_returns_nothing_is_inconclusive_and_names_near_metrics(golden) -> None:
-    """An empty result is unknown, and the hint offers the recorded names that look alike."""
+    """An empty result is unknown, and the hint lists recorded metrics with similar names."""
     wrong = structs.replace(ONE_LEADER, name="misspelt", query="sum(is_leeder)")
     objective = structs.replace(CONVERGE, id="other", indicator="misspelt")
     finding = told(judge(Staged(indicators=(ONE_LEADER, wrong), objectives=(CONVERGE, objective)).record()), "other")
@@ -165,12 +165,12 @@ def test_a_query_that_returns_nothing_is_inconclusive_and_names_near_metrics(gol
 
 
 def test_nan_infinity_and_many_series_are_unknown() -> None:
-    """Values that are no number, and several series, never become good."""
+    """NaN, infinity and a result with several series never count as good."""
     for value in (float("nan"), float("inf")):
         staged = Staged(series={"is_leader": lambda member, at, value=value: value if at > 3 * S else float(member == "m1")})
         assert judge(staged.record()).verdict == "inconclusive"
     many = structs.replace(ONE_LEADER, query="is_leader")
-    assert judge(Staged(indicators=(many,)).record()).verdict == "invalid"  # nothing known in the baseline either
+    assert judge(Staged(indicators=(many,)).record()).verdict == "invalid"  # the baseline is unknown too
 
 
 def test_a_steady_state_that_did_not_hold_is_invalid(golden) -> None:
@@ -184,7 +184,7 @@ def test_a_steady_state_that_did_not_hold_is_invalid(golden) -> None:
 
 
 def test_an_unknown_round_in_the_baseline_is_inconclusive() -> None:
-    """One round of the baseline that is not known leaves the steady state unproven."""
+    """One unknown round in the baseline leaves the steady state unproven."""
     staged = Staged(failed=lambda member, at: "time-out" if member == "m3" and 2 * S < at < 2_200 * MS else "")
     assert told(judge(staged.record()), "steady-state-held-one-leader").verdict == "inconclusive"
     gap = Staged(dropped=lambda at: 1_600 * MS < at < 2_600 * MS)
@@ -192,7 +192,7 @@ def test_an_unknown_round_in_the_baseline_is_inconclusive() -> None:
 
 
 def test_until_a_spread_strike_only_the_last_stretch_must_be_known() -> None:
-    """What is lost while the moment is waited for is no doubt of the steady state; what is bad then is."""
+    """With an injection offset, earlier missing samples do not affect the steady state, but earlier bad ones do."""
     for at, verdict in ((1_150 * MS, "pass"), (2_200 * MS, "inconclusive")):
         lost = Staged(moment=S, dropped=lambda now, at=at: at < now < at + 700 * MS)
         assert told(judge(lost.record()), "steady-state-held-one-leader").verdict == verdict
@@ -203,7 +203,7 @@ def test_until_a_spread_strike_only_the_last_stretch_must_be_known() -> None:
 
 
 def test_a_fault_that_did_not_bite_is_invalid(golden) -> None:
-    """An effect that was not there, one that nobody looked for, and a failed injection are all invalid."""
+    """A missing effect, an unverified effect and a failed injection all make the run invalid."""
     record = without(Staged().record(), ev.EffectObserved)
     assert judge(record).verdict == "invalid"
     blunt = ev.EffectObserved(node="leader-dies", member="m1", bit=False, detail="the same process is still running")
@@ -226,7 +226,7 @@ def test_a_false_prerequisite_is_not_run(golden) -> None:
 
 
 def test_a_run_that_was_cut_short_is_at_best_inconclusive() -> None:
-    """Signals, guard rails, a takeover or a watchdog's death leave no pass, and the reason is told."""
+    """A signal, a guard rail, a takeover or the watchdog's death makes an otherwise passing run inconclusive."""
     for event in (
         ev.SignalReceived(signal="SIGTERM"),
         ev.GuardTripped(indicator="one-leader", detail="bad for 5 s"),
@@ -257,7 +257,7 @@ def test_a_dirty_environment_is_never_a_pass() -> None:
 
 
 def test_a_crash_with_a_fault_in_force_is_dirty_until_torn_down() -> None:
-    """A journal that ends in the hold is crashed and dirty; when the watchdog has torn down, crashed and clean."""
+    """A journal that ends during the hold is crashed and dirty. After the watchdog's teardown, it is clean."""
     crashed = replace(Staged().record(), entries=Staged().record().entries[:14])
     assert (judge(crashed).outcome, judge(crashed).environment) == ("crashed", "dirty")
     undone = with_events(
@@ -269,7 +269,7 @@ def test_a_crash_with_a_fault_in_force_is_dirty_until_torn_down() -> None:
 
 
 def test_other_thresholds_are_a_what_if() -> None:
-    """A scenario with another limit judges by it and is marked; the recorded one is not."""
+    """A verdict with a different limit is marked as a what-if, and one with the recorded scenario is not."""
     record = Staged().record()
     stricter = structs.replace(Staged().scenario, objectives=(structs.replace(CONVERGE, within=Duration(S)),))
     assert judge(record, scenario=Staged().scenario).what_if is False
@@ -278,7 +278,10 @@ def test_other_thresholds_are_a_what_if() -> None:
 
 
 def test_informational_objectives_are_measured_and_do_not_count() -> None:
-    """An informational miss is shown and changes nothing; a scenario with nothing else judged nothing."""
+    """A missed informational objective is shown without affecting the verdict.
+
+    A scenario with no other objective is inconclusive.
+    """
     informational = structs.replace(CONVERGE, id="strict", within=Duration(MS), informational=True)
     verdict = judge(Staged(objectives=(CONVERGE, informational)).record())
     assert verdict.verdict == "pass"
@@ -288,8 +291,8 @@ def test_informational_objectives_are_measured_and_do_not_count() -> None:
 
 
 def test_a_part_of_the_judge_that_breaks_is_a_finding(golden) -> None:
-    """An error while judging one objective becomes an inconclusive finding; the others are still told."""
-    broken = structs.replace(CONVERGE, id="broken", settle=None)  # no document can say this
+    """An error while evaluating one objective gives an inconclusive finding, and the others are still evaluated."""
+    broken = structs.replace(CONVERGE, id="broken", settle=None)  # no scenario file can produce this
     verdict = judge(Staged(objectives=(CONVERGE, broken)).record())
     assert verdict.verdict == "inconclusive"
     assert told(verdict, "broken").sentence == golden
@@ -297,7 +300,7 @@ def test_a_part_of_the_judge_that_breaks_is_a_finding(golden) -> None:
 
 
 def test_recovery_before_the_revert_takes_no_time(golden) -> None:
-    """What was good again before the revert recovered in [0, 0]; a fault that was never reverted has no recovery."""
+    """A recovery before the revert measures [0, 0]. A fault that was never reverted has no recovery time."""
     recover = structs.replace(CONVERGE, form="recover")
     finding = told(judge(Staged(objectives=(recover,)).record()), "converges")
     assert finding.measured is not None
@@ -312,7 +315,7 @@ def test_recovery_before_the_revert_takes_no_time(golden) -> None:
 
 
 def test_a_relapse_that_the_revert_caused_is_not_counted_as_convergence() -> None:
-    """Bad again after the revert and healed: left to the revert; never healed: counted."""
+    """An outage after the revert is attributed to the revert if it ends, and counts against convergence if it does not."""
     objective = structs.replace(CONVERGE, within=Duration(2 * S))
 
     def blip(until: int) -> Staged:
@@ -329,7 +332,7 @@ def test_a_relapse_that_the_revert_caused_is_not_counted_as_convergence() -> Non
 
 @pytest.mark.parametrize(("fault", "said"), [("kill", True), ("restart", False)])
 def test_a_fault_that_is_over_at_once_is_not_healed_by_its_undo(fault: str, said: bool) -> None:
-    """Holding a restart for longer means nothing, so nobody is told to."""
+    """A restart cannot be held for longer, so the finding does not attribute the recovery to the revert."""
     objective = structs.replace(CONVERGE, within=Duration(9 * S))
     late = Staged(objectives=(objective,), series={"is_leader": leader_killed(5 * S)}, fault=fault, settle_end=20 * S)
     assert (
@@ -338,7 +341,7 @@ def test_a_fault_that_is_over_at_once_is_not_healed_by_its_undo(fault: str, said
 
 
 def test_a_relapse_while_the_fault_is_held_counts(golden) -> None:
-    """The last bad instant counts, not the first good one: what looks recovered early and goes bad again is late."""
+    """The last bad sample counts, not the first good one, so an early recovery followed by a relapse is late."""
 
     def value(member: str, at: int) -> float:
         return 0.0 if 6 * S < at < 6_500 * MS else leader_killed(500 * MS)(member, at) or 0.0
@@ -357,7 +360,10 @@ def test_a_relapse_while_the_fault_is_held_counts(golden) -> None:
 
 
 def test_a_counter_that_rises_is_timed_by_its_last_rise() -> None:
-    """For an event indicator the last rise counts; a killed member's counter is no drop, and starts at zero again."""
+    """An event indicator is timed by its last increase.
+
+    A killed member's counter restarts at zero without counting as a drop.
+    """
 
     def value(member: str, at: int) -> float:
         if member == "m1":
@@ -378,7 +384,7 @@ def test_a_counter_that_rises_is_timed_by_its_last_rise() -> None:
 
 
 def test_a_reset_of_a_counter_that_no_fault_explains_is_unknown() -> None:
-    """A counter of a free member that falls back may have lost events: not a pass."""
+    """A reset counter of an untargeted member may have lost events, so the objective is inconclusive."""
 
     def value(member: str, at: int) -> float:
         if member == "m3" and 3 * S < at < 3_600 * MS:

@@ -1,4 +1,4 @@
-"""The law of this room: what the engine saw at the end of each round is what the judge says of that round from the record."""
+"""Property test: the engine's live result for each round equals the evaluator's result from the record."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ INDICATORS = (
 
 @dataclass(frozen=True)
 class Arrival:
-    """A round that is over, and what came of it."""
+    """A finished round and its samples."""
 
     round: Round
     samples: MemberSamples
 
 
 def arrivals(draw: Random, *, source: str, every: int, values: Callable[[str], dict[str, float]]) -> list[Arrival]:
-    """Rounds of one source: slow or quick, with members that fail, and metrics that come and go."""
+    """Return random rounds of one source, with varying durations, failing members and intermittent metrics."""
     found = []
     for tick in range(T0 + S // 2, T0 + 14 * S, every):
         start = tick + draw.choice([0, MS, 40 * MS])
@@ -68,7 +68,7 @@ def arrivals(draw: Random, *, source: str, every: int, values: Callable[[str], d
 
 
 def ruled(draw: Random, tick: int) -> list[Sample]:
-    """What a server that scrapes says of the members together, by rules that it evaluated some time before."""
+    """Return the samples of recording rules that a scraping server evaluated somewhat earlier."""
     return [
         (make_labels("mesh:x:sum", {}), draw.choice([0.0, 1.0, 1.0])),
         (make_labels("mesh:errors", {}), float(tick // (3 * S))),
@@ -81,7 +81,7 @@ def labels(member: str, source: str) -> dict[str, str]:
 
 
 def scraped(draw: Random) -> Callable[[str], dict[str, float]]:
-    """Members that usually say 0 or 1 and count errors, now and then start anew, are no number, or leave something out."""
+    """Return a generator of member metrics: 0 or 1 and an error count, with occasional resets, NaN and omissions."""
     counted = dict.fromkeys(MEMBERS, 0.0)
 
     def values(member: str) -> dict[str, float]:
@@ -95,9 +95,9 @@ def scraped(draw: Random) -> Callable[[str], dict[str, float]]:
 @settings(max_examples=60, deadline=None)
 @given(seed=st.integers(0, 2**32), fault=st.sampled_from(["kill", "pause"]), server=st.booleans())
 def test_the_engine_sees_what_the_judge_says(seed: int, fault: str, *, server: bool) -> None:
-    """Over generated samples every round has the same state, value, instants and reason, live and from the record."""
+    """For generated samples, every round has the same state, value, times and reason live and from the record."""
     draw = Random(seed)
-    late = draw.choice([0, 30 * MS])  # until the engine gets to look at a round that is over
+    late = draw.choice([0, 30 * MS])  # delay until the engine processes a finished round
     staged = Staged(indicators=INDICATORS, fault=fault)
     journal = with_events(staged.record(), (S // 4, DESCRIBED)) if server else staged.record()
     recorder, facts = Recorder(), JournalFacts()

@@ -1,4 +1,4 @@
-"""What spread strikes covered: their moments, the times of the mesh, and the longest stretch that no strike fell into."""
+"""Tests the summary of injection offsets: the offsets covered, the recovery times and the longest untested gap."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from meshkit_chaos.scenario.model import Repeats
 
 
 def test_the_sentence_names_moments_times_and_what_was_left_out(golden) -> None:
-    """Five strikes over ten seconds: the shortest and the longest time, the worst with its moment, and the longest stretch."""
+    """The summary of five injections gives the shortest and longest time, the worst offset and the longest gap."""
     runs = [strike(at, took=took) for at, took in ((6.2, 3.2), (2.4, 7.9), (8.6, 5.2), (4.6, 4.0), (0.5, 5.1))]
     found = summarize_injections(runs)
     assert found is not None
@@ -23,7 +23,7 @@ def test_the_sentence_names_moments_times_and_what_was_left_out(golden) -> None:
 
 
 def test_a_pass_names_what_it_says_nothing_of(golden) -> None:
-    """One strike covers one moment, and the joined verdict tells the rest of the window."""
+    """One injection covers one offset, and the combined verdict states what remains untested."""
     joined = combine_runs("x", [strike(6.2, took=3.2)], Repeats())
     assert joined.verdict == "pass"
     assert joined.struck is not None
@@ -31,7 +31,7 @@ def test_a_pass_names_what_it_says_nothing_of(golden) -> None:
 
 
 def test_runs_that_decided_nothing_cover_nothing() -> None:
-    """Neither an invalid run nor one without a window counts as a strike."""
+    """Neither an invalid run nor a run without a window counts as an injection."""
     undecided = structs.replace(strike(5, took=1), verdict="invalid")
     outside = structs.replace(strike(5, took=1), moment=None, spread=None)
     assert summarize_injections([undecided, outside]) is None
@@ -41,7 +41,7 @@ def test_runs_that_decided_nothing_cover_nothing() -> None:
 
 
 def test_moments_that_were_struck_without_a_verdict_are_told(golden) -> None:
-    """They were replaced by runs at other moments, and may be the worst of all."""
+    """Inconclusive runs are replaced by runs at other offsets, but their own offsets may be the worst ones."""
     open_one = structs.replace(strike(0.5, took=5.1), verdict="inconclusive")
     found = summarize_injections([open_one, strike(3, took=3)])
     assert found is not None
@@ -49,14 +49,14 @@ def test_moments_that_were_struck_without_a_verdict_are_told(golden) -> None:
 
 
 def test_a_mesh_that_never_came_back_is_the_worst(golden) -> None:
-    """A time whose end was not seen is told as more than what was seen."""
+    """A recovery that was never observed is reported as a lower bound."""
     found = summarize_injections([strike(1, took=3), strike(4, took=6, seen=False)])
     assert found is not None
     assert found.sentence == golden
 
 
 def test_the_tightest_objective_is_told_and_named_where_there_are_several(golden) -> None:
-    """Of several measured objectives, the one nearest to its limit stands for the scenario."""
+    """Of several measured objectives, the one closest to its limit represents the scenario."""
     looser = Finding(
         about="objective", id="writes", verdict="pass", sentence="s",
         measured=Measurement(lo=0, hi=6 * SECOND, limit=60 * SECOND, resolution=1, window=(0, 1)),
@@ -70,7 +70,7 @@ def test_the_tightest_objective_is_told_and_named_where_there_are_several(golden
 
 
 def test_a_sawtooth_depends_on_the_moment_and_chosen_moments_are_no_evidence(golden) -> None:
-    """A lease that is renewed every 5 s is told, unless the moments were chosen by what others came to."""
+    """The sawtooth of a 5 s lease is reported, unless the offsets were chosen based on earlier results."""
     runs = [strike(number * 0.61803 % 1 * 10, took=8 - (number * 0.61803 % 1 * 10) % 5) for number in range(1, 13)]
     found = summarize_injections(runs)
     assert found is not None
@@ -83,14 +83,14 @@ def test_a_sawtooth_depends_on_the_moment_and_chosen_moments_are_no_evidence(gol
 
 @given(st.lists(st.integers(0, WINDOW - 1), min_size=1, max_size=30))
 def test_no_stretch_is_longer(moments: list[int]) -> None:
-    """No strike lies within the stretch, and it is at least an even share of the window."""
+    """No injection lies within the longest gap, which is at least an even share of the window."""
     start, end = longest_gap(sorted(moments), window=WINDOW)
     assert not any(start < moment < end for moment in moments)
     assert (end - start) * (len(moments) + 1) >= WINDOW
 
 
 def test_verdicts_without_a_window_are_as_before() -> None:
-    """Where nothing is spread, the joined verdict has no strikes."""
+    """Without an injection window, the combined verdict lists no injections."""
     verdicts: list[VerdictName] = ["pass", "fail"]
     runs: list[Verdict] = [structs.replace(strike(1, took=1), moment=None, spread=None, verdict=one) for one in verdicts]
     assert combine_runs("x", runs, Repeats(up_to=2, fail_at=1)).struck is None

@@ -1,4 +1,4 @@
-"""Distorted samples: what notices, what stays green, and that the record is left as it is."""
+"""Tests mutating samples: which mutants an objective detects, which survive, and that the record is unchanged."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def with_query(query: str, band: str = "== 1") -> Staged:
 
 
 def test_a_sound_objective_notices_everything() -> None:
-    """A convergence objective with a plain query is green under no distortion; where it is bad for too long, it fails."""
+    """A ``converge`` objective with a plain query passes under no mutation, and fails if the indicator is bad for too long."""
     found = by_name(Staged())
     assert list(found) == TIMED
     assert not any(mutant.survives for mutant in found.values())
@@ -33,14 +33,14 @@ def test_a_sound_objective_notices_everything() -> None:
 
 
 def test_a_query_that_makes_up_data_is_caught() -> None:
-    """``or vector(1)`` says that all is well when nothing is there: the objective stays green though its metric is gone."""
+    """``or vector(1)`` reports health when there is no data, so the objective can pass although its metric is gone."""
     found = by_name(with_query("sum(is_leader == 1) or vector(1)"))
     assert not found or any(mutant.survives for mutant in found.values())
     optional = Objective(
         id="converges", form="converge", indicator="one-leader", within=Duration(5 * S), disturbance="optional"
     )
     staged = replace(with_query("sum(is_leader) or vector(1)"), objectives=(optional,))
-    assert not by_name(staged)["vanishes"].survives  # members that answer and export it no more make it unknown
+    assert not by_name(staged)["vanishes"].survives  # unknown, because responding members stopped exporting it
     skipping = structs.replace(staged.indicators[0], missing="skip")
     found = by_name(replace(staged, indicators=(skipping,)))
     assert found["vanishes"].survives
@@ -48,7 +48,7 @@ def test_a_query_that_makes_up_data_is_caught() -> None:
 
 
 def test_an_objective_that_cannot_fail_is_caught() -> None:
-    """Where no samples whatever make the query bad, the objective stays green though the mesh never recovers."""
+    """If no samples can make the query bad, the mutant in which the system never recovers survives."""
     optional = structs.replace(CONVERGE, disturbance="optional")
     staged = replace(with_query("clamp(sum(is_leader), 1, 1)"), objectives=(optional,))
     found = by_name(staged)
@@ -58,7 +58,7 @@ def test_an_objective_that_cannot_fail_is_caught() -> None:
 
 
 def test_staying_flat_may_pass_where_no_disturbance_is_required() -> None:
-    """An objective that accepts no disturbance at all cannot be blamed for seeing none; it must still notice the rest."""
+    """An objective that requires no disturbance may pass on flat samples, but must detect the other mutations."""
     staged = Staged(objectives=(structs.replace(CONVERGE, disturbance="optional"),))
     flat = by_name(staged)["stays flat"]
     assert (flat.verdict, flat.must, flat.survives) == ("pass", False, False)
@@ -66,7 +66,7 @@ def test_staying_flat_may_pass_where_no_disturbance_is_required() -> None:
 
 
 def test_stay_objectives_are_tried_in_their_phase() -> None:
-    """A ``stay`` objective is tried within its phase; lateness means nothing to it."""
+    """A ``stay`` objective is mutated within its phase, and the late recovery mutation does not apply to it."""
     staged = Staged(objectives=(Objective(id="stays", form="stay", indicator="one-leader", during="baseline"),))
     found = by_name(staged)
     assert "recovers late" not in found
@@ -75,7 +75,7 @@ def test_stay_objectives_are_tried_in_their_phase() -> None:
 
 
 def test_events_are_made_to_go_on() -> None:
-    """Of a counter, never recovering means rising for ever: holding its value would be health."""
+    """For a counter, the "never recovers" mutation rises for ever, because a constant value would be healthy."""
     staged = Staged(
         indicators=(ONE_LEADER, ERRORS),
         objectives=(Objective(id="quiet", form="converge", indicator="errors", within=Duration(5 * S)),),
@@ -93,13 +93,13 @@ def test_events_are_made_to_go_on() -> None:
     "query", ["sum(is_leader)", "max(is_leader)", "sum(max_over_time(is_leader[1s]))", "count(is_leader == 1)"]
 )
 def test_range_and_filter_queries_can_be_made_bad(query: str) -> None:
-    """Windows and filters delay and hide, yet some distortion makes them bad for good."""
+    """Range functions and filters delay or hide changes, but a mutation can still make them permanently bad."""
     found = by_name(with_query(query))
     assert "never recovers" not in found or not found["never recovers"].survives
 
 
 def test_only_green_key_objectives_are_tried() -> None:
-    """What did not pass, or does not count, is not tried; a record that says nothing gives nothing."""
+    """Failed and informational objectives are not mutated, and an empty record gives no mutants."""
     failed = Staged(series={"is_leader": leader_killed(8 * S)})
     assert by_name(failed) == {}
     informational = Staged(objectives=(structs.replace(CONVERGE, informational=True),))
@@ -109,14 +109,14 @@ def test_only_green_key_objectives_are_tried() -> None:
 
 
 def test_todays_objectives_can_be_tried() -> None:
-    """With another scenario, its objectives are tried instead of the recorded ones."""
+    """If another scenario is given, its objectives are used instead of the recorded ones."""
     staged = Staged()
     changed = structs.replace(staged.scenario, objectives=(structs.replace(CONVERGE, id="other", within=Duration(4 * S)),))
     assert {mutant.objective for mutant in evaluate_mutants(staged.record(), scenario=changed)} == {"other"}
 
 
 def test_the_record_is_left_as_it_is() -> None:
-    """Distorting changes nothing of the record: it is judged as before."""
+    """Mutation does not modify the record, which evaluates as before."""
     record = Staged().record()
     before = judge(record)
     list(evaluate_mutants(record))
@@ -124,11 +124,11 @@ def test_the_record_is_left_as_it_is() -> None:
 
 
 def test_an_unreadable_query_is_left_alone() -> None:
-    """A query that cannot be read has no passing objective, so there is nothing to try."""
+    """An unparsable query has no passing objective, so there is nothing to mutate."""
     broken = Indicator(name="one-leader", query="sum(", band=Band.parse("== 1"))
     assert list(evaluate_mutants(Staged(indicators=(broken,)).record())) == []
 
 
 def test_every_distortion_is_described() -> None:
-    """The table of distortions says in words what each does to the mesh."""
+    """The table of mutations has exactly the expected entries, in order."""
     assert list(MUTATIONS) == TIMED

@@ -1,6 +1,6 @@
-"""One bad member among good ones: what an aggregation would skip makes the round unknown, and what may rightly be missing.
+"""Tests that one bad member cannot hide in an aggregation, and which series may legitimately be missing.
 
-Every decision of "What is unknown" in the concept page is an example here.
+Every decision under "What is unknown" in the concept page has an example here.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ GONE = "m3 responds but no longer exports health; set `missing: skip` if that is
 
 
 def healthy(odd: float | None, *, since: int = BACK) -> Value:
-    """Every member says 1, and m3 something else from an instant on; None: it exports nothing."""
+    """Return a metric that is 1 on every member, except that m3 exports ``odd`` (None: nothing) from ``since`` on."""
     return lambda member, at: odd if member == "m3" and at >= since else 1.0
 
 
@@ -33,7 +33,7 @@ def points(query: str, *, band: str = "== 1", missing: Missing = "unknown", **se
 
 
 def late(found: tuple[IndicatorPoint, ...]) -> IndicatorPoint:
-    """What is said of the rounds after all faults, where it is one thing."""
+    """Return the last point, and assert that all rounds after the faults agree with it."""
     said = [point for point in found if point.tick >= T0 + BACK + S]
     assert len({(point.state, point.value, point.reason) for point in said}) == 1
     return said[-1]
@@ -56,7 +56,7 @@ def late(found: tuple[IndicatorPoint, ...]) -> IndicatorPoint:
     ],
 )
 def test_a_member_that_is_not_a_number_does_not_hide_behind_the_others(query: str) -> None:
-    """Prometheus skips NaN in many places; here it makes the round unknown, and is named where it is skipped."""
+    """Prometheus skips NaN in many places. Here it makes the round unknown, and the reason names the skipped series."""
     found = points(query, health=healthy(math.nan))
     assert {point.state for point in found if 2 * S < point.tick - T0 < BACK} == {"good"}
     assert late(found).state == "unknown"
@@ -69,7 +69,7 @@ def test_a_member_that_is_not_a_number_does_not_hide_behind_the_others(query: st
 
 
 def test_nan_that_no_selector_matches_does_not_count() -> None:
-    """A summary's quantiles are NaN while it is idle: only the one that is asked for matters."""
+    """A summary's quantiles are NaN while it is idle, and only the selected quantile matters."""
     idle = {'took{quantile="0.5"}': healthy(1.0), 'took{quantile="0.99"}': healthy(math.nan)}
     assert late(points('max(took{quantile="0.5"})', **idle)).state == "good"
     assert late(points('max(took{quantile="0.99"})', **idle)).state == "unknown"
@@ -77,39 +77,39 @@ def test_nan_that_no_selector_matches_does_not_count() -> None:
 
 @pytest.mark.parametrize("query", ["count(health)", "group(health)", "max(count_over_time(health[200ms]))"])
 def test_where_presence_alone_is_read_nan_is_present(query: str) -> None:
-    """``count(x)`` asks who is there, not what they say."""
+    """``count(x)`` depends on which series exist, not on their values."""
     assert late(points(query, band=">= 1", health=healthy(math.nan))).state == "good"
 
 
 def test_nan_that_comes_up_on_the_way_is_no_number_either() -> None:
-    """An idle member's share of errors is 0/0: nobody knows whether it would have failed."""
+    """An idle member's error ratio is 0/0, so it is unknown whether its requests would have failed."""
     found = points("max(errors / requests)", band="== 0", errors=lambda member, at: 0.0, requests=healthy(0.0))
     assert found[0].state == "good"
     assert (late(found).state, late(found).reason) == ("unknown", "{instance=\"m3\"} is NaN, from '/'")
 
 
 def test_a_limit_that_is_not_there_is_no_limit(golden) -> None:
-    """A comparison with ``scalar()`` of nothing is false for every member, which is no proof that none is over the limit."""
+    """A comparison with ``scalar()`` of nothing is false for every member, which does not prove that none is over the limit."""
     found = points("sum(health > bool scalar(limit))", band="== 0", health=healthy(1.0))
     assert late(found).state == "unknown"
     assert late(found).reason == golden
 
 
 def test_a_series_that_a_free_member_leaves_out_makes_the_round_unknown() -> None:
-    """It answers, no fault holds it, it exported the metric in the baseline: nobody knows what it would say now."""
+    """The round is unknown if a responding member without a fault stops exporting a metric that it had in the baseline."""
     found = points("min(health)", health=healthy(None))
     assert found[0].state == "good"
     assert (late(found).state, late(found).reason) == ("unknown", GONE)
 
 
 def test_of_a_member_that_a_fault_holds_absence_is_a_fact() -> None:
-    """The killed member's series is gone as long as the fault lasts, and the others are what there is."""
+    """While the fault lasts, the killed member's series is absent and the other members decide."""
     found = points("min(health)", health=lambda member, at: None if member == "m1" and 3 * S < at < 7 * S else 1.0)
     assert {point.state for point in found} == {"good"}
 
 
 def test_a_restarted_member_must_export_its_gauges_again() -> None:
-    """A member that came back and does not say how it is has not been seen to be well."""
+    """A restarted member is not known to be healthy until it exports its gauges again."""
     found = points("min(health)", health=lambda member, at: None if member == "m1" and 3 * S < at < 9 * S else 1.0)
     states = [(point.state, (point.tick - T0) / S) for point in found if point.state == "unknown"]
     assert states[0][1] >= 7.2
@@ -118,21 +118,21 @@ def test_a_restarted_member_must_export_its_gauges_again() -> None:
 
 @pytest.mark.parametrize("query", ["sum(rate(fails_total[1s]))", "sum(fails_total)", "sum(rate(fails[1s]))"])
 def test_a_restarted_member_need_not_have_counted_yet(query: str) -> None:
-    """Counters often appear with their first event, so a new process may rightly have none."""
+    """Counters often appear with their first event, so a new process may legitimately have none."""
     name = "fails" if "fails[" in query else "fails_total"
     found = points(query, band="== 0", **{name: lambda member, at: None if member == "m1" and at > 3 * S else 0.0})
     assert late(found).state == "good"
 
 
 def test_a_counter_of_a_member_that_was_not_restarted_must_stay(golden) -> None:
-    """A process does not forget its counters."""
+    """A running process does not lose its counters, so a missing one makes the round unknown."""
     found = points("sum(rate(fails_total[1s]))", band="== 0", fails_total=lambda member, at: healthy(None)(member, at) and 0.0)
     assert late(found).state == "unknown"
     assert late(found).reason == golden
 
 
 def test_labels_may_come_and_go() -> None:
-    """A member that names another leader now, or has another role, still exports the metric."""
+    """A member whose labels change, such as for a new leader or role, still exports the metric."""
     series: dict[str, Value] = {
         'leader_info{leader="m1"}': lambda member, at: None if at >= 4 * S else 1.0,
         'leader_info{leader="m2"}': lambda member, at: 1.0 if at >= 4 * S else None,
@@ -142,7 +142,7 @@ def test_labels_may_come_and_go() -> None:
 
 
 def test_what_was_not_in_the_baseline_is_not_demanded() -> None:
-    """A metric that only a leader has: it appears at the new one, and may go again."""
+    """A metric that only a leader exports may appear on the new leader and disappear again."""
     found = points(
         "max(queue)", queue=lambda member, at: 1.0 if member == "m2" or (member == "m3" and 8 * S < at < 9 * S) else None
     )
@@ -153,24 +153,24 @@ def test_what_was_not_in_the_baseline_is_not_demanded() -> None:
     ("query", "band"), [("count(health)", "== 3"), ("count(health) / 3", "== 1"), ("3 - count(health)", "== 0")]
 )
 def test_where_presence_is_measured_its_loss_is_bad(query: str, band: str) -> None:
-    """``count(x) == 3`` demands three: two are bad, not unknown."""
+    """``count(x) == 3`` requires three series, so two are bad and not unknown."""
     assert late(points(query, band=band, health=healthy(None))).state == "bad"
 
 
 def test_absent_speaks_of_absence() -> None:
-    """``absent(x)`` is 1 where nothing is left, and that is what it says."""
+    """``absent(x)`` is 1 if no series is left, and that value is used as it is."""
     found = points('absent(health{member="m3"})', health=healthy(None))
     assert late(found).state == "good"
 
 
 def test_skip_is_prometheus_own_way() -> None:
-    """An author who knows that series are rightly missing says so, and then both kinds are left out."""
+    """With ``missing: skip``, both NaN and missing series are left out, as in Prometheus."""
     for odd in (math.nan, None):
         assert late(points("min(health)", missing="skip", health=healthy(odd))).state == "good"
 
 
 def test_a_series_that_flickers_in_the_baseline_is_no_steady_state() -> None:
-    """What was there and is gone for a round makes that round unknown, in the baseline too: it is not known to be steady."""
+    """A series that disappears for a round of the baseline makes that round unknown, so the steady state is inconclusive."""
     health = Indicator(name="health", query="min(health)", band=Band.parse("== 1"))
     blinking: Value = lambda member, at: None if member == "m3" and 2 * S <= at < 2 * S + S // 4 else 1.0  # noqa: E731  # one example
     found = _verdict((health, ONE_LEADER), health=blinking)
@@ -181,7 +181,7 @@ def test_a_series_that_flickers_in_the_baseline_is_no_steady_state() -> None:
 
 @pytest.mark.parametrize("odd", [math.nan, None])
 def test_no_run_passes_by_the_members_that_can_be_seen(odd: float | None) -> None:
-    """A whole run whose objective looks met, because the member that is not is skipped, is no pass; seen, it is one."""
+    """An objective that looks met only because one member is skipped is inconclusive, unless ``missing: skip`` is set."""
     lowest = Indicator(name="one-leader", query="min(health) * sum(is_leader)", band=Band.parse("== 1"))
     assert _verdict((lowest,), health=healthy(1.0)).verdict == "pass"
     assert _verdict((lowest,), health=healthy(odd, since=5 * S)).verdict == "inconclusive"

@@ -1,4 +1,4 @@
-"""Durations for people."""
+"""Tests formatting durations, intervals and lists for people."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ _UNITS = {"s": 10**9, "ms": 10**6, "µs": 10**3, "ns": 1}
     ],
 )
 def test_three_significant_digits_in_one_unit(ns: int, text: str) -> None:
-    """A duration is written with three digits in the unit that fits."""
+    """A duration is formatted with three significant digits in the best-fitting unit."""
     assert format_duration(ns) == text
 
 
 @given(st.integers(1, 119 * 10**9))
 def test_bounds_stay_true_when_they_are_rounded(ns: int) -> None:
-    """A lower bound is never written higher than it is, an upper one never lower."""
+    """Rounding never raises a lower bound or lowers an upper bound."""
 
     def read(text: str) -> Decimal:
         number, unit = text.split()
@@ -52,7 +52,7 @@ def test_bounds_stay_true_when_they_are_rounded(ns: int) -> None:
 
 
 def test_intervals_and_lists() -> None:
-    """Intervals share the unit of their upper end; long lists are cut with a count."""
+    """An interval uses the unit of its upper bound, and a long list is shortened with a count."""
     assert format_interval(1_421_000_000, 1_629_000_000) == "1.42–1.63 s"
     assert format_interval(0, 1_629_000_000) == "0–1.63 s"
     assert format_interval(100 * 10**9, 130 * 10**9) == "100 s – 2 min 10 s"

@@ -1,4 +1,4 @@
-"""Indicators against a real Prometheus that holds the same scrapes, with its own labels and in Unix time."""
+"""Differential test of indicators against a real Prometheus that holds the same scrapes, with its labels and Unix times."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def noise(*key: object) -> float:
 
 
 def counter(name: str) -> Value:
-    """Rises in about one second of three, and not while m1 is down: that gap would be counted differently on purpose."""
+    """Return a counter that rises in about one second of three, but not while m1 is down, where the two differ on purpose."""
     seconds = (0, 1, 2, 8, 9, 10, 11, 12, 13)
     return lambda member, at: (
         9.0 * sum(noise(name, member, second) < 0.4 for second in seconds if second * S <= at - S // 2 * (second > 2))

@@ -1,4 +1,4 @@
-"""A query means what it means in Prometheus: Unix time, target labels, and which matcher emptied it."""
+"""Tests that queries mean what they do in Prometheus (Unix time, target labels), and that empty results are explained."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_time_is_that_of_the_server_that_scrapes() -> None:
 @pytest.mark.parametrize(
     ("query", "expected"),
     [
-        # m1 is dead, so two members answer.
+        # m1 is dead, so two members respond.
         ('count(ready{job="lab"})', 2),
         ('count(up{job=~".*la.*"})', 3),
         ("count(sum by (job) (ready))", 1),
@@ -79,7 +79,7 @@ def test_time_is_that_of_the_server_that_scrapes() -> None:
     ],
 )
 def test_labels_are_those_of_a_prometheus(query: str, expected: float) -> None:
-    """Queries see job, instance and a target's own labels, and member names keep working."""
+    """Queries see ``job``, ``instance`` and a target's own labels, and can still select members by name."""
     assert in_hold(record_of(PAGE), query).value == expected
 
 
@@ -142,7 +142,7 @@ def scraped(target: dict[str, str], *metrics: str, times: range = WHOLE) -> list
     ],
 )
 def test_targets_that_share_a_name_are_not_mixed(query: str, other: list[Series], label: str) -> None:
-    """A query that can read two targets of one member is unknown, and names the label that tells them apart."""
+    """A query that can read two targets of one member is unknown, and the reason names the label that distinguishes them."""
     point = in_hold(behind_a_server([*scraped(STAGING, "ready"), *other]), query)
     assert point.state == ("unknown" if label else "good")
     assert not label or f"select: '{label}=" in point.reason

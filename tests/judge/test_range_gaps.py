@@ -1,4 +1,4 @@
-"""Samples that the instrument missed never change the state of a query that looks back. They can only make it unknown."""
+"""Tests that missed samples can make a range query unknown, but never change it between good and bad."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def indicator_of(name):
 
 
 def page(member, at_ms, outage):
-    """Each member serves 100 requests a second, which fail during the outage."""
+    """Return the samples of a member that serves 100 requests per second, which fail during the outage."""
     failed = max(0, min(at_ms, outage[1]) - outage[0]) / 10
     down = outage[0] <= at_ms < outage[1]
     total = 1000 + at_ms / 10
@@ -62,7 +62,7 @@ def page(member, at_ms, outage):
 
 
 def states(indicator, outage, trouble="", during=(0, 0)):
-    """The state of each round after the first three seconds, by its time in ms."""
+    """Return the state of each round after the first three seconds, keyed by its time in ms."""
     follower, recorder, facts, found = IndicatorTracker(indicator, {}), Recorder(), JournalFacts(), {}
     facts.scrape_every = EVERY_MS * MS
     for at in range(0, ROUNDS * EVERY_MS, EVERY_MS):
@@ -80,7 +80,9 @@ def states(indicator, outage, trouble="", during=(0, 0)):
 @pytest.mark.parametrize("trouble", ["stall", "stall in a round", "failed scrapes"])
 @pytest.mark.parametrize("name", QUERIES)
 def test_a_round_is_unknown_or_as_it_would_have_been_without_the_gap(name, trouble):
-    """It is known again once the gap has left the range."""
+    """A round is unknown or has the state it would have had without the gap, and is known again once the gap
+    leaves the range.
+    """
     rng, indicator = Random(f"{name}/{trouble}"), indicator_of(name)
     for _ in range(12):
         since, begun = rng.randrange(4000, 7000), rng.randrange(4000, 8000, EVERY_MS)
@@ -108,7 +110,7 @@ def test_a_gap_that_cannot_change_the_state_leaves_it_known(name, gap_ms):
 
 
 def rounds_with(indicator, outage, schedule):
-    """``schedule`` gives, for each round, its tick, its start, and when its samples were read (None: there are none), in ms."""
+    """Return the states for a ``schedule`` of (tick, start, read time) in ms. A read time of None means no samples."""
     follower, recorder, facts, found = IndicatorTracker(indicator, {}), Recorder(), JournalFacts(), {}
     facts.scrape_every = EVERY_MS * MS
     for tick, start, read in schedule:
@@ -125,7 +127,7 @@ def rounds_with(indicator, outage, schedule):
 @pytest.mark.parametrize("query", ["rate(requests_total[600ms])", "irate(requests_total[1s])", "increase(requests_total[1s])"])
 @pytest.mark.parametrize("good", [">= 96", "<= 104", "<= 96", ">= 104"])
 def test_a_sample_that_was_read_a_little_late_does_not_change_a_steady_rate(query, good, late):
-    """Each member serves exactly 100 requests a second."""
+    """With exactly 100 requests per second, a late sample never gives the wrong state."""
     indicator = Indicator(name="i", query=f"min({query})", band=Band.parse(good))
     ticks = range(0, 8000, EVERY_MS)
     found = rounds_with(indicator, (0, 0), [(at, at + late * (at == 5000), at + late * (at == 5000)) for at in ticks])
@@ -135,7 +137,7 @@ def test_a_sample_that_was_read_a_little_late_does_not_change_a_steady_rate(quer
 @pytest.mark.parametrize("name", ["a subquery", "an offset", "a minimum"])
 @pytest.mark.parametrize("outage", [(3000, 5050), (5050, 9000), (4000, 5150)])
 def test_a_round_in_which_a_prometheus_has_no_new_sample_is_a_gap(name, outage):
-    """The round at 5200 ms repeats the samples of the one before it."""
+    """A round that only repeats the previous samples counts as a gap, and gives no wrong state later."""
     complete = [(at, at, at) for at in range(0, 10_000, EVERY_MS)]
     stalled = [(5200, 5000, None) if at == 5200 else (at, at, at) for at, _, _ in complete]
     truth, seen = (rounds_with(indicator_of(name), outage, one) for one in (complete, stalled))
@@ -143,7 +145,7 @@ def test_a_round_in_which_a_prometheus_has_no_new_sample_is_a_gap(name, outage):
 
 
 def states_after_the_baseline(query, good, *, deployed):
-    """Each member has counted 100 requests a second since long before the run, and no errors."""
+    """Return the states for members that have counted 100 requests per second and no errors since long before the run."""
     indicator = Indicator(name="i", query=query, band=Band.parse(good or "== 0"), alert=not good)
     series = {"requests_total": lambda _, at: 1e6 + at / 1e7, "errors_total": lambda *_: 0.0, "ok": lambda *_: 1.0}
     record = Staged(objectives=(), indicators=(indicator,), series=series, verify=(), fault="pause").record()
@@ -163,6 +165,6 @@ def states_after_the_baseline(query, good, *, deployed):
     ],
 )
 def test_a_range_that_reaches_back_before_the_run_is_unknown_for_a_mesh_that_was_up(query, good, state):
-    """Unless the past cannot matter. A mesh that the run deployed has no past."""
+    """The range is unknown unless the earlier samples cannot matter. A system that the run deployed has no earlier samples."""
     assert states_after_the_baseline(query, good, deployed=False) == {state}
     assert "unknown" not in states_after_the_baseline(query, good, deployed=True)

@@ -1,4 +1,4 @@
-"""Repeat plans: exact, bounded, and never a pass without enough passes."""
+"""Tests that repeat plans are exact and bounded, and never pass without enough passing runs."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ PLANS = [Repeats(up_to=n, fail_at=k) for n in range(1, 8) for k in range(1, n + 
 
 @pytest.mark.parametrize("plan", PLANS, ids=str)
 def test_every_full_sequence_is_decided_and_by_the_counts(plan: Repeats) -> None:
-    """After n counted runs every plan is decided: fail with k failures, pass with fewer; never both."""
+    """After n counted runs, every plan is decided: it fails with k failures, and passes with fewer."""
     for runs in product(("pass", "fail"), repeat=plan.up_to):
         decision = decide_repeats(plan, runs)
         failures = runs.count("fail")
@@ -42,14 +42,14 @@ def test_every_full_sequence_is_decided_and_by_the_counts(plan: Repeats) -> None
 
 
 def _counted(plan: Repeats, runs: tuple[VerdictName, ...]) -> tuple[VerdictName, ...]:
-    """The runs that a plan really makes: it stops when it is decided."""
+    """Return the runs that a plan really executes, because it stops once it is decided."""
     return next(runs[:n] for n in range(1, len(runs) + 1) if decide_repeats(plan, runs[:n]).state == "decided")
 
 
 @pytest.mark.parametrize("plan", PLANS, ids=str)
 @pytest.mark.parametrize("p_fail", [0.02, 0.3, 0.5])
 def test_the_stated_chances_are_exact(plan: Repeats, p_fail: float) -> None:
-    """The chance of blame equals the sum over all sequences of the plan, stopped where it stops."""
+    """The failure probability equals the sum over all run sequences of the plan, with early stopping."""
     exact = sum(
         p_fail ** runs.count("fail") * (1 - p_fail) ** runs.count("pass")
         for runs in product(("pass", "fail"), repeat=plan.up_to)
@@ -59,7 +59,7 @@ def test_the_stated_chances_are_exact(plan: Repeats, p_fail: float) -> None:
 
 
 def test_what_a_plan_sees_is_said(golden) -> None:
-    """The sentence carries the exact numbers, for one objective and for a selection."""
+    """The description gives the exact probabilities, for one objective and for a whole selection."""
     assert describe_sensitivity(Repeats(up_to=7, fail_at=2), objectives=30) == golden
     assert any_failure_probability(Repeats(up_to=7, fail_at=2), 0.02, objectives=30) == pytest.approx(0.21, abs=0.005)
 
@@ -70,7 +70,7 @@ _ANY = st.sampled_from(["pass", "fail", "inconclusive", "invalid", "not-run"])
 @settings(deadline=None)
 @given(st.sampled_from(PLANS), st.lists(_ANY, max_size=12))
 def test_a_pass_has_enough_passes(plan: Repeats, runs: list[VerdictName]) -> None:
-    """Whatever else ran: no decided pass without n-k+1 passes, no fail without k failures, and the extra budget is kept."""
+    """A pass needs n-k+1 passes, a failure needs k failures, and the budget of extra runs is respected."""
     decision = decide_repeats(plan, runs)
     if decision.verdict == "pass":
         assert runs.count("pass") >= plan.up_to - plan.fail_at + 1
@@ -82,7 +82,7 @@ def test_a_pass_has_enough_passes(plan: Repeats, runs: list[VerdictName]) -> Non
 
 
 def test_runs_that_decide_nothing_have_a_budget_of_their_own() -> None:
-    """One inconclusive run of a single-run plan is final; a repeated plan makes up for two, then it is inconclusive."""
+    """One inconclusive run ends a single-run plan. A repeat plan replaces two, and is inconclusive after the third."""
     assert decide_repeats(Repeats(), ["inconclusive"]).verdict == "inconclusive"
     assert decide_repeats(Repeats(), ["invalid"]).verdict == "invalid"
     plan = Repeats(up_to=3, fail_at=2)
@@ -118,7 +118,7 @@ def test_a_pass_mentions_runs_whose_failure_was_excused(excused, last, golden) -
 
 
 def test_objectives_are_decided_one_by_one() -> None:
-    """Two objectives that fail once each, in different runs, fail none of them under 'fail at the 2nd'."""
+    """With ``fail_at: 2``, two objectives that each fail once in different runs both pass."""
     runs = [_run(1, a="fail", b="pass"), _run(2, a="pass", b="fail"), _run(3, a="pass", b="pass")]
     plan = Repeats(up_to=3, fail_at=2)
     assert decide_scenario(plan, runs[:2])[0].state == "continue"
@@ -130,6 +130,8 @@ def test_objectives_are_decided_one_by_one() -> None:
 
 @dataclass(frozen=True)
 class Said:
+    """A minimal scenario as an invocation announces it."""
+
     id: str
     title: str = ""
     repeats: Repeats = field(default_factory=Repeats)
@@ -139,7 +141,10 @@ class Said:
 
 
 def test_an_invocation_needs_everything_that_was_announced(golden) -> None:
-    """All announced and passed is a pass; one missing, one undecided, none at all or an unannounced one is not."""
+    """An invocation passes only if it announced scenarios and all of them passed.
+
+    Missing, undecided or unannounced ones prevent that.
+    """
     good = _run(1, a="pass")
     assert build_invocation_verdict("i", [Said("s")], [good], subject={}).verdict == "pass"
     missing = build_invocation_verdict("i", [Said("s"), Said("t")], [good], subject={})
@@ -153,14 +158,14 @@ def test_an_invocation_needs_everything_that_was_announced(golden) -> None:
 
 
 def test_any_fail_is_a_fail_of_the_invocation(golden) -> None:
-    """A fail outweighs what is undecided."""
+    """A failed scenario takes precedence over undecided ones."""
     failed = build_invocation_verdict("i", [Said("t"), Said("s")], [_run(1, a="fail")], subject={})
     assert failed.verdict == "fail"
     assert failed.sentence == golden
 
 
 def test_exit_codes_follow_their_precedence() -> None:
-    """Dirty is 3 before anything else, then fail 1, then everything that is no pass 2, then 0."""
+    """The exit code is 3 for a dirty environment, otherwise 1 for a failure, 2 for any other non-pass, and 0 for a pass."""
     table: list[tuple[EnvironmentName, VerdictName, int]] = [
         ("clean", "pass", 0),
         ("clean", "fail", 1),
@@ -179,7 +184,7 @@ def test_exit_codes_follow_their_precedence() -> None:
 
 
 def test_a_refused_scenario_is_not_run() -> None:
-    """A scenario that could not start is not-run in the invocation too, never silence."""
+    """A scenario that could not start appears as ``not-run`` in the invocation's verdict."""
     no_run = not_run_verdict(Staged().scenario, run="r", reason="no lever kill", subject={"version": "1"})
     joined = build_invocation_verdict("i", [Said("leader-killed")], [no_run], subject={})
     assert joined.scenarios[0].verdict == "not-run"
@@ -187,7 +192,7 @@ def test_a_refused_scenario_is_not_run() -> None:
 
 
 def test_a_scenario_that_was_not_run_says_why(golden) -> None:
-    """The reason is in the scenario's own sentence: gates and summaries quote that, and not the run's findings."""
+    """The reason is in the scenario's own sentence, because gates and summaries quote that and not the run's findings."""
     scenario = Staged().scenario
     run = not_run_verdict(scenario, run="r1", reason="the native build failed: mesh-load", subject={})
     joined = combine_runs(scenario.id, [run], scenario.repeats)

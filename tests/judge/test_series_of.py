@@ -1,4 +1,4 @@
-"""Indicators over a record: every round a point, and counters followed member by member."""
+"""Tests indicator points over a record: one point per round, and counters tracked per member."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def counted(value: Value, *, fault: str = "kill", **staged: object) -> tuple[Ind
 
 
 def test_each_round_is_a_point_with_its_value_and_state() -> None:
-    """A state indicator has one point for each round, with the round's own instants."""
+    """A state indicator has one point per round, with that round's times."""
     points = series_of(Staged().record(), ONE_LEADER)
     assert len(points) == 68
     assert points[0] == IndicatorPoint(tick=T0 + S // 2, start=T0 + 501 * MS, end=T0 + 505 * MS, value=1.0, state="good")
@@ -31,7 +31,7 @@ def test_each_round_is_a_point_with_its_value_and_state() -> None:
 
 
 def test_the_reason_of_an_unknown_point_names_the_member(golden) -> None:
-    """A failed scrape of a member that no fault holds says whose and why."""
+    """If the scrape of an untargeted member fails, the reason names the member and the cause."""
     staged = Staged(failed=lambda member, at: "time-out" if member == "m2" and at == S // 2 else "")
     first = series_of(staged.record(), ONE_LEADER)[0]
     assert (first.state, first.value) == ("unknown", None)
@@ -39,7 +39,7 @@ def test_the_reason_of_an_unknown_point_names_the_member(golden) -> None:
 
 
 def test_a_query_that_cannot_be_evaluated_is_unknown_throughout() -> None:
-    """Neither a broken query nor an ambiguous one raises; every point says why."""
+    """Neither an invalid nor an ambiguous query raises an exception, and every point gives the reason."""
     record = Staged().record()
     broken = series_of(record, structs.replace(ONE_LEADER, query="sum("))
     assert broken
@@ -49,14 +49,14 @@ def test_a_query_that_cannot_be_evaluated_is_unknown_throughout() -> None:
 
 
 def test_a_source_without_rounds_has_no_points() -> None:
-    """A probe that never ran gives nothing, which no judge takes for good."""
+    """A probe that never ran has no points, so it cannot count as good."""
     probe = Probe(name="writes", check=TcpCheck(address="x:1"), every=Duration(S), timeout=Duration(S))
     writes = structs.replace(ONE_LEADER, query='min(probe_success{probe="writes"})', source="writes", probe=probe)
     assert series_of(Staged().record(), writes) == ()
 
 
 def test_what_nobody_recorded_was_not_absent() -> None:
-    """A query that asks for absence, put to a record without that metric, is answered by "not recorded" in every round."""
+    """A query that tests for the absence of a metric that was never recorded is unknown in every round."""
     asked = structs.replace(ONE_LEADER, query="sum(is_leader) - (count(errors_total) or 0 * sum(is_leader))")
     points = series_of(Staged().record(), asked)
     told = {(point.state, point.reason) for point in points}
@@ -66,13 +66,13 @@ def test_what_nobody_recorded_was_not_absent() -> None:
 
 
 def test_a_paused_members_counter_goes_on_where_it_was() -> None:
-    """A member that was frozen keeps its counter: coming back is no rise."""
+    """A paused member keeps its counter, so resuming is not an increase."""
     points = counted(lambda member, at: 40.0, fault="pause")
     assert {point.state for point in points} == {"good"}
 
 
 def test_a_killed_members_counter_begins_at_zero_again() -> None:
-    """A member that was started anew shows all its events since then."""
+    """A restarted member's counter value counts in full as new events."""
     points = counted(lambda member, at: 5.0 if member == "m1" and at > 5 * S else 8.0)
     risen = [point for point in points if point.state == "bad"]
     assert [point.value for point in risen] == [5.0]
@@ -86,7 +86,7 @@ def test_a_counter_that_appears_has_risen_from_zero() -> None:
 
 
 def test_a_counter_that_vanishes_is_unknown_from_then_on() -> None:
-    """What a counter does that a free member stopped exporting nobody sees: no later span is known to be good."""
+    """If an untargeted member stops exporting a counter, no later span is known to be good."""
     points = counted(lambda member, at: None if member == "m3" and at >= 9 * S else 1.0 if member == "m3" else 0.0)
     unknown = [point for point in points if point.state == "unknown"]
     assert unknown == list(points[-len(unknown) :])
@@ -97,14 +97,14 @@ def test_a_counter_that_vanishes_is_unknown_from_then_on() -> None:
 
 
 def test_what_rose_is_bad_even_where_another_counter_is_gone() -> None:
-    """An increase that was seen is evidence: what cannot be seen beside it can only add to it."""
+    """An observed increase is evidence, because a missing counter could only add to it."""
     points = counted(lambda member, at: (None if at >= 9 * S else 1.0) if member == "m3" else at // S * 1.0)
     late = [point for point in points if point.tick > T0 + 10 * S]
     assert {point.state for point in late} == {"bad", "unknown"}
 
 
 def test_a_counter_that_was_never_in_the_baseline_leaves_one_span_unknown(golden) -> None:
-    """Of a counter that came and went since, only the span in which it went is in doubt."""
+    """For a counter that appeared and disappeared after the baseline, only the span in which it disappeared is unknown."""
     points = counted(lambda member, at: (1.0 if 8 * S <= at < 9 * S else None) if member == "m3" else 0.0)
     unknown = [point for point in points if point.state == "unknown"]
     assert [point.reason for point in unknown] == golden
@@ -127,7 +127,7 @@ def test_how_far_out_of_the_band() -> None:
 
 
 def test_near_names_of_what_was_never_recorded(golden) -> None:
-    """Only names that were never recorded are named, with those that look alike."""
+    """The hint mentions only metrics that were never recorded, together with similar recorded names."""
     record = Staged().record()
     assert missing_metrics_hint(record, "sum(is_leader)") == ""
     assert missing_metrics_hint(record, "sum(is_leadr)") == golden

@@ -1,4 +1,4 @@
-"""Indicators that read another one's probe, or probes and scrapes at once: what each source knew, and how old that is."""
+"""Tests indicators that read another indicator's probe, or both probes and scrapes, whose samples differ in age."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ SETTLED = 30 * S
 def judged(
     query: str, *, ends: int, limit: int, lasting: int = 50 * MS, silent: Callable[[int], bool] = lambda _: False
 ) -> Finding:
-    """The finding on a mesh that is out of order until ``ends``, as scrapes see it, and a probe every two seconds."""
+    """Return the finding for an outage until ``ends``, sampled by scrapes and by a probe every two seconds."""
     asked = Indicator(name="asked", query=query, band=GOOD)
     objective = structs.replace(CONVERGE, indicator="asked", within=Duration(limit))
     staged = Staged(indicators=(asked, OWN), objectives=(objective,), verify=(), settle_end=SETTLED)
@@ -60,7 +60,7 @@ def judged(
     lasting=st.sampled_from([MS, 50 * MS, 900 * MS]),
 )
 def test_the_truth_lies_in_the_interval_whatever_is_read(query: str, lasts: int, limit: int, lasting: int) -> None:
-    """A value of another source is as old as that source's last look: no verdict contradicts what happened."""
+    """A value from another source is as old as that source's last sample, so no verdict contradicts what happened."""
     finding = judged(query, ends=KILLED + lasts, limit=limit, lasting=lasting)
     assert finding.measured is not None, finding.sentence
     assert finding.measured.hi is not None, finding.sentence
@@ -70,7 +70,7 @@ def test_the_truth_lies_in_the_interval_whatever_is_read(query: str, lasts: int,
 
 @pytest.mark.parametrize("name", READING)
 def test_a_source_that_fell_silent_says_nothing(name: str) -> None:
-    """A probe that was good once and is not heard of any more is no evidence that all goes on well."""
+    """A probe that was good once and then produced no more samples does not show that the system stayed healthy."""
     finding = judged(READING[name], ends=KILLED + 5 * S, limit=9 * S, silent=lambda at: at > 9 * S)
     assert finding.verdict == "inconclusive", finding.sentence
     heard = judged(READING[name], ends=KILLED + 5 * S, limit=9 * S)

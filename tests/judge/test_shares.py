@@ -1,4 +1,4 @@
-"""``stay`` objectives: what share of a phase an indicator was out of its band."""
+"""Tests ``stay`` objectives: the share of a phase in which an indicator was bad."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from thoroughness import examples
 
 
 def bad_between(start: int, end: int) -> Value:
-    """One leader except from ``start`` to ``end``."""
+    """Return a leader metric with one leader, except from ``start`` to ``end``."""
     return lambda member, at: float(member == "m2" and not start <= at < end)
 
 
@@ -34,7 +34,7 @@ STAY = Objective(id="stays", form="stay", indicator="one-leader", during="hold")
 
 
 def test_a_hand_over_within_two_rounds_is_tolerated(golden) -> None:
-    """Two bad rounds are no evidence against a clean hand-over; three are counted."""
+    """Two bad rounds are consistent with a clean handover, but three are counted."""
     assert judged(bad_between(4 * S, 4_400 * MS), STAY).verdict == "pass"
     finding = judged(bad_between(4 * S, 4_600 * MS), STAY)
     assert finding.verdict == "fail"
@@ -44,7 +44,7 @@ def test_a_hand_over_within_two_rounds_is_tolerated(golden) -> None:
 
 
 def test_what_was_known_before_the_phase_says_nothing_of_it() -> None:
-    """A recording rule that was not evaluated in the phase was good before it: read again and again, it is no pass."""
+    """A recording rule that was last evaluated before the phase gives no pass, however often it is read."""
     record = Staged(objectives=(STAY,), series={"is_leader": bad_between(0, 0)}).record()
     assert judge(record).verdict == "pass"
     old = tuple(structs.replace(one, start=one.start - 5 * S) for one in record.samples.rounds["scrape"])
@@ -53,7 +53,7 @@ def test_what_was_known_before_the_phase_says_nothing_of_it() -> None:
 
 
 def test_an_allowed_share_is_allowed() -> None:
-    """The same stretch passes where the objective allows that share of the phase, and a tolerance can be zero."""
+    """A bad stretch passes if the objective allows that share of the phase, and fails with a tolerance of zero."""
     lenient = Objective(id="stays", form="stay", indicator="one-leader", during="hold", allowed=Ratio(0.25))
     assert judged(bad_between(4 * S, 4_600 * MS), lenient).verdict == "pass"
     strict = Objective(id="stays", form="stay", indicator="one-leader", during="hold", tolerate=Duration(0))
@@ -61,7 +61,7 @@ def test_an_allowed_share_is_allowed() -> None:
 
 
 def test_unknown_time_hides_nothing() -> None:
-    """Unknown rounds beyond what is tolerated leave no pass; bad ones fail all the same."""
+    """Unknown rounds beyond the tolerance prevent a pass, and bad rounds still fail."""
 
     def silent(member: str, at: int) -> str:
         return "time-out" if member == "m3" and 5 * S <= at < 6 * S else ""
@@ -71,7 +71,7 @@ def test_unknown_time_hides_nothing() -> None:
 
 
 def test_missing_rounds_and_phases_are_inconclusive() -> None:
-    """A phase without rounds, with a gap, or that never came is not a pass."""
+    """A phase that has no rounds, has a gap or never happened is inconclusive."""
     assert judged(bad_between(0, 0), STAY, dropped=lambda at: 3 * S < at < 7 * S).verdict == "inconclusive"
     assert judged(bad_between(0, 0), STAY, dropped=lambda at: 5 * S < at < 6 * S).verdict == "inconclusive"
     assert judged(bad_between(0, 0), STAY, dropped=lambda at: True).verdict == "inconclusive"
@@ -88,7 +88,7 @@ def test_a_stretch_that_began_before_the_phase_counts_inside_it() -> None:
 
 
 def test_a_short_outage_between_slow_rounds_decides_nothing(golden) -> None:
-    """Two seconds that one round of five saw lie between none and ten: no evidence for more than three, nor for less."""
+    """A 2 s outage seen by one round at a 5 s interval may have lasted 0–10 s, which is inconclusive for a 3 s tolerance."""
     stay = Objective(id="stays", form="stay", indicator="one-leader", during="settle", tolerate=Duration(3 * S))
     finding = judged(bad_between(19 * S, 21 * S), stay, every=5 * S, settle_end=40 * S)
     assert finding.verdict == "inconclusive"
@@ -105,7 +105,7 @@ def test_a_short_outage_between_slow_rounds_decides_nothing(golden) -> None:
     tolerate=st.sampled_from([0, S, 3 * S]),
 )
 def test_the_truth_lies_in_the_interval_that_is_told(begin: int, lasting: int, every: int, tolerate: int) -> None:
-    """Of an outage that was seen, ``least`` and ``most`` hold the true length; and no verdict contradicts it."""
+    """For an observed outage, ``least`` and ``most`` contain the true length, and no verdict contradicts it."""
     stay = Objective(id="stays", form="stay", indicator="one-leader", during="settle", tolerate=Duration(tolerate))
     finding = judged(bad_between(begin, begin + lasting), stay, every=every, settle_end=40 * S)
     share = finding.share
@@ -122,7 +122,7 @@ _STATES = st.lists(st.sampled_from(["good", "bad", "unknown"]), min_size=1, max_
 @settings(deadline=None, max_examples=examples(300))
 @given(_STATES, st.integers(0, 5), st.sampled_from([0.0, 0.1, 0.5]))
 def test_knowing_more_never_contradicts_a_decision(states: list[Goodness], tolerate: int, allowed: float) -> None:
-    """Whatever unknown rounds turn out to be, a pass stays no fail and a fail stays a fail."""
+    """A pass or a failure stays the same whether the unknown rounds turn out to be good or bad."""
 
     def verdict(known: list[Goodness]) -> str:
         cells = [SampleSpan(i * 10, i * 10 + 10, state, (i * 10, i * 10 + 1)) for i, state in enumerate(known)]
@@ -145,7 +145,7 @@ def test_knowing_more_never_contradicts_a_decision(states: list[Goodness], toler
     [(5, "30%", "inconclusive"), (5, "5%", "fail"), (5, "0%", "fail"), (10, "15%", "fail"), (10, "40%", "pass")],
 )
 def test_a_share_is_of_the_planned_phase_if_the_run_is_cut_short(cut_at: int, allowed: str, verdict: str, ending: str) -> None:
-    """The outage lasts 1 s of a hold that is planned from 3 s to 7 s."""
+    """In a run that ends early, a 1 s outage is measured against the planned hold from 3 s to 7 s."""
     objective = structs.replace(STAY, allowed=Ratio.parse(allowed))
     run = Staged(objectives=(objective,), series={"is_leader": bad_between(3_400 * MS, 4_400 * MS)})
     end = [ev.AbortDecided(reason="SIGTERM received"), *[ev.RunFinished(outcome="aborted")] * (ending == "aborted")]

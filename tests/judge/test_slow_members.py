@@ -1,4 +1,4 @@
-"""A member that is too slow to answer under a strain is unknown. It is gone only if a fault stopped it, or it crashed."""
+"""Tests that a member that is too slow to respond under pressure is unknown, and absent only if it was stopped or crashed."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ TIMEOUT, REFUSED, PROMETHEUS = "no whole answer within 200ms", "connection refus
     ],
 )
 def test_a_missing_answer_is_a_fact_only_if_the_member_is_away(faults, cause, absent):
-    """Otherwise the round is unknown."""
+    """A failed scrape is expected only if a fault stopped or crashed the member. Otherwise, the round is unknown."""
     windows = tuple(FaultWindow(node=name, fault=name, members=("m1",), undo=(), deadline=9, intended=0) for name in faults)
     assert (
         "m1" in expected_absent_members(windows, Round(source="scrape", tick=1, start=1, end=2, failed={"m1": cause}))

@@ -1,4 +1,4 @@
-"""When a phase was, from journals with the short delays that real runs have between entries."""
+"""Tests phase spans in journals with the short delays that real runs have between entries."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MS = 10**6
 
 @pytest.mark.parametrize("delay", [1, 20, 200])
 def test_the_wait_after_a_restart_is_its_hold_with_or_without_stalls(delay):
-    """The undo is written some milliseconds after its phase began. That sliver is not the hold."""
+    """The revert intent is written a few ms after its phase starts, and that gap does not count as the hold."""
     calls, members = (Kill("m1"), Start("m1")), ("m1",)
     events = [
         (0, ev.PhaseEntered(phase="inject")),

@@ -1,4 +1,4 @@
-"""A kind that the product has never heard of needs its own files and one line in the table, and nothing else."""
+"""Tests that a new environment kind needs only its own files and one line in the registry."""
 
 import json
 import re
@@ -39,7 +39,7 @@ def project(tmp_path, monkeypatch):
 
 
 def test_it_is_linted_planned_run_reported_and_recovered(capsys):
-    """Every command takes it; a record that breaks off under the fault is recovered, with or without the mesh's state."""
+    """Lint, plan, run and report accept the kind. A record that ends mid-fault is recovered with or without the state."""
     for command in ("lint", "plan", "run --out out", "report out"):
         assert run(command.split()) == 0, capsys.readouterr()
     assert "few (threads)" in Path("out/report.html").read_text()
@@ -58,14 +58,14 @@ def test_it_is_linted_planned_run_reported_and_recovered(capsys):
 
 
 def test_it_is_granted_nothing_that_it_did_not_say(capsys, golden):
-    """It names no lever that pauses, so that fault is refused."""
+    """The kind declares no pause action, so a pause fault is rejected."""
     Path("chaos-scenarios.yaml").write_text(SCENARIOS.replace("fault: kill", "fault: pause"))
     assert run(["plan"]) == 2
     assert capsys.readouterr().out == golden
 
 
 def test_its_keys_are_its_own(capsys, golden):
-    """The schema has them, and another kind that uses one is told whose it is."""
+    """The schema includes the kind's keys, and using one with another kind is an error that names their owner."""
     assert run(["schema", "environment"]) == 0
     keys = json.loads(capsys.readouterr().out)["properties"]
     assert (keys["answer"]["default"], keys["kind"]["enum"][-1]) == ("ok", "threads")
@@ -75,7 +75,7 @@ def test_its_keys_are_its_own(capsys, golden):
 
 
 def test_nobody_asks_for_a_kind_by_name():
-    """Outside the homes of kinds, no line compares an environment's kind with a name."""
+    """No code outside the kind packages compares an environment's kind with a name."""
     names = "|".join(KINDS)
     asks = re.compile(rf'kind (==|!=|in|not in) [({{]?"({names})"|case "({names})"')
     sources = (file for file in Path(meshkit_chaos.__file__).parent.rglob("*.py") if "kinds" not in file.parts)

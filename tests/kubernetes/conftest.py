@@ -19,7 +19,7 @@ collect_ignore = [name for name, variable in _ONLY_WITH.items() if not os.enviro
 
 @pytest.fixture(autouse=True)
 def own_kubeconfig(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where a fake cluster in the test's folder writes its administrator's."""
+    """Point KUBECONFIG at the file in which the test's fake cluster writes its admin credentials."""
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "admin.kubeconfig"))
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
@@ -27,7 +27,7 @@ def own_kubeconfig(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(autouse=True)
 def cancelled_connections() -> Iterator[None]:
-    """A request that is cancelled while it connects leaves its socket to the collector, which must not fail a later test."""
+    """Collect the sockets of requests cancelled while connecting, so that their warnings cannot fail a later test."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", ResourceWarning)
         yield

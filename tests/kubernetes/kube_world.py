@@ -1,4 +1,4 @@
-"""A fake cluster with a mesh in it, and environments that are opened on it."""
+"""Helpers to start a fake Kubernetes cluster with a mesh in it, and to open environments on that cluster."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ STEPS: dict[str, KubeObject] = {
         "memory-pressure": {"left": "64mb"},
     }.items()
 }
-"""Every fault that pods can suffer."""
+"""One step for each fault that pods support."""
 _DOCUMENT: KubeObject = {
     "version": 1,
     "name": "staging",
@@ -76,6 +76,8 @@ _MANIFESTS = list(yaml.safe_load_all((EXAMPLE / "k8s" / "etcd.yaml").read_bytes(
 
 
 def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    """Decorate an async test so that it runs in a new event loop."""
+
     @functools.wraps(test)
     def run(**fixtures: Any) -> None:
         asyncio.run(test(**fixtures))
@@ -84,6 +86,7 @@ def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., Non
 
 
 def written(path: Path, document: KubeObject) -> Path:
+    """Write ``document`` as JSON, without its None values, and return the path."""
     path.write_text(
         json.dumps({key: value for key, value in document.items() if value is not None}, indent=1), encoding="utf-8"
     )
@@ -91,11 +94,12 @@ def written(path: Path, document: KubeObject) -> Path:
 
 
 def document(folder: Path, **keys: Any) -> Path:
+    """Write the default Kubernetes environment file with ``keys`` overridden, and return its path."""
     return written(folder / "staging.yaml", _DOCUMENT | keys)
 
 
 def scenarios(folder: Path, **steps: list[KubeObject]) -> Path:
-    """A scenario for each list of steps, about the environment that ``document`` wrote."""
+    """Write one scenario per list of steps, for the environment from ``write_environment_file``, and return the path."""
     probe = {
         "http": {"url": "http://${member.host}:${member.port.client}/version"},
         "every": "500ms",
@@ -114,7 +118,7 @@ def scenarios(folder: Path, **steps: list[KubeObject]) -> Path:
 
 
 def copy_of_pack(folder: Path, file: str) -> None:
-    """Without the bursts that Chaos Mesh lacks, and with patience for a busy machine and a kubelet that backs off."""
+    """Copy a pack file without loss bursts, which Chaos Mesh lacks, and with longer timeouts for kubelet back-off."""
     text = (PACK / file).read_text(encoding="utf-8").replace(", burst: 3", "").replace("within: 20s,", "within: 90s,")
     (folder / file).write_text(text.replace("timeout: 2m", "timeout: 5m"), encoding="utf-8")
 
@@ -129,6 +133,7 @@ def plan_of(description: EnvironmentDescription, *faults: str) -> Plan:
 
 
 def manifests(kind: str = "StatefulSet") -> list[KubeObject]:
+    """Return copies of the example's Service and workload, as a StatefulSet or a Deployment."""
     service, workload = copy.deepcopy(_MANIFESTS)
     if kind == "Deployment":
         workload |= {"kind": kind, "spec": {key: workload["spec"][key] for key in ("replicas", "selector", "template")}}
@@ -136,7 +141,7 @@ def manifests(kind: str = "StatefulSet") -> list[KubeObject]:
 
 
 def environment_in(folder: Path, **keys: Any) -> KubernetesEnvironment:
-    """As on a machine of its own, whose state lies in the folder of its marker."""
+    """Create an environment as if on a separate machine, with its state in a directory named after its marker."""
     description, marker = load_environment_file(document(folder, **keys)), ulid(SystemClock())
     request = EnvironmentRequest(
         description=description,
@@ -152,7 +157,7 @@ def environment_in(folder: Path, **keys: Any) -> KubernetesEnvironment:
 
 @dataclass
 class World:
-    """``open`` gives environments that are closed with it."""
+    """A fake cluster and its directory. Environments from ``open`` are closed together with it."""
 
     cluster: FakeCluster
     folder: Path
@@ -167,16 +172,17 @@ class World:
         return self.cluster.objects.get("Pod", "mesh", name)
 
     def specs(self, kind: str) -> list[KubeObject]:
-        """Of all that were ever created."""
+        """Return the specs of all objects of this kind that were ever created."""
         return [one["spec"] for change, one in self.cluster.objects.changes if change == "ADDED" and one["kind"] == kind]
 
     def outlive(self, environment: KubernetesEnvironment) -> None:
-        """Its runner falls asleep, and its Lease expires."""
+        """Stop renewing the environment's Lease and advance the cluster's clock until it has expired."""
         assert environment.scope.lease._renewing is not None
         environment.scope.lease._renewing.cancel()
         self.cluster.behaviour.ahead_s += LEASE_DURATION_S + 2
 
     async def until_only(self, *left: str) -> None:
+        """Wait until the leftover objects in the cluster are exactly of the kinds ``left``."""
         for _ in range(3000):
             if [one.split()[0] for one in await self.cluster.find_leftovers()] == list(left):
                 return
@@ -188,7 +194,11 @@ class World:
 async def world_in(
     folder: Path, running: list[KubeObject] | None = None, *, processes: Path | None = None, **behaviour: Any
 ) -> AsyncIterator[World]:
-    """Its pods are simulated members in a quick cluster, or the ``processes`` of a document in one of the usual speed."""
+    """Start a fake cluster with the manifests ``running`` applied.
+
+    Pods are simulated members in a fast cluster, or real processes from the environment file ``processes`` in a cluster of
+    normal speed.
+    """
     async with AsyncExitStack() as stack:
         if processes is not None:
             cluster = await stack.enter_async_context(process_backed_cluster(load_environment_file(processes), folder))
@@ -206,7 +216,7 @@ async def world_in(
 
 
 async def started(folder: Path, *words: object, **variables: object) -> asyncio.subprocess.Process:
-    """The command in a process of its own. What it says goes to ``said.txt``: a pipe would stay open with its watchdog."""
+    """Start the command in its own process. Output goes to ``said.txt``, since the watchdog would keep a pipe open."""
     with (folder / "said.txt").open("wb") as said:
         env = os.environ | {name: str(value) for name, value in variables.items()}
         argv = (sys.executable, "-m", "meshkit_chaos", *map(str, words))
@@ -216,12 +226,13 @@ async def started(folder: Path, *words: object, **variables: object) -> asyncio.
 
 
 async def typed(folder: Path, *words: object, **variables: object) -> tuple[int, str]:
+    """Run the command to completion and return its exit code and output."""
     code = await (await started(folder, *words, **variables)).wait()
     return code, (folder / "said.txt").read_text(encoding="utf-8")
 
 
 def assert_bitten_and_undone(out: Path, *, runs: int) -> None:
-    """What must hold of each run however busy the machine is."""
+    """Assert what must hold for every run however busy the machine is: effective faults, all reverted, a clean end."""
     results = read_results(out)
     assert len(results.records) == runs
     for verdict, record in zip(results.verdict.runs, results.records, strict=True):

@@ -1,4 +1,4 @@
-"""Members are asked through the API server, so its outage must not pass for theirs."""
+"""Tests that an API server outage is not mistaken for an outage of the members that are reached through it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshkit_chaos.journal.gateway_outages import GATEWAY
 
 @in_loop
 async def test_an_api_server_that_stalls_is_noted(tmp_path: Path) -> None:
-    """Unless pods are asked directly."""
+    """A stalled API server is recorded as a problem, unless pods are reached directly."""
     noted: list[ProblemNoted] = []
     async with world_in(tmp_path) as world:
         world.cluster.behaviour.stalled = True

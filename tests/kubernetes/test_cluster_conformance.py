@@ -1,4 +1,4 @@
-"""The conformance kit on a mesh in the fake cluster: of each workload, running and deployed, and with every fault."""
+"""Conformance checks in the fake cluster for each workload type, running or deployed, and for every fault."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ MESHES: dict[str, tuple[list[KubeObject], KubeObject]] = {
 
 
 def case_in(folder: Path, mesh: str = "statefulset", fault: str = "") -> kit.Case:
-    """Another process takes a second to start, so only the first mesh is undone by one; the rest by another object."""
+    """Build a conformance case. Only the first mesh is undone by another process, which takes a second to start.
+
+    The others are undone by another object in this process.
+    """
     running, keys = MESHES[mesh]
 
     @asynccontextmanager
@@ -62,12 +65,12 @@ def case_in(folder: Path, mesh: str = "statefulset", fault: str = "") -> kit.Cas
 @pytest.mark.parametrize("check", kit.checks(case_in(Path())), ids=str)
 @pytest.mark.parametrize("mesh", MESHES)
 def test_a_mesh_in_kubernetes_keeps_the_rules(tmp_path: Path, mesh: str, check: kit.Check) -> None:
-    """And nothing is left, in the cluster or behind its pods."""
+    """Each mesh passes the checks and leaves nothing in the cluster or in the environment behind its pods."""
     kit.hold(check, case_in(tmp_path, mesh))
 
 
 @pytest.mark.parametrize("check", kit.checks(case_in(Path(), fault="kill")), ids=str)
 @pytest.mark.parametrize("fault", STEPS)
 def test_each_fault_keeps_the_rules_on_pods(tmp_path: Path, fault: str, check: kit.Check) -> None:
-    """It bites, and is undone from wherever it was left."""
+    """Each fault takes effect and can be reverted from any state."""
     kit.hold(check, case_in(tmp_path, fault=fault))

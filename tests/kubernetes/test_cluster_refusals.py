@@ -1,4 +1,4 @@
-"""What is refused before anything is touched: by lint, by the plan, and after asking the cluster."""
+"""Tests for what is rejected before anything changes: by lint, by the plan, and after querying the cluster."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ from meshkit_chaos.input_files import load_environment_file
     ],
 )
 def test_lint_tells_what_is_wrong_with_the_document(tmp_path: Path, keys: KubeObject, said: str) -> None:
-    """Each mistake with its line."""
+    """Each mistake in the environment file is reported with its line."""
     with pytest.raises(DocumentError, match=rf"staging.yaml:\d+.*{said}"):
         load_environment_file(document(tmp_path, **keys))
 
@@ -78,13 +78,14 @@ def test_lint_tells_what_is_wrong_with_the_document(tmp_path: Path, keys: KubeOb
 def test_the_plan_refuses_without_a_cluster(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], keys: KubeObject, step: KubeObject, said: str
 ) -> None:
-    """What the documents alone rule out is named."""
+    """The plan names every problem that can be determined from the YAML files alone."""
     document(tmp_path, **keys)
     assert run(["plan", "--file", str(scenarios(tmp_path, trial=[{"target": {"count": 1}, "hold": "1s"} | step]))]) in {2, 4}
     assert said in " ".join("".join(capsys.readouterr()).split())
 
 
 async def lacks(world: World, *faults: str, **keys: Any) -> str:
+    """Return why the cluster cannot run the faults, and assert that the check changed nothing."""
     plan, before = plan_of(load_environment_file(document(world.folder, **keys)), *faults), len(world.cluster.objects.changes)
     reasons = await asyncio.to_thread(DRIVER.find_unsupported_faults, plan)
     assert len(world.cluster.objects.changes) == before, "something was touched"
@@ -94,7 +95,7 @@ async def lacks(world: World, *faults: str, **keys: Any) -> str:
 @pytest.mark.slow
 @in_loop
 async def test_what_the_cluster_lacks_is_named(tmp_path: Path) -> None:
-    """All at once, and only for the faults that need it."""
+    """All missing features are reported together, and only for the faults that need them."""
     async with world_in(tmp_path, chaos_mesh="absent", metrics_server=False, resizes=False, baseline=True) as world:
         said = await lacks(world, "kill", "memory-pressure")
         assert re.search(
@@ -111,7 +112,7 @@ async def test_what_the_cluster_lacks_is_named(tmp_path: Path) -> None:
 @pytest.mark.slow
 @in_loop
 async def test_a_mesh_that_is_not_as_the_document_says_is_refused(tmp_path: Path) -> None:
-    """So is a fault that would reach the node, or could not be undone."""
+    """A mismatched workload is rejected, as is a fault that would affect the node or could not be reverted."""
     service, workload = manifests()
     workload["spec"]["template"]["spec"]["hostNetwork"] = True
     del workload["spec"]["template"]["spec"]["containers"][0]["resources"]
@@ -128,7 +129,7 @@ async def test_a_mesh_that_is_not_as_the_document_says_is_refused(tmp_path: Path
 
 @in_loop
 async def test_manifests_that_reach_beyond_the_namespace_are_refused(tmp_path: Path) -> None:
-    """Every one of them by its name, when planning and when deploying."""
+    """Each offending manifest is named, both when planning and when deploying."""
     items = [
         {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "reader"}},
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "dns", "namespace": "kube-system"}},
@@ -165,7 +166,7 @@ def read(folder: Path, path: str) -> list[KubeObject]:
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_what_helm_prints_is_read_however_it_was_saved(tmp_path: Path, encoding: str) -> None:
-    """With the run's namespace in it, without the chart's tests, and with dates as text."""
+    """The run's namespace is substituted, the chart's tests are dropped, and dates stay strings."""
     (tmp_path / "my chart.yaml").write_text(HELM, encoding=encoding, newline="\r\n")
     assert [one["data"] for one in read(tmp_path, "my chart.yaml")] == [
         {"peer": "etcd.meshkit-chaos-run-x.svc", "since": "2026-01-02"}
@@ -182,7 +183,7 @@ def test_what_helm_prints_is_read_however_it_was_saved(tmp_path: Path, encoding:
     ],
 )
 def test_what_is_no_manifest_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, text: str, said: str) -> None:
-    """With its place, and without its text."""
+    """The error gives the location of the invalid manifest but not its content."""
     monkeypatch.setenv("PATH", str(tmp_path))
     (tmp_path / "k8s").mkdir()
     (tmp_path / "k8s" / name).write_text(text)
@@ -207,7 +208,7 @@ def test_what_is_no_manifest_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyP
 async def test_the_printed_roles_are_enough_and_no_more(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, keys: KubeObject
 ) -> None:
-    """Without them a run is refused. It uses each right that changes something, but for the way out of a hung fault."""
+    """A run is rejected without the roles. With them, it uses every write permission except the one for a hung fault."""
     async with world_in(tmp_path) as world:
         monkeypatch.setenv("KUBECONFIG", str(world.cluster.write_kubeconfig(ACCOUNT)))
         mesh = world.open(**keys)
@@ -239,7 +240,7 @@ async def test_the_printed_roles_are_enough_and_no_more(
 
 
 def test_env_rbac_prints_roles_behind_their_policies(capsys: pytest.CaptureFixture[str]) -> None:
-    """As YAML and JSON alike, valid by the schemas; another kind of environment is told that it has none."""
+    """The YAML and JSON outputs agree and match the schemas. Other kinds of environment give an error."""
     pack = ["env", "rbac", "--file", str(PACK / "chaos-scenarios.yaml")]
     asked = [*pack, "--env", str(EXAMPLE / "deployed.yaml"), "--account", "ci:chaos"]
     assert run(asked) == 0

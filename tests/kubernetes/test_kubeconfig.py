@@ -1,4 +1,4 @@
-"""Kubeconfigs as people have them, each tried over TLS on the fake API server."""
+"""Tests for realistic kubeconfigs, each used over TLS against the fake API server."""
 
 from __future__ import annotations
 
@@ -61,6 +61,7 @@ def opened(world: World, context: KubeContext, clock: ManualClock | None = None)
 
 
 def plugin_gives(folder: Path, **status: str) -> None:
+    """Write an exec plugin that returns ``status`` as its credential."""
     (folder / "plugin").write_text(PLUGIN)
     (folder / "plugin").chmod(0o755)
     written(folder / "answer", {"kind": "ExecCredential", "status": status})
@@ -68,7 +69,7 @@ def plugin_gives(folder: Path, **status: str) -> None:
 
 @in_loop
 async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
-    """Tokens and certificates, in the file, beside it or from a plugin; and each way to trust the server."""
+    """Tokens and certificates work inline, from files or from a plugin, as does each way of trusting the server."""
     async with world_in(tmp_path, []) as world:
         pair, token = world.cluster.issue_certificate("admin"), {"token": world.cluster.token()}
         for name, text in {
@@ -110,7 +111,7 @@ async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
 async def test_what_does_not_get_in_is_told_without_the_secret(
     tmp_path: Path, user: KubeObject, cluster: KubeObject, said: str
 ) -> None:
-    """In words that say where to look."""
+    """The error says what is wrong and where, and never includes the secret."""
     async with world_in(tmp_path, []) as world:
         with pytest.raises((CannotRun, EnvironmentProblem), match=said) as raised:
             await api_of(world, user, cluster).list_resource_types("v1")
@@ -119,7 +120,7 @@ async def test_what_does_not_get_in_is_told_without_the_secret(
 
 @in_loop
 async def test_a_plugin_is_asked_again_before_its_token_ends_and_after_a_401(tmp_path: Path) -> None:
-    """Once each time, however many requests wait for it."""
+    """The plugin runs once per refresh, however many requests are waiting for it."""
     async with world_in(tmp_path, []) as world:
         clock = ManualClock()
         api = api_of(world, {"exec": EXEC}, clock=clock)
@@ -141,7 +142,7 @@ async def test_a_plugin_is_asked_again_before_its_token_ends_and_after_a_401(tmp
 
 @in_loop
 async def test_inside_a_pod_its_account_is_used(tmp_path: Path, golden) -> None:
-    """Unless a context is named, which then is missed."""
+    """The pod's service account is the default, but naming a context that does not exist is still an error."""
     async with world_in(tmp_path, []) as world:
         (tmp_path / "token").write_text(world.cluster.token())
         (tmp_path / "ca.crt").write_text(world.cluster.authority.cert)
@@ -160,7 +161,7 @@ async def test_inside_a_pod_its_account_is_used(tmp_path: Path, golden) -> None:
 
 @in_loop
 async def test_a_request_goes_through_the_proxy_as_the_impersonated_user(tmp_path: Path) -> None:
-    """And is sent again when the server asks for patience."""
+    """The proxy and impersonation settings are honoured, and a throttled request is retried."""
     tunnels = []
 
     async def pipe(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -182,7 +183,7 @@ async def test_a_request_goes_through_the_proxy_as_the_impersonated_user(tmp_pat
 
 
 def test_of_several_files_the_first_to_say_something_wins(tmp_path: Path, golden) -> None:
-    """Missing files and broken entries of others are passed over; an unknown context is told with those that there are."""
+    """Missing files and unrelated broken entries are skipped. An unknown context is reported with the available ones."""
     first = {"current-context": "a", "clusters": [{"name": "one", "cluster": {"server": "first"}}, {"name": "broken"}]}
     second = {
         "current-context": "b",

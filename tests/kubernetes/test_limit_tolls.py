@@ -1,4 +1,4 @@
-"""A CPU or memory limit on a pod is proved only if the member met it."""
+"""Tests that a CPU or memory limit on a pod counts as effective only if the member hit it."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def inject(mesh: KubernetesEnvironment, kind: str, node: str = "a", **para
 
 
 async def outcome(mesh: KubernetesEnvironment, proof: InjectionProof) -> str:
-    """Once there are enough samples to decide."""
+    """Wait for enough samples, and return whether the limit was met, not met or unmeasured."""
     async with asyncio.timeout(30):
         while True:
             proof.observe(await mesh.observe(), now=0)
@@ -67,7 +67,7 @@ async def outcome(mesh: KubernetesEnvironment, proof: InjectionProof) -> str:
 async def test_a_limit_is_proved_only_if_it_was_met(
     tmp_path: Path, fault: str, behaviour: dict[str, Any], keys: KubeObject, expected: str
 ) -> None:
-    """The plan warns exactly where nothing can be measured, and no helper pod is left."""
+    """The plan warns if and only if the limit cannot be measured, and no helper pod is left."""
     async with world_in(tmp_path, **behaviour) as world:
         mesh = world.open(**keys)
         plan = plan_of(mesh.state.description, fault)
@@ -81,7 +81,7 @@ async def test_a_limit_is_proved_only_if_it_was_met(
 
 @in_loop
 async def test_roles_without_the_helper_still_run_the_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """The plan names the missing rights, and the limit is not proved."""
+    """The plan names the missing permissions, and the limit's effect is reported as unmeasured."""
     async with world_in(tmp_path) as world:
         monkeypatch.setenv("KUBECONFIG", str(world.cluster.write_kubeconfig(ACCOUNT)))
         mesh = world.open()
@@ -103,7 +103,7 @@ async def test_roles_without_the_helper_still_run_the_fault(tmp_path: Path, monk
 async def test_an_oom_kill_under_the_limit_needs_no_helper(
     tmp_path: Path, reason: str, under_limit: bool, expected: str
 ) -> None:
-    """Even if the kubelet restarted the container between two observations."""
+    """An OOM kill under the limit is evidence enough, even if the kubelet restarted the container between observations."""
     async with world_in(tmp_path) as world:
         mesh, pod = world.open(pause_helper=None), world.pod(MEMBER)
         proof = await inject(mesh, "memory-pressure") if under_limit else None
@@ -114,7 +114,7 @@ async def test_an_oom_kill_under_the_limit_needs_no_helper(
 
 @in_loop
 async def test_each_limit_is_counted_by_itself(tmp_path: Path) -> None:
-    """Hits under a stricter limit that was lifted do not count. A pause in between does not remove the meter."""
+    """Hits under a stricter limit that was removed do not count, and a pause in between does not remove the meter."""
     async with world_in(tmp_path) as world:
         mesh = world.open()
         mild, strict = await inject(mesh, "cpu-pressure", share="90%"), await inject(mesh, "cpu-pressure", "b")
@@ -125,7 +125,7 @@ async def test_each_limit_is_counted_by_itself(tmp_path: Path) -> None:
 
 
 def sample_of(root: Path, files: dict[str, str], shell: list[str]) -> CgroupSample:
-    """Runs the helper's script on a tree of files."""
+    """Run the meter script on a fake cgroup tree made of ``files``, and return its first sample."""
     for name, text in files.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(f"{text}\n")
@@ -170,7 +170,7 @@ LAYOUTS = {
 @pytest.mark.parametrize("shell", [["sh"], *([["busybox", "sh"]] if shutil.which("busybox") else [])], ids=" ".join)
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_the_script_reads_only_the_members_counters(tmp_path: Path, layout: str, shell: list[str]) -> None:
-    """Hits on the pod's own cgroup count; those of sidecars, of other pods and from before the first sample do not."""
+    """Hits on the pod's own cgroup count. Hits of sidecars, of other pods and from before the first sample do not."""
     sample = sample_of(tmp_path, LAYOUTS[layout], shell)
     empty = replace(sample, groups={})
     assert (sample.cpu_seconds(ID), sample.working_set(ID)) == (1.5, 4000)

@@ -1,4 +1,4 @@
-"""Manifests are read as kubectl reads them."""
+"""Tests that manifests are read the way kubectl reads them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ SETTINGS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "backu
     ids=lambda files: next(iter(files)),
 )
 def test_an_ordinary_folder_gives_its_one_object(tmp_path: Path, files: dict[str, str]) -> None:
-    """JSON may have tabs, a time of day is no number, and what is hidden is left out."""
+    """JSON may contain tabs, a time of day is not parsed as a number, and hidden files are skipped."""
     for name, text in files.items():
         (file := tmp_path / ".k8s" / name).parent.mkdir(exist_ok=True)
         file.write_text(text)

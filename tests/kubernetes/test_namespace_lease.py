@@ -1,4 +1,4 @@
-"""Undo lives in the cluster: durations, the Lease, and whoever comes later."""
+"""Tests for rollback state that is kept in the cluster: fault durations, the Lease, and takeover by a later run."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ EVERYTHING = (
 @pytest.mark.parametrize("ahead_s", [0, -3600, 3600])
 @in_loop
 async def test_of_two_runs_that_come_at_once_one_gets_the_namespace(tmp_path: Path, ahead_s: int) -> None:
-    """The other one is told who has it, and gets it afterwards, whatever their clocks say."""
+    """The other run gets an error that names the holder, and gets the namespace later, regardless of clock skew."""
     async with world_in(tmp_path, ahead_s=ahead_s) as world:
         both = world.open(), world.open()
         results = await asyncio.gather(*(one.quiesce() for one in both), return_exceptions=True)
@@ -61,7 +61,7 @@ async def test_of_two_runs_that_come_at_once_one_gets_the_namespace(tmp_path: Pa
 
 @in_loop
 async def test_faults_end_by_themselves(tmp_path: Path) -> None:
-    """With nobody there, a crash, a stop, a pause and a cut are over after their hold and a margin; the Lease owns them."""
+    """Unattended, a kill, stop, pause and partition all end after their hold plus a margin. The Lease owns their objects."""
     async with world_in(tmp_path) as world:
         await world.open().pull_together((CUT, *EVERYTHING[2:]), lasting=Duration.parse("6s"))
         assert {spec.get("duration") for spec in world.specs("PodChaos") + world.specs("NetworkChaos")} == {None, "26s", "66s"}
@@ -73,7 +73,7 @@ async def test_faults_end_by_themselves(tmp_path: Path) -> None:
 
 @in_loop
 async def test_a_successor_undoes_all_and_the_sleeper_can_do_nothing_more(tmp_path: Path, golden) -> None:
-    """Also a resize, a scaled workload and a helper elsewhere, which no owner takes along."""
+    """The successor also reverts what garbage collection would not: a resize, a scaled workload and a remote helper."""
     async with world_in(tmp_path, [*manifests(), NAMESPACES.new({"name": "tools"})]) as world:
         keys = {"stop_by": "scaling", "pause_helper": {"image": "busybox", "namespace": "tools"}}
         sleeper, successor = world.open(**keys), world.open(**keys)
@@ -93,7 +93,7 @@ async def test_a_successor_undoes_all_and_the_sleeper_can_do_nothing_more(tmp_pa
 
 @in_loop
 async def test_a_watchdog_need_not_wait_for_its_runners_lease(tmp_path: Path) -> None:
-    """It takes over at once, and leaves nothing."""
+    """The watchdog takes over the Lease immediately and leaves nothing behind."""
     async with world_in(tmp_path) as world:
         runner = world.open()
         await runner.pull_together(EVERYTHING, lasting=MINUTE)
@@ -105,7 +105,7 @@ async def test_a_watchdog_need_not_wait_for_its_runners_lease(tmp_path: Path) ->
 
 @in_loop
 async def test_an_undo_never_goes_to_another_cluster(tmp_path: Path) -> None:
-    """Another current context changes nothing, and the same context with another server is refused."""
+    """Changing the current context has no effect, and the same context with another server is rejected."""
     async with world_in(tmp_path) as world:
         first, second, path = world.open(), world.open(), world.cluster.write_kubeconfig()
         config = json.loads(path.read_bytes()) | {"current-context": "production"}
@@ -120,7 +120,7 @@ async def test_an_undo_never_goes_to_another_cluster(tmp_path: Path) -> None:
 
 @in_loop
 async def test_the_namespace_of_a_dead_run_is_deleted_by_the_next(tmp_path: Path) -> None:
-    """Not one that only bears the label, and not one whose Lease is alive."""
+    """A dead run's namespace is deleted, but not one that merely has the label or whose Lease is still live."""
     stranger = NAMESPACES.new({"name": "stranger", "labels": {"meshkit-chaos/lifetime": "run"}})
     async with world_in(tmp_path, [stranger]) as world:
         dead, following = world.open(**DEPLOYED), world.open(**DEPLOYED)

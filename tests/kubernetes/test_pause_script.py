@@ -1,4 +1,4 @@
-"""The helper's script on real processes, in a control group that is named as a container's is."""
+"""Tests for the pause helper's script on real processes, in a cgroup that is named like a container's."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def state_of(process: subprocess.Popen[bytes]) -> str:
 
 @contextlib.contextmanager
 def container() -> Iterator[tuple[str, list[subprocess.Popen[bytes]]]]:
-    """Its id, two processes in it, and one beside it."""
+    """Yield a container id and three processes: two inside the container's cgroup and one outside."""
     name = secrets.token_hex(32)
     mount = next(line.split()[1] for line in Path("/proc/mounts").read_text().splitlines() if line.split()[2] == "cgroup2")
     own = Path("/proc/self/cgroup").read_text().rpartition("0::/")[2].strip()
@@ -46,7 +46,7 @@ def container() -> Iterator[tuple[str, list[subprocess.Popen[bytes]]]]:
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", ["deleted", "its time", "killed"])
 def test_it_freezes_one_container_and_thaws_it(tmp_path: Path, ending: str) -> None:
-    """When it is asked to end, when its time is over, and as a second helper after one that was killed."""
+    """The container is thawed on SIGTERM, when the time is up, and by a second helper if the first was killed."""
     shell = ["busybox", "sh"] if shutil.which("busybox") else ["sh"]
     with container() as (name, processes):
         words, last_words = [*shell, "-c", PAUSE_SCRIPT, "pause.sh", name], tmp_path / "last-words"
@@ -65,7 +65,7 @@ def test_it_freezes_one_container_and_thaws_it(tmp_path: Path, ending: str) -> N
 
 
 def test_no_helper_is_made_without_a_whole_id(golden) -> None:
-    """An empty one would fit every process of the node."""
+    """An empty container id is rejected because it would match every process on the node."""
     with pytest.raises(EnvironmentProblem) as raised:
         build_pause_pod({}, image="busybox", node="node-1", container_id="", seconds=1)
     assert str(raised.value) == golden

@@ -1,4 +1,4 @@
-"""Each lever on pods: what it asks of the cluster, what proves it, and what happens when the cluster does not play along."""
+"""Tests for each action on pods: its requests, the evidence of its effect, and its handling of cluster failures."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ UNCUT = Unshape(member="etcd-0", layer="cut")
 
 @in_loop
 async def test_a_new_process_is_told_from_a_new_pod(tmp_path: Path) -> None:
-    """A restart is a bare crash in the same pod; a rolling restart makes another pod, without Chaos Mesh."""
+    """A restart kills the container in the same pod, whereas a rolling restart creates a new pod without Chaos Mesh."""
     async with world_in(tmp_path) as world:
         mesh, seen = world.open(), []
         for calls in ((), (Kill("etcd-0"), Start("etcd-0")), (Stop("etcd-0"), Start("etcd-0"))):
@@ -76,7 +76,7 @@ async def test_a_slot_of_a_deployment_outlives_its_pod(tmp_path: Path) -> None:
 
 @in_loop
 async def test_a_pod_that_only_bears_the_labels_is_no_member(tmp_path: Path) -> None:
-    """One that the workload does not own is never hit."""
+    """A pod that the workload does not own is never targeted."""
     async with world_in(tmp_path) as world:
         world.pod("etcd-1")["metadata"]["ownerReferences"] = []
         mesh = world.open()
@@ -88,7 +88,7 @@ async def test_a_pod_that_only_bears_the_labels_is_no_member(tmp_path: Path) -> 
 @pytest.mark.parametrize("calls", [(Stop("etcd-0"),), (Stop("etcd-0"), Start("etcd-0"))], ids=["held", "rolling"])
 @in_loop
 async def test_eviction_respects_the_disruption_budget(tmp_path: Path, calls: tuple[LeverCall, ...]) -> None:
-    """A 429 leaves the member alone; with room in the budget it ends."""
+    """A 429 leaves the member running, and the eviction succeeds once the budget allows it."""
     async with world_in(tmp_path, least_ready=3) as world:
         mesh = world.open(stop_by="eviction")
         before = await mesh.observe()
@@ -102,7 +102,7 @@ async def test_eviction_respects_the_disruption_budget(tmp_path: Path, calls: tu
 
 @in_loop
 async def test_scaling_holds_the_last_member_without_chaos_mesh(tmp_path: Path, golden) -> None:
-    """Any other member is refused, since another pod than its own would go."""
+    """Scaling can stop only the last member. Any other is rejected, since a different pod would be removed."""
     async with world_in(tmp_path, chaos_mesh="absent") as world:
         mesh = world.open(stop_by="scaling")
         with pytest.raises(EnvironmentProblem) as raised:
@@ -117,7 +117,7 @@ async def test_scaling_holds_the_last_member_without_chaos_mesh(tmp_path: Path, 
 @pytest.mark.parametrize("replaced", ["etcd-0", "etcd-1"], ids=["sender", "receiver"])
 @in_loop
 async def test_a_replaced_pod_is_no_longer_cut(tmp_path: Path, replaced: str) -> None:
-    """Chaos Mesh still says AllInjected; the layer is neither in force nor clean."""
+    """Chaos Mesh still reports AllInjected, but the layer is reported as neither active nor removed."""
     async with world_in(tmp_path) as world:
         mesh = world.open()
         await mesh.pull(CUT)
@@ -131,7 +131,7 @@ async def test_a_replaced_pod_is_no_longer_cut(tmp_path: Path, replaced: str) ->
 @pytest.mark.slow
 @in_loop
 async def test_a_fault_that_never_injects_and_never_goes_costs_its_pod(tmp_path: Path) -> None:
-    """The pod is replaced, but not while another member is down; no object of Chaos Mesh is ever edited."""
+    """The pod is replaced, though not while another member is down, and no Chaos Mesh object is ever edited."""
     async with world_in(tmp_path, chaos_mesh="no netem") as world:
         mesh, old = world.open(lever_timeout="1s"), world.pod("etcd-0")
         with pytest.raises(EnvironmentProblem, match=r"not injected within 1s: unable to set tcs.*sch_netem"):
@@ -150,7 +150,7 @@ async def test_a_fault_that_never_injects_and_never_goes_costs_its_pod(tmp_path:
 @pytest.mark.slow
 @in_loop
 async def test_a_hung_chaos_mesh_costs_no_pod_and_keeps_the_lease(tmp_path: Path) -> None:
-    """The undo fails in words, and the Lease stays for whoever comes next."""
+    """The revert fails with a clear error, and the Lease stays for the next process to take over."""
     async with world_in(tmp_path) as world:
         mesh, old = world.open(lever_timeout="1s"), world.pod("etcd-0")
         await mesh.pull(CUT)
@@ -167,7 +167,7 @@ async def test_a_hung_chaos_mesh_costs_no_pod_and_keeps_the_lease(tmp_path: Path
 )
 @in_loop
 async def test_what_is_not_injected_in_time_never_strikes(tmp_path: Path, trouble: str, said: str) -> None:
-    """It is taken back before Chaos Mesh wakes up."""
+    """The fault object is deleted so that it cannot take effect when Chaos Mesh recovers."""
     async with world_in(tmp_path, chaos_mesh=trouble) as world:
         with pytest.raises(EnvironmentProblem, match=said):
             await world.open(lever_timeout="100ms").pull(Kill("etcd-0"))
@@ -188,7 +188,7 @@ async def test_a_late_injection_is_seen_through_broken_watches(tmp_path: Path) -
 
 @in_loop
 async def test_a_helper_that_was_killed_is_followed_by_one_that_thaws(tmp_path: Path) -> None:
-    """Until then its member counts as frozen, which it is."""
+    """A new helper resumes the member, which is correctly reported as paused until then."""
     async with world_in(tmp_path) as world:
         mesh = world.open()
         await mesh.pull(Pause("etcd-0"))
@@ -201,7 +201,7 @@ async def test_a_helper_that_was_killed_is_followed_by_one_that_thaws(tmp_path: 
 
 @in_loop
 async def test_of_several_limits_the_strictest_holds(tmp_path: Path, golden) -> None:
-    """Each is lifted alone, and in the end the container has what it had."""
+    """Each limit is removed separately, and the container ends with its original resources."""
     async with world_in(tmp_path) as world:
         mesh, container = world.open(), world.pod("etcd-0")["spec"]["containers"][0]
         before = container["resources"]
@@ -238,14 +238,14 @@ def test_a_lower_limit_keeps_the_qos_class(before: str, after: str) -> None:
     ],
 )
 def test_a_policy_is_said_in_the_units_of_chaos_mesh(policy: LinkPolicy, path: str, text: str) -> None:
-    """Rates in bytes and shares in bare percents, and nothing is lost on the way."""
+    """Rates become bytes and shares become bare percentages, and the conversion round-trips."""
     assert dig(to_network_chaos_action(policy), path) == text
     assert parse_link_policy(to_network_chaos_action(policy)) == policy
 
 
 @in_loop
 async def test_a_lever_of_the_operator_is_told_the_pod(tmp_path: Path) -> None:
-    """Its command runs here, with the name that the member's pod has now."""
+    """The action's command runs locally, with the current name of the member's pod."""
     async with world_in(tmp_path, manifests("Deployment")) as world:
         file = "${member.namespace}.${member.pod}"
         lever = {"do": ["touch", file], "undo": ["rm", file], "check": {"command": ["test", "-e", file]}}

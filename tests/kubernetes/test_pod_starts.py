@@ -1,4 +1,4 @@
-"""The clock of ``recover`` starts with a pod's first container."""
+"""Tests that the timer of a ``recover`` objective starts with a pod's first container."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def pod(uid: str, init: object, main: object) -> MemberPod:
     ids=["pending", "init runs", "init done", "same pod waits", "same pod runs", "node behind", "node ahead"],
 )
 def test_a_pod_starts_with_its_first_container(seen: MemberPod, earliest: int | None) -> None:
-    """The member is ended at second 10 and seen again at second 20. The start lies between ``startedAt`` and then."""
+    """The member is stopped at second 10 and seen again at second 20, so it started between ``startedAt`` and second 20."""
     clock = ManualClock(wall_ns=WALL)
     starts = PodStartTimes(clock)
     clock.advance_to(10 * S)

@@ -1,4 +1,4 @@
-"""The ways to a member: the API server's proxy, a port-forward, and the pod's own address."""
+"""Tests for the routes to a member: the API server's proxy, a port-forward, and the pod's own address."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ async def echoing(folder: Path, *more: str) -> AsyncIterator[World]:
 @pytest.mark.parametrize("reach", ["auto", "port-forward"])
 @in_loop
 async def test_each_check_takes_a_way_that_can_carry_it(tmp_path: Path, reach: str) -> None:
-    """The member gets it unchanged, never with the cluster's token; once the member is dead, none holds."""
+    """The member gets each request unchanged and without the cluster's token. Every check fails once the member is dead."""
     large = "0123456789" * 30_000
     proxied = [
         HttpCheck(url=f"{URL}/a%20b?c=d", path="path", equals="/a%20b?c=d"),
@@ -106,7 +106,7 @@ async def test_each_check_takes_a_way_that_can_carry_it(tmp_path: Path, reach: s
 @pytest.mark.slow
 @in_loop
 async def test_mutual_tls_goes_through_a_port_forward(tmp_path: Path) -> None:
-    """From end to end: the member sees our certificate, and its own must bear its host."""
+    """TLS is end to end: the member sees our certificate, and its own certificate must match its host name."""
     valid = Validity(begins=0, ends=2**32)
     authority = new_authority(valid, "ec")
     pair = issue_certificate(authority, names=["etcd-0.etcd.mesh.svc"], valid=valid, kind="ec")
@@ -121,7 +121,7 @@ async def test_mutual_tls_goes_through_a_port_forward(tmp_path: Path) -> None:
 
 @in_loop
 async def test_directly_a_member_is_asked_at_the_address_of_its_pod(tmp_path: Path) -> None:
-    """The API server carries nothing then; nor does it for a host that is no member."""
+    """With ``reach: direct``, or for a host that is not a member, requests bypass the API server."""
 
     async def answer(_: Request) -> HttpResponse:
         return HttpResponse()
@@ -136,7 +136,7 @@ async def test_directly_a_member_is_asked_at_the_address_of_its_pod(tmp_path: Pa
 
 @in_loop
 async def test_a_connection_to_the_proxy_outlives_an_answer_that_nobody_reads() -> None:
-    """Also one that came too late: else each probe would cost a handshake, and a far cluster would never answer in time."""
+    """The connection also survives a late response. Otherwise each probe needs a handshake, too slow for a distant cluster."""
     connections, arrived, released = set(), asyncio.Event(), asyncio.Event()
 
     async def answer(_: Request) -> HttpResponse:

@@ -1,7 +1,7 @@
-"""Client, Lease, roles and admission policies against a real control plane on loopback, which has no node.
+"""Tests for the client, Lease, roles and admission policies against a real control plane on loopback, without nodes.
 
-MESHKIT_CHAOS_TEST_KUBE_BINARIES is a folder with etcd, kube-apiserver, kube-controller-manager and kubectl. Pods stay pending
-there, and of Chaos Mesh there are only its kinds.
+MESHKIT_CHAOS_TEST_KUBE_BINARIES names a directory with etcd, kube-apiserver, kube-controller-manager and kubectl. Pods stay
+pending there, and only the CRDs of Chaos Mesh are installed.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ BINARIES = Path(os.environ["MESHKIT_CHAOS_TEST_KUBE_BINARIES"])
 
 
 class ControlPlane:
-    """Its administrator acts by the real kubectl."""
+    """A real control plane, administered through the real kubectl."""
 
     def __init__(self, folder: Path, port: int) -> None:
         self._folder, self._url, self.token = folder, f"https://127.0.0.1:{port}", secrets.token_hex()
@@ -146,7 +146,7 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
 async def as_account(
     plane: ControlPlane, folder: Path, running: list[KubeObject], **keys: Any
 ) -> AsyncIterator[KubernetesEnvironment]:
-    """A mesh in a new namespace, opened with nothing but the roles that are printed for all faults."""
+    """Open a mesh in a new namespace, using only the roles that ``env rbac`` prints for all faults."""
     home = f"mesh-{secrets.token_hex(3)}"
     plane.create([NAMESPACES.new({"name": home}), *running], "--namespace", home)
     keys = {"namespace": home} | keys
@@ -156,7 +156,7 @@ async def as_account(
     )
     shutil.copy(plane.kubeconfig(plane.kubectl("create", "token", "chaos", "--namespace", home)), os.environ["KUBECONFIG"])
     shutil.copy(plane.admin.with_name("ca"), folder)
-    await asyncio.sleep(3)  # policies are loaded once a second, and nothing tells when
+    await asyncio.sleep(3)  # policies are loaded once a second, with no signal when done
     mesh = environment_in(folder, **keys)
     try:
         if running:
@@ -176,7 +176,7 @@ def pretend_running(plane: ControlPlane, mesh: KubernetesEnvironment, member: st
 
 @in_loop
 async def test_the_policies_admit_our_objects_and_no_others(plane: ControlPlane, tmp_path: Path) -> None:
-    """Each fault is accepted, and taken back when nobody injects it. What reaches further is refused in a dry run."""
+    """Each fault is admitted, and withdrawn when nothing injects it. Objects with a wider reach are denied in a dry run."""
     async with as_account(plane, tmp_path, manifests(), lever_timeout="1s") as mesh:
         api, home = mesh.scope.api, mesh.scope.namespace
         await mesh.claim(plan_of(mesh.state.description, *STEPS.keys() - {"memory-pressure"}))
@@ -218,7 +218,7 @@ async def test_the_policies_admit_our_objects_and_no_others(plane: ControlPlane,
 
 @in_loop
 async def test_a_successor_undoes_what_the_lease_tells(plane: ControlPlane, tmp_path: Path) -> None:
-    """A resize and a scaling, once it has expired; and the cluster deletes what the old holder creates afterwards."""
+    """After the Lease expires, a resize and a scaling are reverted. The cluster deletes the old holder's later objects."""
     async with as_account(plane, tmp_path, manifests(), stop_by="scaling") as dead:
         api, home, pods = dead.scope.api, dead.scope.namespace, dead.scope.pods
         before = pods.last["etcd-0"].spec["resources"]
@@ -249,7 +249,7 @@ async def test_a_successor_undoes_what_the_lease_tells(plane: ControlPlane, tmp_
 @pytest.mark.parametrize("stop_by", ["deletion", "eviction"])
 @in_loop
 async def test_the_next_pod_of_a_deployment_takes_the_free_slot(plane: ControlPlane, tmp_path: Path, stop_by: str) -> None:
-    """Whatever the form of its selector."""
+    """The replacement pod takes the free member slot, even if the selector uses match expressions."""
     service, workload = manifests("Deployment")
     workload["spec"]["template"]["spec"]["volumes"] = [{"name": "data", "emptyDir": {}}]
     terms = [{"key": "app", "operator": "In", "values": ["etcd", "b"]}, {"key": "canary", "operator": "DoesNotExist"}]
@@ -267,7 +267,7 @@ async def test_the_next_pod_of_a_deployment_takes_the_free_slot(plane: ControlPl
 async def test_a_kustomization_is_deployed_and_removed_by_a_confined_account(
     plane: ControlPlane, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its role holds everywhere, and the policy keeps it out of all other namespaces."""
+    """The account's role is cluster-wide, and the admission policy keeps it out of all other namespaces."""
     monkeypatch.setenv("PATH", str(BINARIES))
     shutil.copytree(EXAMPLE / "k8s", tmp_path / "k8s")
     written(

@@ -1,8 +1,8 @@
-"""The etcd pack and every lever on the cluster of MESHKIT_CHAOS_TEST_KUBECONFIG, as its administrator. One node will do.
+"""Tests for the etcd pack and every action on the cluster of MESHKIT_CHAOS_TEST_KUBECONFIG, as its administrator.
 
-All happens in namespaces that the runs make and delete. MESHKIT_CHAOS_TEST_ETCD_IMAGE and MESHKIT_CHAOS_TEST_HELPER_IMAGE
-name other images, MESHKIT_CHAOS_TEST_HOST_PATH a folder of the one node where there is no storage class. What the cluster is
-rightly said to lack is an expected failure.
+One node is enough, and everything happens in namespaces that the runs create and delete. MESHKIT_CHAOS_TEST_ETCD_IMAGE and
+MESHKIT_CHAOS_TEST_HELPER_IMAGE override the images. MESHKIT_CHAOS_TEST_HOST_PATH names a directory on the single node, for
+clusters without a storage class. A feature that the cluster is correctly reported to lack is an expected failure.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ OF_THE_PACK = [
 
 @pytest.fixture
 def keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> KubeObject:
-    """Those of the example's deployed etcd, as this cluster can run it."""
+    """The environment keys of the example's deployed etcd, adapted to this cluster."""
     monkeypatch.setenv("KUBECONFIG", str(Path(os.environ["MESHKIT_CHAOS_TEST_KUBECONFIG"]).absolute()))
     service, workload = manifests()
     pod = workload["spec"]["template"]["spec"]
@@ -72,7 +72,7 @@ async def run_there(folder: Path, *words: str) -> None:
 @pytest.mark.parametrize(("file", "name"), OF_THE_PACK)
 @in_loop
 async def test_a_scenario_of_the_pack(tmp_path: Path, keys: KubeObject, file: str, name: str) -> None:
-    """Its faults bite and are undone. Its verdict is printed: whether etcd is quick enough there is not our business."""
+    """The faults take effect and are reverted. The verdict is only printed, since etcd's speed there is not under test."""
     document(tmp_path, **keys)
     copy_of_pack(tmp_path, file)
     await run_there(tmp_path, name, "--file", file)
@@ -90,7 +90,7 @@ async def test_a_scenario_of_the_pack(tmp_path: Path, keys: KubeObject, file: st
 )
 @in_loop
 async def test_a_lever_that_the_pack_does_not_pull(tmp_path: Path, keys: KubeObject, fault: str, more: KubeObject) -> None:
-    """It bites and is undone."""
+    """Each action that the pack does not use also takes effect and is reverted."""
     document(tmp_path, **keys | more)
     tight = {
         "cpu-pressure": {"with": {"share": "1%"}, "hold": "6s"},
@@ -102,7 +102,7 @@ async def test_a_lever_that_the_pack_does_not_pull(tmp_path: Path, keys: KubeObj
 
 @in_loop
 async def test_a_run_on_a_running_mesh_cleans_up_after_a_dead_one(tmp_path: Path, keys: KubeObject) -> None:
-    """It waits until the Lease has expired, and finds the member back that the other one held down."""
+    """The run waits for the Lease to expire, and finds the member restored that the dead run had stopped."""
     dead = environment_in(tmp_path, **keys | {"stop_by": "scaling"})
     try:
         await dead.deploy()

@@ -1,4 +1,7 @@
-"""Answers of a real Kubernetes 1.36 with Chaos Mesh (without managedFields): the client reads them, the fake gives the same."""
+"""Tests with responses recorded from Kubernetes 1.36 with Chaos Mesh (without managedFields).
+
+The client must parse them, and the fake cluster must give the same responses.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,7 @@ def body(name: str) -> Any:
 
 @asynccontextmanager
 async def replaying(*names: str) -> AsyncIterator[KubeApi]:
-    """One answer to each request, and all of them must be asked for."""
+    """Serve the named responses in order, one per request, and assert that all of them were used."""
     left = list(names)
 
     async def answer(_: Request) -> HttpResponse:
@@ -65,7 +68,7 @@ def pods_of(api: KubeApi) -> WorkloadPods:
 
 @in_loop
 async def test_each_answer_becomes_its_object_or_a_refusal_in_the_servers_words() -> None:
-    """With its status, and with the causes that the message leaves out."""
+    """An error has the server's status and message, plus the causes that the message omits."""
     names = [name for name in RECORDED if not name.startswith(("watch", "proxy"))]
     async with replaying(*names) as api:
         for name in names:
@@ -82,7 +85,7 @@ async def test_each_answer_becomes_its_object_or_a_refusal_in_the_servers_words(
 
 @in_loop
 async def test_a_crash_is_followed_through_watches_that_fail_first() -> None:
-    """Down with status 137, then another process in the same pod, then ready."""
+    """The member is seen down with exit code 137, then as a new process in the same pod, and then ready."""
     seen: list[MemberPod] = []
 
     def back(pod: MemberPod | None) -> bool:
@@ -100,7 +103,7 @@ async def test_a_crash_is_followed_through_watches_that_fail_first() -> None:
 
 @in_loop
 async def test_the_503_of_a_member_is_told_from_that_of_the_proxy() -> None:
-    """One is an answer, the other a connection that failed."""
+    """The member's 503 is a response, whereas the proxy's 503 is a connection error."""
     async with replaying("statefulset", "pods", "proxy-503-of-the-member", "proxy-503-of-the-api-server") as api:
         reach = PodConnector(api.connection, MESH, pods=pods_of(api), hosts={"etcd-0": "etcd-0"})
         async with build_pod_client(reach, None, Path()) as client:
@@ -110,7 +113,7 @@ async def test_the_503_of_a_member_is_told_from_that_of_the_proxy() -> None:
 
 
 def test_what_goes_wrong_is_read_from_real_statuses(golden) -> None:
-    """Of faults, pods and namespaces."""
+    """Failure reasons are extracted from the recorded statuses of faults, pods and namespaces."""
     faults = [name for name in RECORDED if "chaos-" in name]
     assert [name for name in faults if is_injected(body(name))] == ["networkchaos-injected", "podchaos-failure"]
     assert "sch_netem" in explain_not_injected(body("networkchaos-cannot-inject"))
@@ -120,7 +123,7 @@ def test_what_goes_wrong_is_read_from_real_statuses(golden) -> None:
 
 
 def test_real_rules_count_only_in_their_own_pod() -> None:
-    """And rules without a fault of ours are not clean."""
+    """Applied rules count only for the pod that owns them, and rules without one of our faults are still reported."""
     applied = [body("podnetworkchaos-injected")]
     sender = MemberPod({"metadata": applied[0]["metadata"]["ownerReferences"][0]}, "etcd")
     receiver = MemberPod({"metadata": {"uid": "other"}, "status": {"podIP": "198.51.100.76"}}, "etcd")
@@ -134,7 +137,7 @@ def test_real_rules_count_only_in_their_own_pod() -> None:
 
 @in_loop
 async def test_the_fake_answers_recorded_requests_as_the_real_one_did(tmp_path: Path) -> None:
-    """With the same status and the same reason."""
+    """The fake cluster responds to each recorded request with the same status and reason as the real one."""
     service, workload = manifests()
     del workload["spec"]["template"]["spec"]["containers"][0]["resources"]
     names = (

@@ -1,4 +1,4 @@
-"""The command itself against the fake cluster, whose pods are real etcd members in networks of their own."""
+"""End-to-end tests of the command against the fake cluster, whose pods are real etcd members in isolated networks."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ ETCD = PACK / "etcd-network.yaml"
 )
 @in_loop
 async def test_the_etcd_pack_runs_with_the_printed_roles(tmp_path: Path, file: str, quickest: str) -> None:
-    """Each fault bites and is undone. Nothing is left."""
+    """With only the printed roles, each fault takes effect and is reverted, and nothing is left."""
     copy_of_pack(tmp_path, file)
     chosen = scenarios_of_pack(file) if WHOLE_PACK else [quickest]
     asked = (*chosen, "--file", file, "--env", EXAMPLE / "running.yaml")
@@ -67,7 +67,7 @@ async def test_the_etcd_pack_runs_with_the_printed_roles(tmp_path: Path, file: s
 
 @in_loop
 async def test_a_deployed_mesh_leaves_only_its_logs(tmp_path: Path) -> None:
-    """With the roles that were printed for it."""
+    """A run that deploys its mesh with the printed roles leaves nothing in the cluster, and collects the logs."""
     document(tmp_path, **DEPLOYED)
     scenarios(tmp_path, trial=[STEPS["rolling-restart"]])
     async with world_in(tmp_path, [], processes=ETCD) as world:
@@ -80,7 +80,7 @@ async def test_a_deployed_mesh_leaves_only_its_logs(tmp_path: Path) -> None:
 
 @in_loop
 async def test_the_job_waits_for_the_lease_and_its_log_carries_the_result_home(tmp_path: Path) -> None:
-    """Its script as it stands in the manifest, and the line of the manual that reads its log."""
+    """The script in the Job manifest runs unchanged, and the manual's command imports the results from its log."""
     job = yaml.safe_load((EXAMPLE / "job" / "job.yaml").read_bytes())
     check_schema(job)
     document(tmp_path).rename(tmp_path / "running.yaml")
@@ -111,13 +111,13 @@ def events_in(out: Path) -> list[ev.AnyEvent]:
 
 
 async def kill_a_runner(world: World, out: Path, *, seed: int, with_watchdog: bool) -> None:
-    """At a seeded moment after it announced its fault: while that is injected, held or undone."""
+    """Start a run and kill it at a seeded time after its fault intent, during the injection, hold or revert."""
     runner = await started(world.folder, "run", "--out", out, MESHKIT_CHAOS_STATE=out.with_suffix(".state"))
     while not any(isinstance(event, ev.FaultIntended) for event in events_in(out)):
         assert runner.returncode is None, (world.folder / "said.txt").read_text()
         await asyncio.sleep(0.02)
     await asyncio.sleep(3 * random.Random(seed).random() ** 2)
-    stop_command(runner.pid)  # or it would undo when it sees its watchdog die
+    stop_command(runner.pid)  # or it would roll back when it sees its watchdog die
     if with_watchdog:
         os.kill(next(event.pid for event in events_in(out) if isinstance(event, ev.WatchdogStarted)), signal.SIGKILL)
     runner.kill()
@@ -126,7 +126,7 @@ async def kill_a_runner(world: World, out: Path, *, seed: int, with_watchdog: bo
 
 @in_loop
 async def test_nothing_is_left_of_runners_that_were_killed_with_their_watchdogs(tmp_path: Path) -> None:
-    """Somebody who knows nothing of them is kept out until the Lease expires, and then finds the mesh as it was."""
+    """An unrelated run is locked out until the Lease expires, and then finds the mesh in its original state."""
     faults = ("kill", "partition", "pause", "cpu-pressure", "stop", "latency", "rolling-restart")
     async with world_in(tmp_path, processes=ETCD) as world:
         resources = world.pod("etcd-2")["spec"]["containers"][0]["resources"]
@@ -146,7 +146,7 @@ async def test_nothing_is_left_of_runners_that_were_killed_with_their_watchdogs(
 @pytest.mark.parametrize("keys", [{}, DEPLOYED], ids=["running", "deployed"])
 @in_loop
 async def test_the_watchdog_of_a_killed_runner_leaves_nothing(tmp_path: Path, keys: KubeObject) -> None:
-    """Although the fault's own duration is far from over."""
+    """The watchdog cleans up immediately, long before the fault's own duration expires."""
     document(tmp_path, **keys)
     scenarios(tmp_path, trial=[STEPS["kill"] | {"hold": "5m"}])
     async with world_in(tmp_path, [] if keys else None, processes=ETCD) as world:
@@ -158,7 +158,7 @@ async def test_the_watchdog_of_a_killed_runner_leaves_nothing(tmp_path: Path, ke
 
 
 def test_other_kinds_import_nothing_of_it() -> None:
-    """Not when they plan, and not for ``env``."""
+    """Neither ``plan`` nor ``env status`` imports Kubernetes modules for other kinds of environment."""
     for words in (["plan"], ["env", "status"]):
         argv = [sys.executable, "-v", "-m", "meshkit_chaos", *words]
         imported = subprocess.run(argv, cwd=PACK, capture_output=True, text=True, check=True).stderr

@@ -19,7 +19,7 @@ from storm import PROMISED, Aftermath
 TIME = "lab time"
 BLOW = "lab blow"
 _HERE = Path(__file__).parent
-for room in ("pipelines", "notify"):  # whole nights are run and told as in those tests
+for room in ("pipelines", "notify"):  # nightly run tests reuse the helpers of these directories
     sys.path.append(str(_HERE.parent / room))
 
 
@@ -31,9 +31,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """A worker of ``make lab`` leads a session of its own, as the members that it has to keep up with do.
+    """Put each ``make lab`` worker in its own session, like the members that it has to keep up with.
 
-    Linux divides the processor among sessions first (autogroups, sched(7)): else all tests together would get one share.
+    Linux divides CPU time among sessions first (autogroups, sched(7)), so all tests together would otherwise get one share.
     """
     if hasattr(session.config, "workerinput") and session.config.getoption("markexpr") == "lab":
         os.setsid()
@@ -58,7 +58,7 @@ def corner(tmp_path: Path, etcd: None) -> Iterator[Corner]:
 
 @pytest.fixture
 def note_time(request: pytest.FixtureRequest) -> Callable[[str, float], None]:
-    """Tell how long an undo took; all of them are printed at the end of the session."""
+    """Return a function that records how long a rollback took, for the summary at the end of the session."""
 
     def note(what: str, seconds: float) -> None:
         request.node.user_properties.append((TIME, (what, seconds)))
@@ -68,7 +68,7 @@ def note_time(request: pytest.FixtureRequest) -> Callable[[str, float], None]:
 
 @pytest.fixture
 def note_blow(request: pytest.FixtureRequest) -> Callable[[Aftermath], None]:
-    """Tell what came of a blow; a table of them, one line a kind, is printed at the end of the session."""
+    """Return a function that records the outcome of a disruption, for the table at the end of the session."""
 
     def note(of: Aftermath) -> None:
         request.node.user_properties.append((BLOW, (of.kind, of.took, of.late, of.verdict)))
@@ -77,7 +77,7 @@ def note_blow(request: pytest.FixtureRequest) -> Callable[[Aftermath], None]:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print what was measured: from the blow until nothing was left."""
+    """Print the measured times from each disruption until cleanup was complete."""
     reports = [*terminalreporter.getreports("passed"), *terminalreporter.getreports("failed")]
     noted = [given for report in reports if report.when == "call" for given in report.user_properties]
     times = [value for name, value in noted if name == TIME]
@@ -104,13 +104,13 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 
 def spread(times: list[float]) -> tuple[float, float, float]:
-    """Median, 99th percentile (nearest rank) and largest."""
+    """Return the median, the 99th percentile (nearest rank) and the maximum."""
     ordered = sorted(times)
     return statistics.median(ordered), ordered[math.ceil(0.99 * len(ordered)) - 1], ordered[-1]
 
 
 def table_of(blows: list[Aftermath]) -> Iterator[str]:
-    """One line a kind of blow. Only blows at a mesh that was up are timed."""
+    """Yield one table row per kind of disruption. Only disruptions of a deployed mesh are timed."""
     yield f"{'':26}{'blows':>6}{'timed':>6}{'median':>9}{'p99':>9}{'max':>9}{'promised':>10}{'late':>6}{'passes':>8}"
     for kind, promised in PROMISED.items():
         mine = [blow for blow in blows if blow.kind == kind]

@@ -1,4 +1,4 @@
-"""A client that prefers HTTP/3 and falls back to HTTP/2, as browsers do; ``answer HTTP/3`` says by which a request went."""
+"""A client that prefers HTTP/3 and falls back to HTTP/2 like a browser, and prints ``answer VERSION`` per request."""
 
 import asyncio
 import ssl

@@ -1,4 +1,4 @@
-"""A small disk of one's own, that can be filled: a tmpfs in a mount namespace of its own. Needs root."""
+"""A small disk that tests can fill: a tmpfs in its own mount namespace. Needs root."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshkit_chaos.journal.store import JOURNAL
 
 
 class SmallDisk:
-    """A disk in a mount namespace of its own, kept alive by one process; ``seen`` is how it looks from outside."""
+    """A tmpfs in its own mount namespace, kept alive by one process. ``seen`` is its path from outside."""
 
     def __init__(self, folder: Path, *, size: str = "640k", files: int = 1000) -> None:
         folder.mkdir()
@@ -30,16 +30,17 @@ class SmallDisk:
 
     @property
     def inside(self) -> tuple[str, ...]:
-        """The words that start a command where the disk is."""
+        """The command prefix that runs a program in the disk's mount namespace."""
         return ("nsenter", "-m", "-t", str(self._keeper.pid), "--")
 
     def run(self, corner: Corner, scenario: str, *arguments: str) -> LabRun:
+        """Start a run of ``scenario`` that writes its results to this disk."""
         file = str(corner.folder / "chaos-scenarios.yaml")
         words = ("run", scenario, "--file", file, "--out", str(self.folder / "out"), *arguments)
         return corner.start(*words, scenario=scenario, out=self.seen / "out", within=self.inside)
 
     def fill(self) -> None:
-        """Write until not one byte more fits, also where somebody gives space back meanwhile."""
+        """Write until not a single byte fits, even if another process frees space meanwhile."""
         while True:
             with (self.seen / "filler").open("ab", buffering=0) as filler:
                 for size in (65536, 4096, 512, 1):
@@ -55,20 +56,20 @@ class SmallDisk:
                 return
 
     def fill_with_files(self) -> None:
-        """Take the last byte, and the last inode besides: not even an empty file can be made any more."""
+        """Use up all bytes and all inodes, so that not even an empty file can be created."""
         self.fill()
         with contextlib.suppress(OSError):
             for number in itertools.count():
                 (self.seen / f"empty-{number}").touch()
 
     def refuse_writing(self, run: LabRun) -> None:
-        """Whoever opens the journal from now on finds it read-only; the one that has it open does not notice."""
+        """Make the run's journal read-only for anyone who opens it from now on. Open descriptors keep working."""
         journal = str(self.folder / run.folder.relative_to(self.seen) / JOURNAL)
         for words in (["--bind", journal, journal], ["-o", "remount,bind,ro", journal]):
             subprocess.run([*self.inside, "mount", *words], check=True)
 
     def leave(self, space: int) -> None:
-        """Give so many bytes back."""
+        """Free ``space`` bytes."""
         os.truncate(self.seen / "filler", (self.seen / "filler").stat().st_size - space)
 
     def free(self) -> None:
@@ -82,7 +83,7 @@ class SmallDisk:
 
 
 def small_disk(folder: Path, *, size: str = "640k") -> SmallDisk:
-    """A disk, mounted at ``folder``; the test is skipped where a machine does not allow one."""
+    """Mount a small disk at ``folder``, or skip the test if the machine does not allow that."""
     missing = [name for name in ("unshare", "nsenter", "mount") if shutil.which(name) is None]
     if os.geteuid() != 0 or missing:
         pytest.skip(f"a disk of its own needs root{' and ' + ', '.join(missing) if missing else ''}")

@@ -1,8 +1,8 @@
-"""The lab's documents: three etcd members with fast elections, and scenarios short enough to be broken off often.
+"""The lab's YAML files: three etcd members with fast elections, and scenarios short enough to interrupt often.
 
-Scrapes are slow and limits are wide for what the mesh can do, so that a busy machine neither loses a round nor misses a limit.
-An election may then fit between two rounds, so none has to be seen: what these runs come to is certain, and how fast etcd is,
-others measure.
+Scrapes are slow and limits are generous, so that a busy machine neither drops a sample nor misses a limit. An election may
+therefore fit between two samples, so no objective requires one to be seen. This makes the verdicts predictable; other tests
+measure how fast etcd is.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ from pathlib import Path
 
 
 def write_documents(folder: Path) -> None:
-    """Write the lab's scenario file and its environment into a folder."""
+    """Write the lab's scenario file and environment file into ``folder``."""
     (folder / "etcd-lab.yaml").write_text(ENVIRONMENT, encoding="utf-8")
     (folder / "chaos-scenarios.yaml").write_text(SCENARIOS, encoding="utf-8")
 
 
 def hurry_documents(folder: Path) -> None:
-    """Make deadlines as short as documents can make them: no readiness check, one second for the rollback."""
+    """Make the deadlines as short as the YAML files allow: no readiness check, and one second for the rollback."""
     environment, scenarios = folder / "etcd-lab.yaml", folder / "chaos-scenarios.yaml"
     text = environment.read_text(encoding="utf-8")
     ready = text[text.index("ready:") : text.index("roles:")]
@@ -27,7 +27,7 @@ def hurry_documents(folder: Path) -> None:
 
 
 def speak_tls(folder: Path) -> None:
-    """Let members and clients speak TLS to each other, and believe nobody without a certificate of the run."""
+    """Make members and clients use TLS and accept only certificates issued by the run."""
     environment = folder / "etcd-lab.yaml"
     text = environment.read_text(encoding="utf-8").replace("http://", "https://")
     own = [f"{{}}{flag}=${{{{certificate.{what}}}}}" for flag, what in _TLS_FLAGS.items()]

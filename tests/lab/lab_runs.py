@@ -1,7 +1,7 @@
-"""Real runs of the command in a corner of their own: own folders, own temporary folder, own state, found again by it.
+"""Helpers to run the real command in a sandbox with its own directories, temporary directory and state.
 
-Every process that a test starts, and all that they start, has the corner's ``TMPDIR`` in its environment. That is how a test
-looks for what was left: by another mark than the one that the product itself goes by.
+Every process that a test starts, and all its descendants, have the sandbox's ``TMPDIR`` in their environment. Tests use that to
+find leftovers independently of the marker that the product uses.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from meshkit_chaos.judge.verdict import Verdict
 from stopping import stop_command
 
 PROMISED_S = 1.0
-"""Within this time a watchdog has undone."""
+"""The time within which a watchdog is promised to have rolled back."""
 PATIENCE_S = 60.0
-"""A test that waited this long says that it will never come. How soon it came is printed, and never asserted."""
+"""How long a test waits before it gives up. The actual time is printed but never asserted."""
 READ_BY_THEN_S = 1.0
-"""A watchdog looks into the journal ten times a second: what is older than this, it has read."""
+"""The age after which the watchdog, which polls ten times a second, has read a journal entry."""
 _LOOK_EVERY_S = 0.004
 _RUNNING_UP_S = 30.0
 
@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 
 def wait_for(look: Callable[[], T | None], *, within: float, what: str | Callable[[], str]) -> T:
-    """Look again and again until there is something; fail with words when the time is over."""
+    """Poll ``look`` until it returns a true value and return that. On timeout, fail with the description ``what``."""
     until = time.monotonic() + within
     while True:
         before = time.thread_time()
@@ -53,23 +53,23 @@ def wait_for(look: Callable[[], T | None], *, within: float, what: str | Callabl
         if found:
             return found
         assert time.monotonic() < until, f"not within {within:g} s: {what if isinstance(what, str) else what()}"
-        time.sleep(max(_LOOK_EVERY_S, 4 * (time.thread_time() - before)))  # looking must leave the processor to the mesh
+        time.sleep(max(_LOOK_EVERY_S, 4 * (time.thread_time() - before)))  # polling must leave CPU time for the mesh
 
 
 @lru_cache(maxsize=4)
 def _entries(journal: bytes) -> tuple[ev.Entry, ...]:
-    """Most looks find a journal as it was."""
+    """Parse a journal. The result is cached because most polls find the journal unchanged."""
     return tuple(parse_lines(journal)[0])
 
 
 def let_pass(seconds: float) -> None:
-    """Let a chosen time go by: the moment of a blow within a phase, never a wait for something to be ready."""
-    time.sleep(seconds)  # the one place of the lab where time itself is the subject
+    """Sleep to place a disruption at a chosen time within a phase. Never use this to wait for readiness."""
+    time.sleep(seconds)  # the only lab wait in which the duration itself matters
 
 
 @dataclass(frozen=True)
 class Seen:
-    """A living process of a corner."""
+    """A running process of a sandbox. ``words`` holds its command line and environment variables."""
 
     pid: int
     state: str
@@ -94,7 +94,10 @@ class Seen:
 
 @dataclass
 class LabRun:
-    """One started command. ``process`` leads its own session."""
+    """One started command, whose ``process`` leads its own session.
+
+    ``talk`` is the file with its stderr, and ``data`` is the file with its stdout.
+    """
 
     corner: Corner
     process: subprocess.Popen[bytes]
@@ -114,7 +117,7 @@ class LabRun:
             return []
 
     def reached(self, kind: type[E], *, number: int = 1, where: Callable[[E], bool] = lambda _: True) -> E:
-        """Wait until the journal has the n-th event of a kind (that fits), and give it."""
+        """Wait for the ``number``-th journal event of type ``kind`` that matches ``where``, and return it."""
 
         def look() -> E | None:
             found = [entry.event for entry in self.entries() if isinstance(entry.event, kind) and where(entry.event)]
@@ -126,6 +129,7 @@ class LabRun:
         return wait_for(look, within=_RUNNING_UP_S, what=f"{kind.__name__} no. {number}")
 
     def in_phase(self, phase: str) -> None:
+        """Wait until the run has entered ``phase``."""
         self.reached(ev.PhaseEntered, where=lambda event: event.phase == phase)
 
     @property
@@ -133,28 +137,30 @@ class LabRun:
         return self.reached(ev.WatchdogStarted).pid
 
     def strike(self, number: signal.Signals = signal.SIGKILL) -> None:
-        """Signal the command. SIGSTOP also stops the process of its run."""
+        """Send a signal to the command. SIGSTOP also stops its runner process."""
         if number == signal.SIGSTOP:
             stop_command(self.process.pid)
         else:
             os.kill(self.process.pid, number)
 
     def hang(self) -> int:
-        """Stop only the process of the run, and return its id."""
+        """Stop only the runner process, and return its pid."""
         os.kill(pid := self.reached(ev.RunStarted).pid, signal.SIGSTOP)
         return pid
 
     def ended(self, *, within: float = 30.0) -> int:
-        """Wait for the command's end and give its exit code."""
+        """Wait for the command to exit and return its exit code."""
         try:
             return self.process.wait(timeout=within)
         except subprocess.TimeoutExpired:
             raise AssertionError(f"the command did not end within {within:g} s; it said:\n{self.said()}") from None
 
     def said(self) -> str:
+        """Return the command's stderr so far."""
         return self.talk.read_text(encoding="utf-8", errors="replace")
 
     def printed(self) -> str:
+        """Return the command's stdout so far."""
         return self.data.read_text(encoding="utf-8", errors="replace")
 
     def record(self) -> Record:
@@ -173,7 +179,7 @@ class LabRun:
 
 @dataclass
 class Corner:
-    """A folder with documents, results, a ``TMPDIR`` and a state folder that belong to one test alone."""
+    """A directory with YAML files, results, a ``TMPDIR`` and a state directory for one test (the ``corner`` fixture)."""
 
     folder: Path
     number: int = 0
@@ -182,7 +188,7 @@ class Corner:
     temporary: Path = field(init=False)
 
     def __post_init__(self) -> None:
-        """Its ``TMPDIR`` lies where members that run as other users may enter: the test's own folder is closed to them."""
+        """Create the ``TMPDIR`` outside the test's directory, which members that run as other users cannot enter."""
         self.temporary = Path(tempfile.mkdtemp(prefix="corner-"))
         self.temporary.chmod(0o755)
         weakref.finalize(self, shutil.rmtree, self.temporary, ignore_errors=True)
@@ -204,7 +210,7 @@ class Corner:
         cwd: Path | None = None,
         within: tuple[str, ...] = (),
     ) -> LabRun:
-        """Start ``meshkit-chaos ARGUMENTS``; ``within``: words to put before the interpreter, such as ``unshare -m``."""
+        """Start ``meshkit-chaos ARGUMENTS``. ``within`` is a command prefix, such as ``unshare -m``."""
         self.number += 1
         talk, data = self.folder / f"talk-{self.number}", self.folder / f"data-{self.number}"
         with talk.open("wb") as errors, data.open("wb") as output:
@@ -220,18 +226,18 @@ class Corner:
         return LabRun(self, process, out or self.folder / "out", scenario, talk, data)
 
     def run(self, scenario: str, *arguments: str, out: str = "out", cwd: Path | None = None) -> LabRun:
-        """Start a run of one scenario of the corner's file."""
+        """Start a run of one scenario from the sandbox's scenario file."""
         file, place = str(self.folder / "chaos-scenarios.yaml"), self.folder / out
         words = ("run", scenario, "--file", file, "--out", str(place), "--seed", "7", *arguments)
         return self.start(*words, scenario=scenario, out=place, cwd=cwd)
 
     def command(self, *arguments: str, within: float = 60.0) -> tuple[int, str, str]:
-        """Run a command to its end: exit code, standard output, standard error."""
+        """Run a command to completion and return its exit code, stdout and stderr."""
         done = self.start(*arguments)
         return done.ended(within=within), done.printed(), done.said()
 
     def alive(self) -> list[Seen]:
-        """Every living process that bears this corner's ``TMPDIR``, or that overwrote what it bore and works in there."""
+        """Return every running process that has this sandbox's ``TMPDIR`` in its environment or works inside it."""
         wanted = f"TMPDIR={self.temporary}".encode()
         found = []
         for entry in Path("/proc").iterdir():
@@ -256,11 +262,11 @@ class Corner:
         return sorted(self.temporary.glob(f"{DATA_PREFIX}*"))
 
     def left(self) -> str:
-        """What is left of deployed meshes and their keepers, in words."""
+        """Describe the remaining processes and data directories, or return an empty string if there are none."""
         return ", ".join([*(str(seen) for seen in self.alive()), *(folder.name for folder in self.data_folders())])
 
     def gone(self, *, what: str, within: float = PATIENCE_S) -> float:
-        """Wait until no member and no data folder is left; the seconds that took. Then the watchdog must go too."""
+        """Wait until all members and data directories are gone and return the seconds taken. The watchdog must exit too."""
         began = time.monotonic()
         wait_for(lambda: not self.members() and not self.data_folders(), within=within, what=lambda: f"{what}: {self.left()}")
         took = time.monotonic() - began
@@ -268,7 +274,7 @@ class Corner:
         return took
 
     def sweep(self) -> None:
-        """End whatever is left, so that a failed test troubles no other."""
+        """Kill all remaining processes, so that a failed test cannot disturb others."""
         for _ in range(50):
             alive = self.alive()
             if not alive:
@@ -280,12 +286,12 @@ class Corner:
 
 
 def assert_passed(run: LabRun) -> None:
-    """It ends with 0; where it does not, why is what it says and what it prints together."""
+    """Assert that the run exits with code 0, and show its stderr and stdout if it does not."""
     assert run.ended() == 0, f"{run.said()}\n{run.printed()}"
 
 
 def assert_undone(run: LabRun) -> Verdict:
-    """Nothing bears the run's marker, the record can be read, and what it says is no pass."""
+    """Assert that the run left nothing behind, has an intact record and did not pass. Return its verdict."""
     if (run.folder / JOURNAL).exists() and run.entries():
         assert find_marked(run.marker) == ()
     assert not run.corner.alive(), f"left: {run.corner.left()}"

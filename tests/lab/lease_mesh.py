@@ -1,7 +1,7 @@
-"""Documents of a mesh of real processes whose leader leads by a lease: MeshKit's times, four times as fast.
+"""YAML files for a mesh of real processes with a leader lease, using MeshKit's timing at four times the speed.
 
-There a lease lasts 8 s, is renewed when 3 s are left, and everybody looks at it every 750 ms. A crashed leader is missed for
-3 to 8 s, and up to 750 ms more. The limit lies between.
+In MeshKit, a lease lasts 8 s, is renewed when 3 s are left, and is checked by every node every 750 ms. A crashed leader is
+therefore missing for 3 to 8 s, plus up to 750 ms. The objective's limit lies within that range.
 """
 
 from __future__ import annotations
@@ -65,10 +65,10 @@ _BY_THE_CLOCK: Final = """\
 
 
 def write_lease_mesh_by_the_clock(folder: Path) -> None:
-    """The same mesh, whose leases go by the time of day; and what moved clocks do to it."""
+    """Write a variant of the mesh whose leases use the wall clock, with scenarios for clock faults."""
     text = _ENVIRONMENT.replace(f'"{_TIMES[-1]}"]', f'"{_TIMES[-1]}", wall]')
     assert text != _ENVIRONMENT
-    text = text.replace("100ms", "200ms")  # here it does not matter how soon it is seen
+    text = text.replace("100ms", "200ms")  # detection speed does not matter here
     (folder / "lease-mesh.yaml").write_text(text, encoding="utf-8")
     head, _, _ = _SCENARIOS.partition("scenarios:\n")
     usual = "defaults:\n  steady_state: {for: 700ms, indicators: [one-leader]}\n  rollback: {within: 10s}\n"
@@ -76,7 +76,7 @@ def write_lease_mesh_by_the_clock(folder: Path) -> None:
 
 
 def take_the_place_of_etcd(folder: Path) -> None:
-    """In the lab's documents: for faults that etcd cannot feel, as it is written in Go and asks the kernel for the time."""
+    """Use the lease mesh in the lab's YAML files. etcd is written in Go and so is immune to clock faults."""
     (folder / "etcd-lab.yaml").write_text(_ENVIRONMENT, encoding="utf-8")
     scenarios = folder / "chaos-scenarios.yaml"
     text = scenarios.read_text(encoding="utf-8")
@@ -84,6 +84,6 @@ def take_the_place_of_etcd(folder: Path) -> None:
 
 
 def write_lease_mesh(folder: Path) -> None:
-    """Write the scenario and its environment into a folder."""
+    """Write the lease mesh's scenario file and environment file into ``folder``."""
     (folder / "lease-mesh.yaml").write_text(_ENVIRONMENT, encoding="utf-8")
     (folder / "chaos-scenarios.yaml").write_text(_SCENARIOS, encoding="utf-8")

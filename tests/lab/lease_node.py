@@ -1,12 +1,13 @@
-"""A node of a small mesh whose leader leads by a lease, with the standard library only: what a control plane with leases does.
+"""A node of a small mesh with a leader lease, like a lease-based control plane. Uses only the standard library.
 
-The lease is a file that all nodes share. Its holder renews it when little is left; the others look now and then, and take it
-when it has ended. So a crashed leader is missed for what was left of its lease, and an orderly end gives the lease back. Who is
-started again knows nothing of the lease that it held. The first lease begins when all nodes are there, and the cycles with it.
+The lease is a file shared by all nodes. Its holder renews it shortly before it expires, and the other nodes poll it and take it
+once it has expired. A crashed leader is therefore missing for the rest of its lease, whereas a graceful stop releases the
+lease. A restarted node does not remember its lease. The first lease, and with it the renewal cycle, starts when all nodes are
+present.
 
-With ``wall`` it goes by the time of day, as leases in a database do, and who took a lease trusts it until it is to be renewed.
+With ``wall``, leases use the wall clock, as they do in a database, and the holder trusts its lease until renewal is due.
 
-    python lease_node.py NAME PORT FOLDER NODES LASTING LEFT LOOK [wall]      (times in seconds)
+    python lease_node.py NAME PORT FOLDER NODES LASTING LEFT POLL [wall]      (times in seconds)
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from typing import Any
 
 @dataclass(frozen=True)
 class Terms:
-    """The lease lasts so long, is renewed when no more than ``left`` is left, and everybody looks at it every ``look``."""
+    """A lease's duration, the remaining time at which it is renewed, and the polling interval, all in seconds."""
 
     lasting: float
     left: float
@@ -34,7 +35,7 @@ class Terms:
 
 
 class Node:
-    """One process. Instants are of the machine's monotonic clock, which all nodes share."""
+    """One node. Times come from the machine's monotonic clock, which all nodes share."""
 
     now = staticmethod(time.monotonic)
 
@@ -58,7 +59,7 @@ class Node:
         return dict(lease)
 
     def give_back(self) -> None:
-        """What an orderly end does."""
+        """Release the lease if this node holds it, as part of a graceful stop."""
         with self.store.open("r+", encoding="utf-8") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
             lease = json.loads(file.read())
@@ -71,7 +72,7 @@ class Node:
         file.truncate()
 
     def leader(self) -> str:
-        """Who leads, as far as the lease says; empty while nobody does."""
+        """Return the holder of the lease, or an empty string if the lease has expired."""
         with self.store.open(encoding="utf-8") as file:
             fcntl.flock(file, fcntl.LOCK_SH)
             lease = json.loads(file.read())
@@ -79,9 +80,9 @@ class Node:
 
 
 class TrustingNode(Node):
-    """Instants are of its own clock, and what it took is its own until then, whatever the store says meanwhile."""
+    """A node that uses its own wall clock and trusts its lease until it expires, whatever the store says meanwhile."""
 
-    now = staticmethod(time.time)  # noqa: TID251  # the very mistake that is to be seen
+    now = staticmethod(time.time)  # noqa: TID251  # the bug that the tests must detect
     until = 0.0
 
     def check_lease(self) -> dict[str, Any]:
@@ -99,11 +100,11 @@ def handler(node: Node) -> type[BaseHTTPRequestHandler]:
     class Answers(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
-        def do_GET(self) -> None:  # the name that http.server asks for
+        def do_GET(self) -> None:  # name required by http.server
             leader = node.leader()
             if self.path == "/metrics":
                 self._say(200, f"lease_is_leader {int(leader == node.who)}\n")
-            else:  # ready as soon as somebody leads; a node says only of itself that it does
+            else:  # ready once there is any leader; a node reports only whether it leads itself
                 self._say(200 if leader else 503, json.dumps({"leads": leader == node.who}))
 
         def _say(self, status: int, text: str) -> None:
@@ -113,7 +114,7 @@ def handler(node: Node) -> type[BaseHTTPRequestHandler]:
             self.wfile.write(text.encode())
 
         def log_message(self, *args: object) -> None:
-            """Nothing is written for each request."""
+            """Do not log requests."""
 
     return Answers
 

@@ -1,7 +1,7 @@
-"""What faults could leave on a machine, by kind and count: looked at before a run and after it.
+"""Snapshots of the machine resources that faults could leave behind, for comparison before and after a run.
 
-Others may be at work on the machine, so what counts is what is there afterwards and was not before, and bears a mark of the
-run: its marker, its corner's folder, or the name that the tool gives its devices. The other numbers are told, and not judged.
+Other programs may be using the machine, so a leftover counts only if it is new and can be attributed to the run: by its marker,
+its sandbox directory or the tool's device name. The other counts are printed but not asserted.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _PROC, _CGROUPS = Path("/proc"), Path("/sys/fs/cgroup")
 
 @dataclass(frozen=True)
 class Machine:
-    """What there is, by kind: each thing as a line that names it."""
+    """The machine's resources by kind, with one identifying line per resource."""
 
     things: Mapping[str, frozenset[str]]
 
@@ -44,7 +44,7 @@ class Machine:
         return {kind: len(found) for kind, found in self.things.items()}
 
     def new_since(self, before: Machine, *, marks: tuple[str, ...]) -> list[str]:
-        """What was not there before and bears one of the marks, or the name of the tool's own devices."""
+        """Return the resources that are new since ``before`` and contain one of ``marks`` or the tool's device name."""
         return [
             f"{kind}: {thing}"
             for kind, found in self.things.items()
@@ -54,7 +54,7 @@ class Machine:
 
 
 def _namespaces() -> Iterator[str]:
-    """Every network namespace that a process is in, with the words of the process, so that whose it is can be told."""
+    """Yield every other network namespace in use, with its process's environment variables to identify the owner."""
     for entry in _PROC.iterdir():
         if not entry.name.isdecimal():
             continue
@@ -68,7 +68,7 @@ def _namespaces() -> Iterator[str]:
 
 
 def _loops() -> Iterator[str]:
-    """The file that each loop device stands for."""
+    """Yield the backing file of each loop device."""
     for file in Path("/sys/block").glob("loop*/loop/backing_file"):
         yield from _lines(file)
 
@@ -81,7 +81,7 @@ def _lines(path: Path) -> list[str]:
 
 
 def _told(*words: str) -> list[str]:
-    """What a program says, where the machine has it."""
+    """Return a program's output lines, or an empty list if the program is not installed."""
     if shutil.which(words[0], path="/usr/sbin:/sbin:/usr/bin:/bin") is None:
         return []
     done = subprocess.run(

@@ -1,6 +1,7 @@
-"""Nights on a mesh that always runs: what goes wrong is drawn from a seed, one thing alone in the first nights, then several.
+"""Nightly runs on a long-running mesh with seeded failures: one failure each for low seeds, then several at once.
 
-A night is one run, with everything that misbehaves in it; a morning is what a person does then: ``recover``, and what it says.
+A night is one run together with everything that goes wrong during it. A morning is what a person does afterwards: run
+``recover`` and follow its advice.
 """
 
 from __future__ import annotations
@@ -36,11 +37,13 @@ TROUBLES: Final[dict[str, tuple[str, ...]]] = {
     "manager": ("brings the member back",),
     "colleague": ("stops another member", "restarts another member", "freezes another member"),
 }
-"""Who misbehaves, and how. Of levers: the moods of the next pulls."""
+"""The ways in which each party can misbehave. For actions, each word describes one upcoming call."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Night:
+    """The fault, its target and everything that goes wrong in one nightly run."""
+
     seed: int
     fault: str
     target: str
@@ -49,8 +52,8 @@ class Night:
 
     @classmethod
     def of(cls, seed: int) -> Night:
-        """The first nights have each trouble alone; later ones draw two to five of them."""
-        chance = random.Random(seed)  # a seed is all that it is to be
+        """Build the plan for a seed. The first seeds have one trouble each, and later seeds have two to five."""
+        chance = random.Random(seed)  # only needs to be reproducible
         alone = [(who, how) for who, ways in TROUBLES.items() for how in ways]
         if seed < len(alone):
             troubles = dict([alone[seed]])
@@ -73,13 +76,13 @@ class Night:
 
 @dataclass(kw_only=True)
 class Morning:
-    """What the tool said, each time it was asked, and what was truly wrong then."""
+    """The exit code and output of each ``recover`` attempt, with the members that were really broken at that time."""
 
     said: list[tuple[int, str, list[str]]] = field(default_factory=list)
 
 
 class Runner:
-    """``run`` in a process of its own, which costs no start of an interpreter."""
+    """A ``run`` command in a forked process, which avoids the cost of starting an interpreter."""
 
     def __init__(self, mesh: KeptMesh, file: Path, out: Path) -> None:
         self.out = out
@@ -96,13 +99,13 @@ class Runner:
         return int(found[1]) if found else None
 
     def until(self, look: Callable[[], object], *, within: float) -> None:
-        """Wait for something to be so, or for the end of the run."""
+        """Wait until ``look`` returns a true value, the run ends or ``within`` seconds have passed."""
         until = time.monotonic() + within
         while not look() and self.code(wait=False) is None and time.monotonic() < until:
             time.sleep(0.05)
 
     def code(self, *, wait: bool) -> int | None:
-        """The exit code; None while it runs."""
+        """Return the exit code, or None while the run is in progress."""
         if self._code is None:
             pid, status = os.waitpid(self.pid, 0 if wait else os.WNOHANG)
             self._code = os.waitstatus_to_exitcode(status) if pid else None
@@ -126,16 +129,16 @@ def _in_child(words: list[str], said: Path) -> int:
 
 
 def live_through(night: Night, mesh: KeptMesh, out: Path) -> Runner:
-    """Begin a run, let everything go wrong while its fault is in force, and wait until the run is over."""
+    """Start a run, apply the night's troubles while its fault is active, and wait for the run to end."""
     undo = "resume" if night.fault == "pause" else "start"
     mesh.moods(undo, *night.troubles.get("undo", "").split())
     mesh.moods(night.fault, *night.troubles.get("inject", "").split())
     runner = Runner(mesh, mesh.write_scenario(fault=night.fault, target=night.target, hold="3s"), out)
     runner.until(lambda: "fault.intended" in runner.journal(), within=_OVER_WITHIN_S)
     if runner.code(wait=False) is None:
-        time.sleep(night.after)  # so that it does not always come at the same moment
+        time.sleep(night.after)  # vary the timing of the troubles
         _meddle(night, mesh)
-        if _LAST_LOOK in runner.journal():  # what a colleague does to members behind that is no run's business
+        if _LAST_LOOK in runner.journal():  # a run is not responsible for changes made after its verification
             mesh.mend()
         _strike(night, runner)
     until = time.monotonic() + _OVER_WITHIN_S
@@ -148,9 +151,9 @@ def live_through(night: Night, mesh: KeptMesh, out: Path) -> Runner:
 
 
 def _meddle(night: Night, mesh: KeptMesh) -> None:
-    """What other people and the manager do to members."""
+    """Apply what colleagues and the process manager do to the members."""
     other = next(member for member in MEMBERS if member != night.target)
-    with contextlib.suppress(Exception):  # supervisord refuses what makes no sense just now, as it would refuse people
+    with contextlib.suppress(Exception):  # supervisord rejects requests that do not fit the current state
         if "manager" in night.troubles:
             mesh.tell("start", night.target)
         match night.troubles.get("colleague"):
@@ -164,7 +167,7 @@ def _meddle(night: Night, mesh: KeptMesh) -> None:
 
 
 def _strike(night: Night, runner: Runner) -> None:
-    """What happens to the tool itself."""
+    """Apply the troubles that affect the tool itself: its state, watchdog and runner."""
     watchdog = runner.watchdog()
     if "state" in night.troubles:
         shutil.rmtree(os.environ["MESHKIT_CHAOS_STATE"], ignore_errors=True)
@@ -176,7 +179,7 @@ def _strike(night: Night, runner: Runner) -> None:
 
 
 def morning_after(night: Night, runner: Runner, mesh: KeptMesh) -> Morning:
-    """Ask the tool to recover. What it calls well must be well; what it calls broken is mended as it says, and asked again."""
+    """Run ``recover`` until it succeeds, fixing the actions after each failure, and log the mesh's real state."""
     morning = Morning()
     for number in range(_MORNINGS):
         asked = runner.out.with_suffix(f".morning-{number}")

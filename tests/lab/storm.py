@@ -1,7 +1,7 @@
-"""One blow at one moment of a run, both drawn from a seed; what then must hold; and how long it took until nothing was left.
+"""Disrupt one run in a seeded way at a seeded time, check the invariants, and time the cleanup.
 
-Half of the moments are instants of the clock, the other half lie just behind a line of the journal, where an intent has been
-written and its act is under way. A blow waits for whom it hits: the watchdog or a member may not be there yet.
+Half of the disruptions come at a clock time. The other half come just after a journal line, when an intent has been written and
+its action is under way. A disruption waits for its victim, since the watchdog or a member may not exist yet.
 """
 
 from __future__ import annotations
@@ -47,11 +47,11 @@ _SHARES: Final[tuple[Kind, ...]] = (
     "full disk",
     "SIGSTOP runner",
 )
-"""In turn, so that any fifteen seeds in a row hold every kind. A runner stopped where no deadline is near is killed."""
+"""The kinds in rotation, so any 15 consecutive seeds cover all. A stopped runner with no near deadline is killed."""
 _BOTH: Final = ("kill -9 runner, watchdog", "kill -9 watchdog, runner")
 
 _ROLLBACK_S: Final = 8.0 + 8.0 + PROMISED_S
-"""A runner that ends by itself may take the rollback's time for the revert and for the verification, and then tears down."""
+"""A runner that exits by itself may use the rollback timeout for both revert and verification, then tear down."""
 PROMISED: Final[dict[Kind, float]] = {
     "kill -9 runner": PROMISED_S,
     "kill -9 watchdog": _ROLLBACK_S,
@@ -63,20 +63,26 @@ PROMISED: Final[dict[Kind, float]] = {
     "SIGSTOP runner": PROMISED_S,
     "SIGSTOP, kill -9 runner": PROMISED_S,
 }
-"""Seconds until nothing is left: from the blow; of both killed, within `recover`; of a stopped runner, from its deadline."""
+"""Seconds until nothing is left, counted from the disruption.
+
+If both runner and watchdog were killed, they count from the start of ``recover``. For a stopped runner, they count from its
+deadline.
+"""
 _NEEDED: Final[dict[Kind, type[ev.Event]]] = {"kill -9 member": ev.FingerprintTaken, "full disk": ev.TeardownIntended}
-"""What must be behind a run that passes in spite of a blow, where that is not its end: the last look at the members; the last
-samples, behind which a few lines fit into the page that the journal already has.
+"""The event that must precede a disruption for the run to pass, if that is not the end of the run.
+
+For a killed member, it is the final observation of the members. For a full disk, it follows the last samples, since a few more
+lines fit into the journal's current page.
 """
 _SHORT_NS: Final = 14 * 10**9
 _RACE_NS: Final = 100 * 10**6
-"""A blow so shortly before the end may not be felt any more: whoever should feel it is writing the last line."""
+"""A disruption this close to the end may go unnoticed, because the runner is already writing its last line."""
 DISK_SIZE: Final = "4m"
 
 
 @dataclass(frozen=True, kw_only=True)
 class Ground:
-    """What is struck: one of these scenarios, within so many seconds from its start, or so many lines of its journal."""
+    """The scenarios to disrupt, and the number of seconds or journal lines within which the disruption comes."""
 
     scenarios: tuple[str, ...]
     whole_s: float
@@ -88,9 +94,10 @@ LOOPBACK: Final = Ground(scenarios=("leader-paused", "leader-killed"), whole_s=4
 
 @dataclass(frozen=True, kw_only=True)
 class Blow:
-    """``line``: come when the journal has so many, and ``after`` seconds later; without it, ``after`` the command's start.
+    """One disruption of a run.
 
-    ``gap``: seconds between two kills.
+    It comes ``after`` seconds after the journal reaches ``line`` lines, or after the command's start if ``line`` is None.
+    ``gap`` is the number of seconds between two kills.
     """
 
     seed: int
@@ -102,6 +109,7 @@ class Blow:
 
     @classmethod
     def drawn(cls, seed: int, ground: Ground = LOOPBACK) -> Blow:
+        """Return the disruption that ``seed`` selects."""
         kind = _SHARES[seed % len(_SHARES)]
         chance = random.Random(seed)
         by_line = chance.random() < 0.5
@@ -117,9 +125,10 @@ class Blow:
 
 @dataclass(frozen=True, kw_only=True)
 class Aftermath:
-    """What came of a blow.
+    """The outcome of a disruption.
 
-    ``took``: seconds until nothing was left, None where no mesh was up. ``late``: the run had ended before.
+    ``took`` is the number of seconds until nothing was left, or None if no mesh was deployed. ``late`` means that the run had
+    already ended.
     """
 
     kind: Kind
@@ -129,7 +138,7 @@ class Aftermath:
 
 
 class Storm:
-    """One run that is struck once."""
+    """One run that is disrupted once."""
 
     def __init__(self, blow: Blow, corner: Corner, disk: SmallDisk | None) -> None:
         self._blow = blow
@@ -142,7 +151,7 @@ class Storm:
         self._mesh_up = False
 
     def weather(self) -> Aftermath:
-        """Wait for the moment, strike, and look that everything holds."""
+        """Wait for the chosen time, disrupt the run, and check all invariants."""
         self._await_moment()
         hit = self._strike()
         took = self._await_clean() if hit else self._await_end()
@@ -155,7 +164,7 @@ class Storm:
 
     @property
     def marker(self) -> str:
-        """The run's marker; empty where it left no line."""
+        """The run's marker, or an empty string if its journal is empty."""
         first = next(iter(self._run.entries()), None)
         return first.event.run if first is not None and isinstance(first.event, ev.RunStarted) else ""
 
@@ -178,13 +187,13 @@ class Storm:
             return 0
 
     def _strike(self) -> bool:
-        """Strike as soon as there is whom to strike; False where the run ended first."""
+        """Disrupt the run as soon as the victim exists. Return False if the run ended first."""
         victim = self._victim()
         if victim is None or self._over:
             return False
         self._mesh_up = bool(self._corner.members() or self._corner.data_folders())
         self._struck = time.monotonic_ns()
-        with contextlib.suppress(ProcessLookupError):  # it ended by itself in this instant
+        with contextlib.suppress(ProcessLookupError):  # it has just exited by itself
             self._hit(victim)
         return True
 
@@ -199,7 +208,7 @@ class Storm:
         return self._run.process.pid
 
     def _first(self, fits: Callable[[Seen], bool]) -> int | None:
-        """One of those that fit, drawn by the seed; None where the run ended before there was any."""
+        """Return the pid of a matching process, chosen by the seed, or None if the run ended before there was one."""
 
         def look() -> list[int] | bool:
             return sorted(seen.pid for seen in self._corner.alive() if fits(seen)) or self._over
@@ -230,7 +239,7 @@ class Storm:
                 os.kill(victim, signal.SIGKILL)
 
     def _stop(self) -> None:
-        """Stop the runner. Where nothing that a watchdog goes by is near, nobody would wait: somebody kills it."""
+        """Stop the runner. If no watchdog deadline is near, kill it, as a person who would not wait that long would."""
         runner = self._run.hang()
         wait_for(lambda: (read_process_stat(runner) or "T")[0] in "TtZ", within=60, what="a stopped runner")
         deadline = self._deadline()
@@ -245,7 +254,7 @@ class Storm:
         return earliest_deadline(Record(entries=tuple(self._run.entries())))
 
     def _await_clean(self) -> float:
-        """Wait until nothing bears a mark; the seconds that took."""
+        """Wait until nothing of the run is left, and return the seconds taken."""
         if self._kind in _BOTH:
             return self._recover()
         due = max((self._struck - time.monotonic_ns()) / 1e9, 0.0)
@@ -262,7 +271,7 @@ class Storm:
         )
 
     def _cannot_deploy(self) -> bool:
-        """A run that was struck before it deployed must be over before its corner counts as clean."""
+        """Return whether no deployment can still come. A run disrupted before deploying must have ended first."""
         return self._over or self._mesh_up
 
     def _await_end(self) -> float:
@@ -271,7 +280,7 @@ class Storm:
         return 0.0
 
     def _recover(self) -> float:
-        """With both dead: what is left is refused until `recover` has ended it, once and for all. The seconds that took."""
+        """With runner and watchdog dead, check that runs are rejected until ``recover`` succeeds, and return its duration."""
         self._run.ended()
         wait_for(lambda: not any(seen.is_watchdog for seen in self._corner.alive()), within=60, what="a dead watchdog")
         left = self._corner.left()
@@ -292,7 +301,7 @@ class Storm:
             assert find_marked(entry.event.run) == (), "something bears the marker"
 
     def _assert_no_false_pass(self, hit: bool) -> str:
-        """Judge what is on disk. Give the verdict's name; nothing where there is no record to be judged."""
+        """Evaluate the record on disk and return the verdict, or an empty string if there is no record."""
         code = self._run.ended()
         assert code in (0, 1, 2, 3, -signal.SIGKILL, -signal.SIGTERM), f"exit {code}: {self._run.said()}"
         if not (self._run.folder / JOURNAL).exists():
@@ -308,7 +317,7 @@ class Storm:
         return verdict.verdict
 
     def _assert_came_too_late(self, record: Record, verdict: Verdict) -> None:
-        """A struck run may pass only if all that it had to do and to write was done before the blow."""
+        """Assert that a disrupted run that passed had done and recorded all its work before the disruption."""
         needed = _NEEDED.get(self._kind, ev.RunFinished)
         done = record.last(needed)
         assert verdict.outcome == "completed", f"a pass of a run that {verdict.outcome}"
@@ -317,7 +326,7 @@ class Storm:
         assert self._struck >= done[0].t - _RACE_NS, f"a pass although the blow came {early:.3f} s before {needed.__name__}"
 
     def _assert_nothing_to_recover(self) -> None:
-        """Whatever happened: `recover` finds nothing left, and no run goes into that folder again."""
+        """Assert that ``recover`` finds nothing to do, and that no run can reuse the results directory."""
         if not self._run.entries():
             return
         recovered = self._command("recover", self._place)

@@ -1,4 +1,4 @@
-"""A real mesh beside programs that never rest: it is not blamed for them, and the verdict names the machine."""
+"""Tests with a real mesh on an overloaded machine: the verdict blames the machine and not the mesh."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 
 _A_PROCESSOR = 4
-"""So many for each."""
+"""The number of busy-loop processes per CPU."""
 
 
 @pytest.fixture
 def busy(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Programs that only count, a little less urgent than everything else; ended by their handles."""
+    """Run busy-loop processes at slightly lower priority than everything else, and kill them afterwards."""
     monkeypatch.delenv(MACHINE_VARIABLE)
     count = _A_PROCESSOR * len(os.sched_getaffinity(0))
     burners = [subprocess.Popen(["nice", "-n", "1", sys.executable, "-ISc", "while True: pass"]) for _ in range(count)]
@@ -34,7 +34,7 @@ def busy(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_what_others_burn_is_not_blamed_on_the_mesh(corner: Corner, busy: None) -> None:
-    """A healthy etcd passes or comes to no decision, and the machine stands in the verdict."""
+    """A healthy etcd does not fail, and the verdict reports that the machine was short of CPU."""
     run = corner.run("leader-killed")
     run.ended(within=3 * PATIENCE_S)
     verdict = run.verdict()

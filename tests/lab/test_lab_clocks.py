@@ -1,4 +1,4 @@
-"""Real processes whose leases go by the time of day: a clock that is wrong costs them their one leader."""
+"""Tests for clock faults on real processes whose leader lease uses the wall clock."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [
 
 
 def test_a_wrong_clock_costs_a_lease_mesh_its_one_leader(tmp_path: Path) -> None:
-    """Set back, a leader leads beside its successor. A lease that was taken while a clock was ahead lasts an hour too long."""
+    """A leader set back leads alongside its successor, and a lease taken with a clock ahead lasts an hour too long."""
     corner = Corner(tmp_path)
     write_lease_mesh_by_the_clock(tmp_path)
     try:

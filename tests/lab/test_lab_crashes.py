@@ -1,4 +1,4 @@
-"""kill -9 at any moment: of the runner, of the watchdog, of both. Nothing stays broken, and nothing becomes a pass."""
+"""Tests for SIGKILL of the runner, the watchdog or both at any time: nothing stays broken, and no run passes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from meshkit_chaos.journal import events as ev
 
 @dataclass(frozen=True)
 class Moment:
-    """When the runner dies: after the n-th event of a kind, and then up to ``spread`` seconds later, drawn by the seed."""
+    """When to kill the runner: a seeded delay of up to ``spread`` seconds after the first event of type ``kind``."""
 
     name: str
     scenario: str
@@ -53,7 +53,7 @@ MOMENTS = (
 def test_nothing_is_left_of_a_run_whose_runner_was_killed(
     corner: Corner, note_time: Callable[[str, float], None], seed: int, moment: Moment
 ) -> None:
-    """Within a second of the runner's death no member, no data folder and no watchdog is left; the run is crashed, no pass."""
+    """After the runner dies, no member, data directory or watchdog is left, and the run counts as crashed."""
     run = corner.run(moment.scenario)
     run.reached(moment.kind, where=lambda event: not moment.phase or event.phase == moment.phase)
     let_pass(random.Random(seed).uniform(0, moment.spread))
@@ -66,7 +66,7 @@ def test_nothing_is_left_of_a_run_whose_runner_was_killed(
 
 
 def test_a_run_whose_watchdog_was_killed_aborts_and_rolls_back(corner: Corner) -> None:
-    """Without its watchdog a run must not go on: it undoes, ends with 2, and says why."""
+    """A run must not continue without its watchdog, so it rolls back, exits with code 2 and gives the reason."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
     os.kill(run.watchdog, signal.SIGKILL)
@@ -80,7 +80,7 @@ def test_a_run_whose_watchdog_was_killed_aborts_and_rolls_back(corner: Corner) -
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["leader-paused-long", "leader-killed-long"])
 def test_recover_ends_what_a_dead_runner_and_a_dead_watchdog_left(corner: Corner, scenario: str) -> None:
-    """With both dead something is left; the folder is refused until `recover` has ended it, once and for all."""
+    """With both dead, members are left running, and new runs exit with code 3 until ``recover`` has cleaned up."""
     run = corner.run(scenario)
     run.reached(ev.FaultInjected)
     kill_both(run)
@@ -103,7 +103,7 @@ def test_recover_ends_what_a_dead_runner_and_a_dead_watchdog_left(corner: Corner
     "seed", [pytest.param(0), pytest.param(1, marks=pytest.mark.slow), pytest.param(2, marks=pytest.mark.slow)]
 )
 def test_recover_finishes_what_a_watchdog_began_and_was_killed_at(corner: Corner, seed: int) -> None:
-    """A watchdog that is itself killed in the middle of undoing leaves a record that `recover` can finish from."""
+    """If the watchdog is killed during its rollback, ``recover`` can finish the rollback from the record."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
     watchdog = run.watchdog
@@ -118,7 +118,7 @@ def test_recover_finishes_what_a_watchdog_began_and_was_killed_at(corner: Corner
 
 @pytest.mark.slow
 def test_recover_leaves_a_living_run_alone(corner: Corner) -> None:
-    """While runner or watchdog is at work, `recover` says so and touches nothing."""
+    """While the runner or watchdog is alive, ``recover`` reports that and changes nothing."""
     run = corner.run("leader-paused")
     run.reached(ev.FaultInjected)
     code, told, _ = corner.command("recover", str(run.out))
@@ -128,7 +128,7 @@ def test_recover_leaves_a_living_run_alone(corner: Corner) -> None:
 
 
 def kill_both(run: LabRun) -> None:
-    """Kill the watchdog first, then the runner before it can have undone anything."""
+    """Kill the watchdog and then the runner, before the runner can roll anything back."""
     watchdog = run.watchdog
     run.strike(signal.SIGSTOP)
     os.kill(watchdog, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""The demo on real etcd, as the readme describes it."""
+"""Tests for the ``demo`` command on real etcd, as the README describes it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _MEANT_TO_FAIL = "leader-back-in-half-a-second"
 
 @pytest.mark.punctual
 def test_the_demo_twice_in_a_row(corner: Corner) -> None:
-    """Each time every scenario comes out as it should, the one that is meant to fail included, and nothing is left."""
+    """Both times, every scenario has its expected verdict, including the deliberate failure, and nothing is left."""
     for out in ("first", "second"):
         code, told, said = corner.command("demo", "--out", str(corner.folder / out), "--format", "json", within=_WITHIN_S)
         assert code == 0, said
@@ -26,9 +26,9 @@ def test_the_demo_twice_in_a_row(corner: Corner) -> None:
 
 
 def test_two_demos_at_once_on_one_machine(corner: Corner) -> None:
-    """They meet in no port, no folder and no process: each is whole and clean, and misses nothing that it should not.
+    """Concurrent demos share no port, directory or process. Each ends clean and has no unexpected failure.
 
-    Together they keep two cores busier than scrapes of 200 ms allow for, so that a scenario may well be undecided.
+    Together they load two cores too much for 200 ms scrapes, so a scenario may be inconclusive.
     """
     both = {out: corner.start("demo", "--out", str(corner.folder / out)) for out in ("left", "right")}
     for out, one in both.items():

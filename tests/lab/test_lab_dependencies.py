@@ -1,4 +1,4 @@
-"""A real store that a mesh needs, under faults whose runner is killed: it is undone as a member is."""
+"""Tests that a fault on a real dependency is reverted like a member's when the runner is killed."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ UP = {"node-1": "up", "node-2": "up", "node-3": "up", "store": "up"}
 
 @pytest.fixture
 def leased(corner: Corner) -> Corner:
-    """A corner with the example's documents."""
+    """A sandbox with the YAML files of the redis-lease example."""
     for file in EXAMPLE.iterdir():
         shutil.copy(file, corner.folder)
     return corner
@@ -35,7 +35,7 @@ def leased(corner: Corner) -> Corner:
 @pytest.mark.parametrize("scenario", ["store-away-for-less", "store-away-for-more"])
 @pytest.mark.parametrize("watchdog", ["lives", "dies"])
 def test_a_store_is_brought_back_when_its_runner_is_killed(leased: Corner, scenario: str, watchdog: str) -> None:
-    """By the watchdog, or by `recover` where that is dead, too; what was registered is whole again."""
+    """The watchdog restores the store, or ``recover`` does if the watchdog is dead too, and the environment is clean."""
     code, _, said = leased.command(
         "env", "up", str(leased.folder / "redis-lease.yaml"), "--name", ID, "--var", f"python={sys.executable}"
     )
@@ -63,7 +63,7 @@ def test_a_store_is_brought_back_when_its_runner_is_killed(leased: Corner, scena
 
 
 def test_a_store_that_dies_by_itself_is_no_pass(leased: Corner) -> None:
-    """Nobody hit it: the run says who ended, and does not decide."""
+    """If the store dies without being a fault's target, the run names it and does not pass."""
     run = leased.run("leader-killed", "--env", str(leased.folder / "redis-lease.yaml"), "--var", f"python={sys.executable}")
     run.reached(ev.FaultInjected)
     (victim,) = [seen.pid for seen in leased.alive() if "redis-server" in seen.words.partition(" ")[0]]

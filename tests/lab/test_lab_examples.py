@@ -1,4 +1,4 @@
-"""The examples, and the links of etcd's pack, on their real programs: each scenario comes to the verdict that its page says."""
+"""Tests that the examples and the etcd pack's network scenarios get their documented verdicts on real programs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from meshkit_chaos.scenario.load import load_scenarios
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 EXAMPLES = Path(__file__).parents[2] / "examples"
 PACK = "../src/meshkit_chaos/packs/etcd"
-"""The pack whose links are cut here: test_lab_packs runs one scenario of each pack, and only those that need no network."""
+"""The pack whose network scenarios run here. test_lab_packs runs one scenario per pack, and none that needs a network."""
 PROGRAMS = {
     "etcd": (),
     PACK: (),
@@ -36,10 +36,10 @@ FIVE = "../../../../examples/etcd/etcd-5.yaml"
 _ROW = re.compile(r"^\| `(?P<scenario>[a-z0-9-]+)` \| (?P<verdict>[a-z-]+) \| ", re.MULTILINE)
 _ID = re.compile(r"^  - id: (\S+)$", re.MULTILINE)
 _ON_FIVE = re.compile(os.environ.get("MESHKIT_CHAOS_EXAMPLES_ON_FIVE", "isolated|cut|split|bridge|one-way"))
-"""Of the scenarios for three and five members, those that CI runs on five too: where numbers matter. ``.`` is all of them."""
+"""The scenarios that CI also runs on five members, because the count matters. Set it to ``.`` to select all."""
 _WITHIN_S = 300.0
 _ATTEMPTS = 3
-"""A busy machine may leave a scenario open; then, and only then, it is run again."""
+"""The number of attempts. A scenario is retried only if it is undecided, which a busy machine can cause."""
 
 
 @dataclass(frozen=True)
@@ -78,7 +78,7 @@ def cases() -> Iterator[Case]:
 
 
 def refuse_lacking_here(case: Case) -> None:
-    """Skip what this machine cannot put members under."""
+    """Skip the test if this machine cannot inject the scenario's faults."""
     file = load_environment_file(EXAMPLES / case.example / case.environment)
     scenarios = load_scenarios((EXAMPLES / case.example / case.file).read_bytes(), path=case.file, environment=file).value
     assert scenarios is not None
@@ -88,12 +88,12 @@ def refuse_lacking_here(case: Case) -> None:
 
 
 def judged(corner: Corner, case: Case, *more: str) -> str:
-    """Run it, again where it was left open; the mesh is clean and gone each time. The verdict of the last run."""
+    """Run the case, retrying if it is undecided, and return the last verdict. Each run must clean up completely."""
     for program in PROGRAMS[case.example]:
         if shutil.which(program, path="/usr/sbin:/usr/bin:/usr/local/bin") is None:
             pytest.skip(f"needs {program}: .ci/run installs it")
     folder, verdict = EXAMPLES / case.example, "inconclusive"
-    corner.extra["MESHKIT_CHAOS_ALLOW_COMMANDS"] = "1"  # levers of the operator
+    corner.extra["MESHKIT_CHAOS_ALLOW_COMMANDS"] = "1"  # the examples have custom actions
     for attempt in range(_ATTEMPTS):
         out = corner.folder / f"results-{attempt}"
         where = ("--file", str(folder / case.file), "--env", str(folder / case.environment), "--out", str(out))
@@ -110,7 +110,7 @@ def judged(corner: Corner, case: Case, *more: str) -> str:
 
 @pytest.mark.parametrize("case", list(cases()), ids=str)
 def test_a_scenario_comes_to_what_its_readme_says(corner: Corner, case: Case, request: pytest.FixtureRequest) -> None:
-    """The verdict is the one in the table, the mesh was left clean, and no process of it is left."""
+    """The verdict matches the README's table, the environment is clean, and no process is left."""
     if case.environment == "etcd-pressed.yaml":
         refuse_lacking_here(case)
     elif case.example in {"etcd", PACK} and case.environment != "etcd-members.yaml":
@@ -119,7 +119,7 @@ def test_a_scenario_comes_to_what_its_readme_says(corner: Corner, case: Case, re
 
 
 def test_without_pre_vote_the_heal_costs_the_leader(corner: Corner, possible: None) -> None:  # noqa: F811  # the fixture
-    """A follower that was cut off comes back with a higher term: the leader changes after the fault, and the pack says so."""
+    """An isolated follower returns with a higher term, so the leader changes after the fault and the pack detects that."""
     case = Case(PACK, "chaos-scenarios-network.yaml", "etcd-network.yaml", "follower-isolated", "fail")
     assert judged(corner, case, "--var", "pre_vote=false") == "fail"
     (told,) = sorted(corner.folder.glob("results-*/verdict.json"))[-1:]

@@ -1,4 +1,4 @@
-"""Every kind of fault on real etcd: each bites what is really there and is undone; what cannot bite there is told."""
+"""Tests for each kind of fault on real etcd: it takes effect and is reverted, or is reported as ineffective."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def with_scenarios(corner: Corner, scenarios: str) -> Corner:
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["every-link", "named-links", "sequences"])
 def test_what_links_suffer_is_counted_on_real_etcd(networked: Corner, scenario: str) -> None:  # noqa: F811  # the fixture
-    """Each kind's packets are counted by the switch, each is lifted, and the fingerprint holds at the end."""
+    """The switch counts affected packets for each fault, each fault is reverted, and the final fingerprint matches."""
     run = with_scenarios(networked, SCENARIOS).run(scenario)
     assert_passed(run)
     assert run.events(ev.EffectObserved)
@@ -80,7 +80,7 @@ def test_what_links_suffer_is_counted_on_real_etcd(networked: Corner, scenario: 
 
 @pytest.mark.slow
 def test_a_fault_that_etcd_cannot_feel_is_no_pass(networked: Corner) -> None:  # noqa: F811  # the fixture
-    """A mesh that sends no UDP is not hurt by its loss: the run says that nothing was met, and is invalid."""
+    """etcd sends no UDP, so blocking UDP affects no packet and the run is invalid."""
     run = with_scenarios(networked, SCENARIOS).run("udp-blocked")
     assert run.ended() == 2
     assert run.verdict().verdict == "invalid"
@@ -89,7 +89,7 @@ def test_a_fault_that_etcd_cannot_feel_is_no_pass(networked: Corner) -> None:  #
 
 @pytest.mark.slow
 def test_real_members_stop_and_are_restarted_in_turn(corner: Corner) -> None:
-    """SIGTERM ends each member; another process takes its place; only one is down at a time, and no network is needed."""
+    """Each member gets SIGTERM and is restarted, one at a time, without needing an isolated network."""
     run = with_scenarios(corner, ROLLING).run("rolling")
     assert_passed(run)
     hit = [event.members for event in run.events(ev.FaultIntended) if event.node.startswith("roll")]

@@ -1,4 +1,4 @@
-"""The disk under the results is full: nothing orphaned or paused, a record that can be read, never a pass, and who must act."""
+"""Tests for a full results disk: no member is left running or paused, the record is readable, and no run passes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def disk(corner: Corner) -> Iterator[SmallDisk]:
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["leader-paused-long", "leader-killed-long"])
 def test_a_disk_that_fills_up_during_a_fault_ends_the_run_undone(corner: Corner, disk: SmallDisk, scenario: str) -> None:
-    """The run is rolled back as soon as its record cannot be written, and says which disk is full."""
+    """The run is rolled back as soon as its record cannot be written, and the error names the full disk."""
     run = disk.run(corner, scenario)
     run.reached(ev.FaultInjected)
     disk.fill()
@@ -41,7 +41,7 @@ def test_a_disk_that_fills_up_during_a_fault_ends_the_run_undone(corner: Corner,
 @pytest.mark.slow
 @pytest.mark.parametrize("phase", ["deploy", "baseline"])
 def test_nothing_is_injected_once_the_disk_is_full(corner: Corner, disk: SmallDisk, phase: str) -> None:
-    """No fault without its intent on disk."""
+    """A fault is never injected unless its intent has been written to disk."""
     run = disk.run(corner, "leader-paused")
     run.in_phase(phase)
     disk.fill()
@@ -53,7 +53,7 @@ def test_nothing_is_injected_once_the_disk_is_full(corner: Corner, disk: SmallDi
 
 @pytest.mark.slow
 def test_a_disk_that_is_full_from_the_start_is_refused_in_words(corner: Corner, disk: SmallDisk) -> None:
-    """Where not even the record can be begun, nothing is deployed."""
+    """If the record cannot even be created, nothing is deployed."""
     disk.fill()
     run = disk.run(corner, "leader-paused")
     assert run.ended() == 2, run.said()
@@ -64,7 +64,7 @@ def test_a_disk_that_is_full_from_the_start_is_refused_in_words(corner: Corner, 
 def test_a_runner_killed_on_a_full_disk_is_undone_all_the_same(
     corner: Corner, disk: SmallDisk, note_time: Callable[[str, float], None]
 ) -> None:
-    """The watchdog needs no space to undo; what it did is recorded in the space that was kept for it."""
+    """The watchdog needs no free space to roll back, and records its work in the space reserved for that."""
     run = disk.run(corner, "leader-paused-long")
     run.reached(ev.FaultInjected)
     run.strike(signal.SIGSTOP)
@@ -78,7 +78,7 @@ def test_a_runner_killed_on_a_full_disk_is_undone_all_the_same(
 
 @pytest.mark.slow
 def test_a_runner_killed_without_a_byte_left_is_undone_all_the_same(corner: Corner, disk: SmallDisk) -> None:
-    """Even the kept space is gone: everything is undone without a record, and `recover` completes it later."""
+    """Even without the reserved space, everything is rolled back, and ``recover`` completes the record later."""
     run = disk.run(corner, "leader-paused-long")
     run.reached(ev.FaultInjected)
     run.strike(signal.SIGSTOP)
@@ -96,7 +96,7 @@ def test_a_runner_killed_without_a_byte_left_is_undone_all_the_same(corner: Corn
 
 @pytest.mark.slow
 def test_a_standing_environment_is_undone_where_no_line_can_be_written(corner: Corner, disk: SmallDisk) -> None:
-    """The paused member of an environment that stays up runs again, although no line of that could be written."""
+    """The paused member of a persistent environment is resumed even though the journal is not writable."""
     code, _, said = corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")
     assert code == 0, said
     run = disk.run(corner, "leader-paused-long", "--env", "lab")
@@ -113,7 +113,7 @@ def test_a_standing_environment_is_undone_where_no_line_can_be_written(corner: C
 
 @pytest.mark.slow
 def test_a_run_that_cannot_be_begun_leaves_a_standing_environment_free(corner: Corner, disk: SmallDisk) -> None:
-    """The disk has room for the invocation's log but not for a record: nothing was begun, so nothing is open."""
+    """If the disk has space for the invocation's log but not for a record, the environment has no open run."""
     code, _, said = corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")
     assert code == 0, said
     disk.fill()

@@ -1,4 +1,4 @@
-"""A server that speaks HTTP/1 to 3 and a client that prefers HTTP/3: without UDP it goes back to HTTP/2, and on again after."""
+"""Tests that a real client falls back from HTTP/3 to HTTP/2 while UDP is blocked, and switches back afterwards."""
 
 from __future__ import annotations
 
@@ -53,6 +53,7 @@ _WITHIN_S = 20.0
 
 
 def needed(caddy: str | None) -> str:
+    """Return the path of Caddy, or skip the test if Caddy or a client library is missing."""
     missing = [name for name in ("aioquic", "h2") if importlib.util.find_spec(name) is None] + ([] if caddy else ["caddy"])
     if missing or caddy is None:
         pytest.skip(f"needs {', '.join(missing)}: make .venv/.ci")
@@ -60,13 +61,13 @@ def needed(caddy: str | None) -> str:
 
 
 def answers(log: Path) -> list[str]:
-    """By which version each request was answered; whatever else the client's libraries say is left out."""
+    """Return the HTTP version of each response in the client's log, ignoring other output."""
     lines = log.read_text(encoding="utf-8").splitlines()
     return [line.removeprefix("answer ") for line in lines if line.startswith("answer ")]
 
 
 async def until_answers(log: Path, version: str) -> None:
-    """Wait until the last three answers came so."""
+    """Wait until the last three responses used ``version``."""
     last: list[str] = []
     for _ in range(round(_WITHIN_S / 0.05)):
         last = answers(log)[-3:]
@@ -83,7 +84,7 @@ def test_http3_falls_back_while_udp_is_blocked(
     monkeypatch: pytest.MonkeyPatch,
     possible: None,  # noqa: F811  # the fixture
 ) -> None:
-    """The fault is felt by real programs: HTTP/3 is gone while it is held, service goes on, and HTTP/3 comes back."""
+    """While the fault is active, HTTP/3 fails and service continues over HTTP/2. HTTP/3 returns after the revert."""
     caddy = needed(shutil.which("caddy", path=str(Path(sys.executable).parent)) or shutil.which("caddy"))
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     (tmp_path / "Caddyfile").write_text(CADDYFILE, encoding="utf-8")

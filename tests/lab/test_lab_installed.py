@@ -1,4 +1,4 @@
-"""The package as users have it: installed in a folder of its own, and run from wherever somebody happens to stand."""
+"""Tests for the package as users have it: installed in its own virtual environment and run from any directory."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _HOSTILE = ("json", "meshkit_chaos", "msgspec", "signal", "select", "asyncio", "
 
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """An interpreter in an environment of its own, in which the package is installed and the checkout is not."""
+    """The interpreter of a virtual environment that has the package installed and cannot see the checkout."""
     venv = tmp_path_factory.mktemp("installed") / "venv"
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(venv)], check=True, timeout=300)
     (packages,) = venv.glob("lib/python*/site-packages")
@@ -36,7 +36,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def elsewhere(corner: Corner, installed: Path) -> Corner:
-    """A corner whose commands are those of the installed package."""
+    """A sandbox that runs the installed package."""
     corner.python = str(installed)
     return corner
 
@@ -55,7 +55,7 @@ def words_of(pid: int) -> list[str]:
 
 @pytest.mark.slow
 def test_the_watchdog_of_an_installed_package_undoes_among_hostile_modules(elsewhere: Corner) -> None:
-    """Files in the working folder that are called as modules are run neither by the command nor by its watchdog."""
+    """Neither the command nor its watchdog imports files in the working directory that are named like modules."""
     here = elsewhere.folder / "here"
     here.mkdir()
     for name in _HOSTILE:
@@ -70,7 +70,7 @@ def test_the_watchdog_of_an_installed_package_undoes_among_hostile_modules(elsew
 
 @pytest.mark.slow
 def test_a_working_folder_that_is_deleted_before_anything_begins_changes_nothing(elsewhere: Corner) -> None:
-    """Command and watchdog start where there is no folder any more; all that they need is named from the root."""
+    """The command and watchdog can start in a deleted directory, because they use only absolute paths."""
     gone = elsewhere.folder / "gone"
     gone.mkdir()
     elsewhere.number += 1
@@ -96,7 +96,7 @@ def test_a_working_folder_that_is_deleted_before_anything_begins_changes_nothing
 
 @pytest.mark.slow
 def test_a_working_folder_that_is_deleted_with_the_results_changes_nothing(elsewhere: Corner) -> None:
-    """The results were named relative to a folder that is gone, and so are they: the watchdog undoes from what it has read."""
+    """If the working directory is deleted with the results in it, the watchdog rolls back from what it has already read."""
     here = elsewhere.folder / "here"
     here.mkdir()
     words = ("run", "leader-paused-long", "--file", str(elsewhere.folder / "chaos-scenarios.yaml"), "--out", "out")
@@ -112,7 +112,7 @@ def test_a_working_folder_that_is_deleted_with_the_results_changes_nothing(elsew
 
 @pytest.mark.slow
 def test_an_installed_package_brings_its_packs(elsewhere: Corner) -> None:
-    """What an installer compiled is none of a pack's files; what is written is what the checkout has."""
+    """``init`` writes exactly the pack files of the checkout, and no bytecode that the installer compiled."""
     code, listed, said = elsewhere.command("init", "--mesh")
     assert (code, "meshkit" in listed) == (0, True), said
     assert elsewhere.command("init", str(elsewhere.folder / "mesh"), "--mesh", "meshkit")[0] == 0

@@ -1,4 +1,4 @@
-"""Real processes that lead by a lease: the same moment passes for ever, and strikes that are spread find what it hides."""
+"""Tests on a real lease-based mesh: a fixed injection offset always passes, but spread offsets find the failure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 @pytest.fixture
 def leased(tmp_path: Path) -> Iterator[Corner]:
-    """A corner with the documents of the lease mesh, which needs no etcd."""
+    """A sandbox with the YAML files of the lease mesh, which does not need etcd."""
     place = Corner(tmp_path)
     write_lease_mesh(tmp_path)
     try:
@@ -25,7 +25,7 @@ def leased(tmp_path: Path) -> Iterator[Corner]:
 
 
 def repeated(corner: Corner, name: str, *options: str) -> tuple[int, dict[str, Any]]:
-    """Kill the leader again and again: exit code, and what the scenario came to."""
+    """Run the leader-kill scenario with ``options``, and return the exit code and the scenario's JSON result."""
     out = str(corner.folder / name)
     words = ("run", "leader-killed", "--seed", "1", "--out", out, "--format", "json", *options)
     code, printed, said = corner.command(*words, within=200)
@@ -37,7 +37,7 @@ def repeated(corner: Corner, name: str, *options: str) -> tuple[int, dict[str, A
 
 
 def test_a_fixed_moment_passes_and_spread_strikes_find_the_failure(leased: Corner) -> None:
-    """Three crashes at the usual moment: three passes. Crashes at moments over a whole cycle: one takes too long."""
+    """Three crashes at the default offset all pass. Of the crashes spread over a lease cycle, one takes too long."""
     code, usual = repeated(leased, "usual", "--repeat", "3")
     assert code == 0, usual
     assert "3 of 3 runs passed" in usual["sentence"]

@@ -1,4 +1,4 @@
-"""The example with the load generator: built from source, verified, deployed with real etcd, and seen by its own client."""
+"""Tests for the load generator example: built from source, verified, deployed with real etcd and used as a client."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _WITHIN_S = 300.0
 
 @pytest.fixture
 def example(corner: Corner) -> Path:
-    """The example's documents and sources, in the corner."""
+    """A copy of the example's YAML files and sources in the sandbox."""
     if shutil.which("cargo") is None:
         pytest.skip("needs cargo: .ci/run installs it")
     folder = corner.folder / "example"
@@ -46,12 +46,12 @@ def run(corner: Corner, example: Path, built: Path) -> tuple[int, LabRun]:
 
 @pytest.mark.punctual
 def test_availability_as_a_client_sees_it_is_judged(corner: Corner, example: Path) -> None:
-    """The client is a native binary with the digest that was built; it notices the leader's death, and the report plots it."""
+    """The client is the native binary that was built, it notices the leader's death, and the report plots that."""
     code, built = build(corner, example)
     assert code == 0
     (binary,) = json.loads((built / "native-build.json").read_bytes())["binaries"]
     code, done = run(corner, example, built)
-    assert code in (0, 2), done.said()  # a busy machine may leave it open, never refute it
+    assert code in (0, 2), done.said()  # a busy machine may leave it undecided, but never fail it
     (deployed,) = done.events(ev.DeployDone)
     client = next(member for member in deployed.members if member.name == "load")
     assert client.executable is not None
@@ -69,7 +69,7 @@ def test_availability_as_a_client_sees_it_is_judged(corner: Corner, example: Pat
 
 
 def test_a_broken_build_is_red_and_named_in_every_result(corner: Corner, example: Path) -> None:
-    """An error in the source: the build ends with 1 and says so in JUnit; a run after it deploys nothing and says why."""
+    """A compile error makes the build exit with code 1 and fail in JUnit. A later run deploys nothing and says why."""
     source = example / "mesh-load" / "src" / "main.rs"
     source.write_text(source.read_text(encoding="utf-8") + "\nfn broken( {\n", encoding="utf-8")
     code, built = build(corner, example)
@@ -86,7 +86,7 @@ def test_a_broken_build_is_red_and_named_in_every_result(corner: Corner, example
 
 
 def test_a_binary_swapped_after_the_build_is_not_run(corner: Corner, example: Path) -> None:
-    """Another native program where the built one was: deployment is refused with both digests, and nothing is left."""
+    """If another program replaces the built binary, deployment fails with both digests and nothing is left."""
     code, built = build(corner, example)
     assert code == 0
     target = example / "mesh-load" / "target" / "release" / "mesh-load"
@@ -101,7 +101,7 @@ def test_a_binary_swapped_after_the_build_is_not_run(corner: Corner, example: Pa
 
 
 def test_the_load_generators_own_tests(example: Path) -> None:
-    """Its unit tests pass: schedule, failover, histogram, windows, answers that are cut off."""
+    """The load generator's own tests pass: schedule, failover, histogram, windows and truncated responses."""
     words = ["cargo", "test", "--locked", "--offline", "--manifest-path", "mesh-load/Cargo.toml"]
     done = subprocess.run(words, cwd=example, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""What real members said, from their logs to the page of their run."""
+"""Tests that the logs of real members appear on the dashboard page of their run."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ _SOON_S = 1.0
 
 
 def test_what_etcd_said_stands_on_the_time_line_of_its_run(corner: Corner) -> None:
-    """Every member has a lane; those that are left say at once that the leader is gone; nothing is without a place."""
+    """Every member has a lane, survivors log the leader's loss right away, and every line has a timestamp."""
     run = corner.run("leader-killed")
-    assert run.ended() in (0, 2), run.said()  # a busy machine may leave it open, never refute it
+    assert run.ended() in (0, 2), run.said()  # a busy machine may leave it undecided, but never fail it
     place = ("--history", str(corner.folder / "history"))
     code, _, said = corner.command("history", "import", str(run.out), *place)
     assert code == 0, said

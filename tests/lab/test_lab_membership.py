@@ -1,4 +1,4 @@
-"""Members of a real etcd leave it and join it, also when whoever let them leave is dead."""
+"""Tests for members that leave and rejoin a real etcd cluster, including when the runner dies meanwhile."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ SCENARIOS = "chaos-scenarios-members.yaml"
 
 @pytest.fixture
 def real(tmp_path: Path, etcd: None, monkeypatch: pytest.MonkeyPatch) -> kit.Case:
-    """Three members that one of them can leave; another process can undo it."""
+    """A conformance case with three etcd members, one of which leaves. Another process can revert the fault."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     folder = tmp_path / "environment"
 
@@ -54,14 +54,14 @@ def real(tmp_path: Path, etcd: None, monkeypatch: pytest.MonkeyPatch) -> kit.Cas
 
 
 async def _nobody(environment: Environment, calls: tuple[LeverCall, ...]) -> None:
-    """Stands for another process where only the names of the rules are asked."""
+    """Stand in for the other process in a case that is only used to list the conformance checks."""
     del environment, calls
 
 
 @asynccontextmanager
 async def _nothing() -> AsyncIterator[Environment]:
     raise AssertionError("only the names of the rules are asked")
-    yield  # a generator all the same
+    yield  # makes this function a generator
 
 
 RULES = kit.checks(kit.Case(open=_nothing, fault=CATALOGUE["membership-surge"], elsewhere=_nobody))
@@ -69,13 +69,13 @@ RULES = kit.checks(kit.Case(open=_nothing, fault=CATALOGUE["membership-surge"], 
 
 @pytest.mark.parametrize("check", RULES, ids=str)
 def test_a_surge_of_real_members_keeps_the_rules(real: kit.Case, check: kit.Check) -> None:
-    """etcd's own list shows who left and who is back, twice is once, and another process undoes it."""
+    """etcd's member list shows who left and returned, the fault is idempotent, and another process can revert it."""
     kit.hold(check, real)
 
 
 @pytest.mark.parametrize(("seed", "kind"), list(enumerate([ev.FaultIntended, ev.FaultInjected, ev.RevertIntended])))
 def test_nothing_is_left_when_the_runner_dies_while_members_move(corner: Corner, seed: int, kind: type) -> None:
-    """Killed while one leaves, is out, or joins: no process and no data are left, and the run is no pass."""
+    """If the runner is killed while a member leaves, is out or rejoins, nothing is left and the run does not pass."""
     shutil.copy(EXAMPLE / ENVIRONMENT, corner.folder)
     shutil.copy(EXAMPLE / SCENARIOS, corner.folder / "chaos-scenarios.yaml")
     run = corner.run("member-comes-and-goes")

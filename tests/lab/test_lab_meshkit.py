@@ -1,4 +1,4 @@
-"""MeshKit's pack on its stand-in, as real processes: a promise that is kept passes, and fails once a fault is switched on."""
+"""Tests for the MeshKit pack on its stand-in: each scenario passes, and fails when the matching bug is enabled."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 LOOPBACK, NETWORK = "chaos-scenarios.yaml", "chaos-scenarios-network.yaml"
 _WITHIN_S = 500.0
 _ATTEMPTS = 3
-"""A busy machine may leave a scenario open; then, and only then, it is run again."""
+"""The number of attempts. A scenario is retried only if it is undecided, which a busy machine can cause."""
 SMOKE = "leader-crashed"
 """Every pack's smoke scenario is run by test_lab_packs."""
 SCENARIOS = [
@@ -43,7 +43,7 @@ FAULTS = [
 
 @pytest.fixture
 def meshkit(tmp_path: Path) -> Iterator[Corner]:
-    """A corner with what ``init --mesh meshkit`` writes."""
+    """A sandbox with the files that ``init --mesh meshkit`` writes."""
     place = Corner(tmp_path)
     code, _, said = place.command("init", str(tmp_path / "chaos"), "--mesh", "meshkit")
     assert code == 0, said
@@ -54,7 +54,7 @@ def meshkit(tmp_path: Path) -> Iterator[Corner]:
 
 
 def came_to(corner: Corner, file: str, scenario: str, *more: str) -> dict[str, Any]:
-    """The run of a scenario, as its verdict tells it; again where it was left open. The mesh is clean and gone each time."""
+    """Run a scenario, retrying if it is undecided, and return the run's JSON verdict. Each run must clean up."""
     run: dict[str, Any] = {}
     for attempt in range(_ATTEMPTS):
         out = corner.folder / f"results-{attempt}"
@@ -72,7 +72,7 @@ def came_to(corner: Corner, file: str, scenario: str, *more: str) -> dict[str, A
 def test_a_mesh_that_keeps_its_promises_passes(
     meshkit: Corner, file: str, scenario: str, request: pytest.FixtureRequest
 ) -> None:
-    """Every scenario of the pack is met by the stand-in without its faults."""
+    """The stand-in passes every scenario of the pack when none of its bugs is enabled."""
     if file == NETWORK:
         request.getfixturevalue("possible")
     run = came_to(meshkit, file, scenario)
@@ -85,7 +85,7 @@ def test_a_mesh_that_keeps_its_promises_passes(
 def test_a_fault_that_is_switched_on_is_found(
     meshkit: Corner, file: str, scenario: str, fault: str, objective: str, said: str, request: pytest.FixtureRequest
 ) -> None:
-    """The scenario that guards the promise fails, with the objective and a sentence that say where to look."""
+    """The scenario that covers the bug fails, with an objective and a message that point to the cause."""
     if file == NETWORK:
         request.getfixturevalue("possible")
     run = came_to(meshkit, file, scenario, "--var", f"faults={fault}")

@@ -1,7 +1,7 @@
-"""The nights of a team that takes MeshKit's pack as it is: built ahead of time, broken, judged, kept, told and gated by `act`.
+"""End-to-end nightly runs of the MeshKit pack under ``act``: native build, run, history, notification and gate.
 
-There is no .NET here. A program called ``dotnet`` compiles a small host in C instead, which lets the stand-in answer for it.
-GitHub's issues and the chat are fakes that check every request.
+.NET is not available here, so a fake ``dotnet`` compiles a small C host that starts the stand-in. GitHub issues and the chat
+are fakes that validate every request.
 """
 
 from __future__ import annotations
@@ -56,14 +56,14 @@ OURS = (f"--install=python -m pip install --disable-pip-version-check --no-deps 
 
 
 def write_host(repository: Path) -> None:
-    """A repository with the source of a host, and the pack beside it."""
+    """Fill a repository with the host's source and the MeshKit pack."""
     (repository / SOURCE).parent.mkdir(parents=True)
     (repository / SOURCE).write_text(HOST, encoding="utf-8")
     assert run(["init", str(repository / "chaos"), "--mesh", "meshkit"]) == 0
 
 
 def as_its_page_says(page: Path) -> list[str]:
-    """The words that write the pipelines, up to what every team fills in for itself."""
+    """Return the ``pipelines init`` arguments from the pack's README, up to the options that each team sets itself."""
     command = page.read_text("utf-8").partition("meshkit-chaos pipelines init")[2].partition("--install")[0]
     return ["pipelines", "init", *shlex.split(command.replace("\\\n", " "))]
 
@@ -83,7 +83,7 @@ class Team:
         path.write_text(text.replace(old, new, 1), encoding="utf-8")
 
     def bring_a_store(self) -> None:
-        """The one change that a team makes for certain: the store that its nodes share. Here it is the stand-in's."""
+        """Replace the shared store with the stand-in's. This is the one change that every team has to make."""
         ours, theirs = (
             (self.forge.repository / "chaos" / name).read_text("utf-8") for name in ("meshkit.yaml", "stand-in.yaml")
         )
@@ -94,7 +94,10 @@ class Team:
         self.edit("chaos/meshkit.yaml", old, new.replace("${var.python}", "python3"))
 
     def begin_with_one_promise(self) -> None:
-        """One scenario a night, and a release that needs that one; one bad night in ten may be, a good one closes tickets."""
+        """Run one scenario per night and require it for a release.
+
+        Allow one bad night in ten; one good night closes tickets.
+        """
         self.edit("chaos/chaos-scenarios.yaml", "  - id: leader-stopped\n", "  - id: leader-stopped\n    tags: [first]\n")
         policy = self.forge.repository / "chaos/chaos-gate.yaml"
         head, _, rest = policy.read_text("utf-8").partition("requirements:\n")
@@ -110,7 +113,10 @@ class Team:
         return ended
 
     def night(self) -> tuple[Ended, Verdict]:
-        """What became of the jobs up to the one that tells, and of the run. Nodes were exactly what had been built."""
+        """Run the nightly workflow up to the notification job, and return its result and the run's verdict.
+
+        Also assert that the nodes ran exactly the binary that was built.
+        """
         ended = self.act("schedule", "chaos-nightly", "--job=tell")
         (result,) = [read_results(folder) for folder in self.forge.artifacts.glob("chaos-results-*")]
         (found,) = result.verdict.runs
@@ -144,7 +150,7 @@ def team(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Team]:
 
 @pytest.mark.punctual
 def test_a_broken_promise_keeps_releases_back_until_it_is_kept_again(team: Team) -> None:
-    """One ticket for one cause over two nights; the night after the repair closes it, and opens the gate."""
+    """Two failing nights create one ticket and block the release. The night after the fix closes it and passes the gate."""
     team.edit(SOURCE, '"MESH_FAULTS", ""', '"MESH_FAULTS", "drain-ignored"')
     team.forge.commit("a leader that ends keeps its lease")
     ended, found = team.night()

@@ -1,4 +1,4 @@
-"""Real etcd in a network of its own: a leader cut off, slowed, and whatever part of the lab is killed at any moment."""
+"""Tests on real etcd in an isolated network: partitions, latency, and killing any lab process at any time."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def possible() -> None:
 
 @pytest.fixture
 def networked(corner: Corner, possible: None) -> Corner:
-    """The lab's documents, with a network for the members and faults of the network."""
+    """The lab's YAML files, extended with an isolated network and network fault scenarios."""
     environment, scenarios = corner.folder / "etcd-lab.yaml", corner.folder / "chaos-scenarios.yaml"
     text = environment.read_text(encoding="utf-8")
     environment.write_text(text.replace("kind: process\n", "kind: process\nnetwork: isolated\n"), encoding="utf-8")
@@ -63,7 +63,7 @@ def networked(corner: Corner, possible: None) -> Corner:
 
 
 def switch_of(corner: Corner) -> int:
-    """The pid of the one switch that is there."""
+    """Return the pid of the sandbox's only network switch."""
     (found,) = [seen.pid for seen in corner.alive() if f"MESHKIT_CHAOS_MEMBER={SWITCH}" in seen.words]
     return found
 
@@ -71,7 +71,7 @@ def switch_of(corner: Corner) -> int:
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["leader-isolated", "leader-slow"])
 def test_etcd_copes_with_its_network(networked: Corner, scenario: str) -> None:
-    """An isolated leader is replaced, a slow one stays; each fault bit, was lifted, and left nothing on the machine."""
+    """An isolated leader is replaced and a slow one stays. Each fault takes effect, is reverted and leaves nothing."""
     run = networked.run(scenario)
     run.reached(ev.FaultInjected)
     traces = Traces.of(run.marker)
@@ -101,7 +101,7 @@ def moment(kind: type, phase: str = "", **marks: Any) -> Any:
 def test_nothing_is_left_of_a_network_whose_runner_was_killed(
     networked: Corner, note_time: Callable[[str, float], None], kind: type, phase: str
 ) -> None:
-    """The watchdog ends members and switch, and with them the namespaces; the run is crashed, never a pass."""
+    """The watchdog kills the members and the switch, which removes the namespaces, and the run counts as crashed."""
     run = networked.run("leader-isolated")
     run.reached(kind, where=lambda event: not phase or event.phase == phase)
     run.strike()
@@ -112,7 +112,7 @@ def test_nothing_is_left_of_a_network_whose_runner_was_killed(
 
 @pytest.mark.slow
 def test_a_run_whose_switch_was_killed_aborts(networked: Corner) -> None:
-    """A mesh without its network is not what is to be tested: the run ends at once and dirty, and names the switch."""
+    """If the network switch dies, the run aborts immediately as dirty and names the switch."""
     run = networked.run("leader-isolated-long")
     run.reached(ev.FaultInjected)
     traces = Traces.of(run.marker)
@@ -130,7 +130,7 @@ def test_a_run_whose_switch_was_killed_aborts(networked: Corner) -> None:
 
 @pytest.mark.slow
 def test_with_everybody_dead_recover_ends_what_is_left(networked: Corner) -> None:
-    """Runner, watchdog and switch are killed at once: the members are found by their marker, and everything is removed."""
+    """With runner, watchdog and switch all dead, ``recover`` finds the members by their marker and removes everything."""
     run = networked.run("leader-isolated-long")
     run.reached(ev.FaultInjected)
     traces = Traces.of(run.marker)
@@ -146,7 +146,7 @@ def test_with_everybody_dead_recover_ends_what_is_left(networked: Corner) -> Non
 
 @pytest.fixture
 def standing(networked: Corner, monkeypatch: pytest.MonkeyPatch) -> Iterator[Corner]:
-    """Three members and their network, up without a run."""
+    """A persistent environment of three members and their network."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(networked.state))
     code, _, said = networked.command("env", "up", str(networked.folder / "etcd-lab.yaml"), "--name", ID)
     assert code == 0, said
@@ -178,7 +178,7 @@ def status(corner: Corner) -> dict[str, Any]:
 
 @pytest.mark.slow
 def test_a_cut_whose_runner_was_killed_is_lifted_at_once(standing: Corner, note_time: Callable[[str, float], None]) -> None:
-    """In an environment that stands, the watchdog lifts the layer; the fingerprint holds, and the next run is accepted."""
+    """The watchdog removes the partition, the fingerprint matches, and the next run is accepted."""
     run = run_on(standing, "leader-isolated-long", "first")
     run.reached(ev.FaultInjected)
     run.strike()
@@ -192,7 +192,7 @@ def test_a_cut_whose_runner_was_killed_is_lifted_at_once(standing: Corner, note_
 
 @pytest.mark.slow
 def test_with_both_dead_recover_lifts_the_cut(standing: Corner) -> None:
-    """The environment is refused until `recover` has lifted what the dead run left in force."""
+    """With runner and watchdog dead, runs are rejected until ``recover`` has removed the partition."""
     run = run_on(standing, "leader-isolated-long", "first")
     run.reached(ev.FaultInjected)
     kill_both(run)
@@ -206,7 +206,7 @@ def test_with_both_dead_recover_lifts_the_cut(standing: Corner) -> None:
 
 @pytest.mark.slow
 def test_a_standing_network_whose_switch_died_is_dirty(standing: Corner) -> None:
-    """Nothing can put it right but to deploy it anew: `recover` says what is gone, and `env down` removes the rest."""
+    """Only a new deployment can fix this: ``recover`` reports the dead switch, and ``env down`` removes the rest."""
     run = run_on(standing, "leader-isolated-long", "first")
     run.reached(ev.FaultInjected)
     switch = switch_of(standing)
@@ -219,7 +219,7 @@ def test_a_standing_network_whose_switch_died_is_dirty(standing: Corner) -> None
 
 @pytest.mark.slow
 def test_pages_of_a_standing_network_are_read_from_inside(standing: Corner) -> None:
-    """Lint asks the members themselves; this machine's network may know their addresses as somebody else's."""
+    """Lint queries the members inside their network, because the same addresses may mean other hosts outside it."""
     code, told, said = standing.command("lint", "--target", "--env", ID, str(standing.folder / "chaos-scenarios.yaml"))
     assert code == 0, told + said
     text = (standing.folder / "chaos-scenarios.yaml").read_text(encoding="utf-8")
@@ -231,7 +231,7 @@ def test_pages_of_a_standing_network_are_read_from_inside(standing: Corner) -> N
 
 @pytest.mark.slow
 def test_two_labs_at_once_do_not_meet(networked: Corner) -> None:
-    """Each has members, addresses and a switch of its own, and both pass."""
+    """Each run has its own members, addresses and switch, and both pass."""
     runs = [networked.run("leader-isolated", out=f"out-{number}") for number in range(2)]
     for run in runs:
         run.reached(ev.FaultInjected)
@@ -246,7 +246,7 @@ def test_two_labs_at_once_do_not_meet(networked: Corner) -> None:
 
 @pytest.mark.slow
 def test_where_no_network_can_be_made_nothing_is_run(networked: Corner) -> None:
-    """The scenario is not-run with the reason and exit code 2; nothing was deployed, and nothing is green."""
+    """The scenario is reported as not-run with the reason and exit code 2, and nothing is deployed."""
     if os.geteuid() != 0:
         pytest.skip("needs root: the device is taken away in a mount namespace of the run's own")
     without_tun = ("unshare", "-m", "sh", "-c", 'mount --bind /dev/null /dev/net/tun && exec "$@"', "sh")

@@ -1,4 +1,4 @@
-"""Whatever happens in the night, the mesh is whole in the morning, or the tool says truly what is broken and how to mend it."""
+"""Tests that whatever goes wrong in a nightly run, the mesh recovers or the tool correctly reports what is broken."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from nights import Night, live_through, morning_after
 
 NIGHTS = int(os.environ.get("MESHKIT_CHAOS_NIGHTS", "6"))
 FIRST = int(os.environ.get("MESHKIT_CHAOS_FIRST_NIGHT", "17"))
-"""Six nights in which everybody misbehaves once; two hundred from 0 on have all of it alone and together."""
+"""The first seed. The default six nights have every party misbehave; 200 from seed 0 cover all troubles, alone and combined."""
 
 
 def free_port() -> int:
@@ -24,7 +24,7 @@ def free_port() -> int:
 
 @pytest.fixture(scope="module")
 def mesh(etcd: None) -> Iterator[KeptMesh]:
-    """One mesh for all nights of a worker: it always runs."""
+    """One mesh that keeps running for all nights of a test worker."""
     kept = KeptMesh(free_port)
     try:
         yield kept
@@ -36,7 +36,7 @@ def mesh(etcd: None) -> Iterator[KeptMesh]:
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + NIGHTS))
 def test_in_the_morning_the_mesh_is_whole(seed: int, mesh: KeptMesh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """``recover`` ends with 0 and all members serve; before that, each 3 names what is truly wrong, and following it helps."""
+    """``recover`` finally exits with code 0 and all members serve. Each earlier exit code 3 names a really broken member."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     night = Night.of(seed)
     runner = live_through(night, mesh, tmp_path / "out")

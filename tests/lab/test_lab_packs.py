@@ -1,4 +1,4 @@
-"""Every pack as a user begins with it: laid down in an empty folder and run, unedited, on the real program."""
+"""Tests for every pack as a new user gets it: written into an empty directory and run unedited on the real program."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from meshkit_chaos.judge.exit_code import UNDECIDED
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 WHICH = os.environ.get("MESHKIT_CHAOS_PACKS", "smoke")
-"""Which scenarios are run: those with this tag. ``all``: all of ``chaos-scenarios.yaml``, which takes minutes a pack."""
+"""The tag of the scenarios to run. ``all`` runs all of ``chaos-scenarios.yaml``, which takes minutes per pack."""
 _FAILS = re.compile(r"^\| `([a-z0-9-]+)` \| fail \| ", re.MULTILINE)
 _WITHIN_S = 1500.0
 _ATTEMPTS = 3
-"""A busy machine may leave a scenario open; then, and only then, it is run again."""
+"""The number of attempts. A scenario is retried only if it is undecided, which a busy machine can cause."""
 
 
 @pytest.fixture
 def empty(tmp_path: Path) -> Iterator[Corner]:
-    """A corner without documents. Whatever is left in it afterwards is ended, also when the test failed."""
+    """A sandbox without YAML files. Any leftover process is killed afterwards, even if the test failed."""
     place = Corner(tmp_path)
     try:
         yield place
@@ -34,7 +34,7 @@ def empty(tmp_path: Path) -> Iterator[Corner]:
 
 
 def verdicts(corner: Corner) -> dict[str, str]:
-    """What each scenario comes to in the folder that was laid down; each time the mesh is clean, and gone."""
+    """Run the pack in the sandbox and return each scenario's verdict. Each attempt must clean up completely."""
     found: dict[str, str] = {}
     for attempt in range(_ATTEMPTS):
         out = corner.folder / f"results-{attempt}"
@@ -54,7 +54,7 @@ def verdicts(corner: Corner) -> dict[str, str]:
 
 @pytest.mark.parametrize("name", [pack.name for pack in list_packs()])
 def test_a_pack_runs_as_it_is_laid_down(empty: Corner, name: str) -> None:
-    """Its scenarios come to the verdicts of its page, nothing is edited before, and no process or folder is left."""
+    """The unedited scenarios get the verdicts in the pack's README, and no process or directory is left."""
     code, _, said = empty.command("init", str(empty.folder / "chaos"), "--mesh", name)
     assert code == 0, said
     found = verdicts(empty)
@@ -64,7 +64,7 @@ def test_a_pack_runs_as_it_is_laid_down(empty: Corner, name: str) -> None:
 
 
 def _scenario_files() -> Iterator[object]:
-    """Every scenario file of every pack. One runs in CI; the others take minutes together."""
+    """Yield every scenario file of every pack. Only one runs in CI, since the others take minutes together."""
     for pack in list_packs():
         for file in pack.read_files():
             if file.startswith("chaos-scenarios") and not file.endswith(".test.yaml"):

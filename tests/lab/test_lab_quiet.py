@@ -1,4 +1,4 @@
-"""Real etcd that is only watched: as a scenario, and as the control of a run with a fault."""
+"""Tests for runs that only observe real etcd: scenarios without faults, and control runs."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ _QUIET = """  - id: by-itself
 
 
 def add_quiet(corner: Corner, wait: str) -> None:
-    """One more scenario for the corner's document."""
+    """Add a scenario that only waits to the sandbox's scenario file."""
     file = corner.folder / "chaos-scenarios.yaml"
     file.write_text(file.read_text(encoding="utf-8") + _QUIET.replace("WAIT", wait), encoding="utf-8")
 
 
 def test_real_members_are_watched_and_left_alone(corner: Corner) -> None:
-    """No lever is pulled, the pass says for how long nothing was done, and everything is gone afterwards."""
+    """No action runs, the pass reports how long the mesh was observed, and nothing is left afterwards."""
     add_quiet(corner, "3s")
     run = corner.run("by-itself")
     assert_passed(run)
@@ -33,7 +33,7 @@ def test_real_members_are_watched_and_left_alone(corner: Corner) -> None:
 
 
 def test_the_control_of_a_real_run_kills_nobody(corner: Corner) -> None:
-    """Beside the run with its fault lies one without: as many members to the end, and no say in the verdict."""
+    """A control run without the fault accompanies the real run. It keeps all members and does not affect the verdict."""
     run = corner.run("leader-killed", "--control")
     assert_passed(run)
     verdict = read_results(corner.folder / "out").verdict
@@ -46,7 +46,7 @@ def test_the_control_of_a_real_run_kills_nobody(corner: Corner) -> None:
 
 
 def test_a_runner_that_dies_while_it_only_watches_leaves_nothing(corner: Corner) -> None:
-    """The watchdog takes the members away that were deployed for it."""
+    """The watchdog removes the members that were deployed for the run."""
     add_quiet(corner, "30s")
     run = corner.run("by-itself")
     run.in_phase("hold")

@@ -1,4 +1,4 @@
-"""``shrink`` on real etcd: a leader's death among other troubles is found to be the one that costs the leader."""
+"""Tests that ``shrink`` on real etcd isolates the leader kill as the step that causes a failure."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ SCENARIO = """
 
 
 def test_the_kill_of_the_leader_is_what_is_left(corner: Corner) -> None:
-    """A limit that no election can keep: of four steps one is left, it is held for less long, and all runs of it failed."""
+    """With a limit that no election can meet, only the kill remains of the four steps, and it still fails."""
     environment, path = corner.folder / "etcd-lab.yaml", corner.folder / "chaos-scenarios.yaml"
     text = environment.read_text(encoding="utf-8")
     text = text.replace("election-timeout=200", "election-timeout=1000").replace("every: 500ms, timeout: 500ms", "every: 200ms")

@@ -1,4 +1,4 @@
-"""Signals to the runner, and members that are not left alone: rollback always runs, and its end is no pass."""
+"""Tests for signals to the runner and for members killed from outside: rollback always runs, and no run passes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from meshkit_chaos.journal import events as ev
     ids=lambda number: number.name,
 )
 def test_one_signal_aborts_and_rolls_back(corner: Corner, number: signal.Signals) -> None:
-    """What CI, Ctrl-C and a closed terminal send: no further fault, everything undone, exit 2."""
+    """A signal from CI, Ctrl-C or a closed terminal stops further faults, rolls back and gives exit code 2."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
     run.strike(number)
@@ -32,7 +32,7 @@ def test_one_signal_aborts_and_rolls_back(corner: Corner, number: signal.Signals
 
 @pytest.mark.parametrize("phase", ["deploy", *(pytest.param(one, marks=pytest.mark.slow) for one in ("baseline", "settle"))])
 def test_a_signal_in_any_phase_ends_the_run_clean(corner: Corner, phase: str) -> None:
-    """Also before there was a fault, and after it was reverted."""
+    """A signal also aborts the run cleanly before the fault is injected and after it is reverted."""
     run = corner.run("leader-paused")
     run.in_phase(phase)
     run.strike(signal.SIGTERM)
@@ -46,7 +46,7 @@ def test_a_signal_in_any_phase_ends_the_run_clean(corner: Corner, phase: str) ->
 
 @pytest.mark.slow
 def test_a_second_ctrl_c_says_that_rollback_goes_on_and_how_to_force_it(corner: Corner) -> None:
-    """It neither cuts the rollback short nor starts another one."""
+    """A second SIGINT prints how to force an exit, and neither interrupts the rollback nor starts another."""
     run = corner.run("leader-killed-long")
     run.reached(ev.FaultInjected)
     run.strike(signal.SIGINT)
@@ -64,7 +64,7 @@ def test_a_second_ctrl_c_says_that_rollback_goes_on_and_how_to_force_it(corner: 
 def test_a_runner_that_hangs_is_killed_at_the_deadline_and_undone(
     corner: Corner, note_time: Callable[[str, float], None]
 ) -> None:
-    """A stopped runner cannot undo: when the deadline of its intent passes, the watchdog kills it and undoes."""
+    """A stopped runner cannot roll back, so the watchdog kills it and rolls back when its intent's deadline passes."""
     hurry_documents(corner.folder)
     run = corner.run("leader-paused")
     deadline = run.reached(ev.FaultIntended).deadline
@@ -81,7 +81,7 @@ def test_a_runner_that_hangs_is_killed_at_the_deadline_and_undone(
 
 @pytest.mark.slow
 def test_a_member_that_dies_by_itself_is_noticed_and_is_no_pass(corner: Corner) -> None:
-    """A member that no fault holds is killed from outside: the journal names it, and the run does not pass."""
+    """If a member that is not under a fault is killed from outside, the journal names it and the run does not pass."""
     run = corner.run("leader-paused")
     held = run.reached(ev.FaultIntended).members[0]
     run.reached(ev.FaultInjected)

@@ -1,4 +1,4 @@
-"""An environment that outlives its runs: each fault is undone by itself, one run at a time, dirt is never run upon."""
+"""Tests for persistent environments: faults are reverted, runs take turns, and no run starts on a dirty one."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from test_lab_crashes import kill_both
 
 from meshkit_chaos.journal import events as ev
 
-pytestmark = pytest.mark.slow  # real processes that are left standing
+pytestmark = pytest.mark.slow  # these tests keep real processes running
 
 ID = "standing-lab"
 
 
 @pytest.fixture
 def standing(corner: Corner) -> Iterator[Corner]:
-    """A corner with three members up that belong to no run."""
+    """A sandbox with a persistent environment of three members."""
     code, told, said = corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", ID)
     assert code == 0, said
     assert ID in told
@@ -51,7 +51,7 @@ ALL_UP = {"etcd-1": "up", "etcd-2": "up", "etcd-3": "up"}
 def test_a_fault_whose_runner_was_killed_is_undone_at_once(
     standing: Corner, note_time: Callable[[str, float], None], scenario: str
 ) -> None:
-    """The watchdog thaws or restarts the member within a second, the fingerprint holds, and the next run is accepted."""
+    """The watchdog resumes or restarts the member, the fingerprint matches, and the next run is accepted."""
     run = run_on(standing, scenario, "first")
     run.reached(ev.FaultInjected)
     before = standing.members()
@@ -73,7 +73,7 @@ def test_a_fault_whose_runner_was_killed_is_undone_at_once(
 
 
 def wait_until_whole(corner: Corner) -> float:
-    """Seconds until three members run, none of them stopped."""
+    """Wait until three members are running and none is paused, and return the seconds taken."""
     began = time.monotonic()
 
     def whole() -> bool:
@@ -86,7 +86,7 @@ def wait_until_whole(corner: Corner) -> float:
 
 @pytest.mark.slow
 def test_a_runner_killed_before_any_fault_leaves_nothing_to_recover(standing: Corner) -> None:
-    """Nothing was touched, so the next run is accepted without further ado."""
+    """Nothing was changed, so the next run is accepted without ``recover``."""
     run = run_on(standing, "leader-paused", "first")
     run.in_phase("baseline")
     run.strike()
@@ -99,7 +99,7 @@ def test_a_runner_killed_before_any_fault_leaves_nothing_to_recover(standing: Co
 
 @pytest.mark.parametrize("scenario", ["leader-paused-long", pytest.param("leader-killed-long", marks=pytest.mark.slow)])
 def test_with_both_dead_the_environment_is_refused_until_recovered(standing: Corner, scenario: str) -> None:
-    """The next run ends with 3 and names `recover ID`; after that it runs and passes."""
+    """With runner and watchdog dead, the next run exits with code 3 and suggests ``recover``. After that, a run passes."""
     run = run_on(standing, scenario, "first")
     run.reached(ev.FaultInjected)
     kill_both(run)
@@ -121,7 +121,7 @@ def test_with_both_dead_the_environment_is_refused_until_recovered(standing: Cor
 
 
 def test_one_run_at_a_time(standing: Corner) -> None:
-    """A second run is refused with 2, or waits where it is told to, and both leave the environment whole."""
+    """A second run exits with code 2, or waits if given ``--wait``, and all members are up afterwards."""
     first = run_on(standing, "leader-paused", "first")
     first.reached(ev.FaultInjected)
     second = run_on(standing, "leader-paused", "second")
@@ -137,7 +137,7 @@ def test_one_run_at_a_time(standing: Corner) -> None:
 
 @pytest.mark.slow
 def test_a_member_that_somebody_else_killed_is_brought_back(standing: Corner) -> None:
-    """The run ends with 3, since it leaves the mesh broken; its watchdog starts the member, and the next run passes."""
+    """The run exits with code 3 because the mesh is broken. Its watchdog starts the member, and the next run passes."""
     run = run_on(standing, "leader-paused", "first")
     held = run.reached(ev.FaultIntended).members[0]
     run.reached(ev.FaultInjected)
@@ -151,7 +151,7 @@ def test_a_member_that_somebody_else_killed_is_brought_back(standing: Corner) ->
 
 @pytest.mark.slow
 def test_a_crashed_run_whose_results_were_deleted_is_not_guessed_at(standing: Corner) -> None:
-    """Nothing says any more how to undo: `recover` names the member and the way out; once all run it lets the next run in."""
+    """Without a record, ``recover`` names the paused member and the way out, and succeeds once all members run."""
     run = run_on(standing, "leader-paused-long", "first")
     held = run.reached(ev.FaultIntended).members[0]
     run.reached(ev.FaultInjected)
@@ -171,7 +171,7 @@ def test_a_crashed_run_whose_results_were_deleted_is_not_guessed_at(standing: Co
 
 @pytest.mark.slow
 def test_recovering_an_older_run_does_not_touch_the_one_at_work(standing: Corner) -> None:
-    """The environment was deployed anew since the crash: its faults are another run's, and stay in force."""
+    """The environment was redeployed after the crash, so its current faults belong to another run and stay active."""
     old = run_on(standing, "leader-paused-long", "old")
     old.reached(ev.FaultInjected)
     kill_both(old)
@@ -190,7 +190,7 @@ def test_recovering_an_older_run_does_not_touch_the_one_at_work(standing: Corner
     "number", [pytest.param(signal.SIGINT, marks=pytest.mark.slow), signal.SIGTERM], ids=lambda number: number.name
 )
 def test_an_interrupted_env_up_leaves_no_member(corner: Corner, number: signal.Signals) -> None:
-    """All or nothing: it ends what it started, and can be asked again."""
+    """An interrupted ``env up`` stops everything that it started, and can be run again."""
     words = ("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", ID)
     first = corner.start(*words)
     wait_for(corner.members, within=60, what="a first member")
@@ -204,7 +204,7 @@ def test_an_interrupted_env_up_leaves_no_member(corner: Corner, number: signal.S
 
 @pytest.mark.slow
 def test_env_down_ends_what_a_killed_env_up_left(corner: Corner) -> None:
-    """kill -9 in the middle of `env up`: its members are found by their marker, and a second `env up` is told of them."""
+    """After SIGKILL during ``env up``, a second ``env up`` reports the leftovers and ``env down`` removes them."""
     words = ("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", ID)
     first = corner.start(*words)
     wait_for(corner.members, within=60, what="a first member")

@@ -1,6 +1,6 @@
-"""A storm of blows at seeded moments: runner, watchdog, both, a member, the disk. Nothing stays, nothing becomes a pass.
+"""Stress test with seeded disruptions of the runner, watchdog, a member or the disk: no leftovers, no false pass.
 
-``MESHKIT_CHAOS_STORM=300 python -m pytest tests/lab/test_lab_storm.py -n 2`` strikes 300 runs instead of 30.
+``MESHKIT_CHAOS_STORM=300 python -m pytest tests/lab/test_lab_storm.py -n 2`` disrupts 300 runs instead of 30.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _SEEDS = "MESHKIT_CHAOS_STORM"
 def test_nothing_is_left_and_nothing_passes_wherever_a_run_is_struck(
     corner: Corner, note_blow: Callable[[Aftermath], None], seed: int
 ) -> None:
-    """While a watchdog lives nothing is left; where both died `recover` leaves nothing; the record is judged, as no pass."""
+    """The watchdog cleans up, or ``recover`` does if it died too, and the record never evaluates to a false pass."""
     blow = Blow.drawn(seed)
     if blow.kind == "SIGSTOP runner":
         hurry_documents(corner.folder)
@@ -41,6 +41,6 @@ def test_nothing_is_left_and_nothing_passes_wherever_a_run_is_struck(
 
 
 def replay(seed: int) -> str:
-    """The command that strikes one run again."""
+    """Return the command that repeats the disruption for ``seed``."""
     name = test_nothing_is_left_and_nothing_passes_wherever_a_run_is_struck.__name__
     return f"{_SEEDS}={seed + 1} python -m pytest 'tests/lab/test_lab_storm.py::{name}[{seed}]'"

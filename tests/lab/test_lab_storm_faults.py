@@ -1,6 +1,6 @@
-"""A storm over every kind of fault: whichever is in force, wherever its run is struck, nothing of it stays on the machine.
+"""Stress test over every kind of fault: however its run is disrupted, nothing of the fault stays on the machine.
 
-``MESHKIT_CHAOS_STORM_FAULTS=300 python -m pytest tests/lab/test_lab_storm_faults.py -n 2`` strikes 300 runs instead of 12.
+``MESHKIT_CHAOS_STORM_FAULTS=300 python -m pytest tests/lab/test_lab_storm_faults.py -n 2`` disrupts 300 runs instead of 12.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ KEEPER = """command:
 
 
 def scenarios() -> str:
-    """One scenario for each kind, made of the kind's own example: a kind that is new is struck, too."""
+    """Return one scenario per kind of fault, built from its own example so that new kinds are covered too."""
     examples = {f"under-{kind}": re.sub(r"hold: [0-9]+s", "hold: 1500ms", fault.example) for kind, fault in CATALOGUE.items()}
     return "".join(
         f"  - id: {name}\n    title: Struck while it is {name.replace('-', ' ')}\n    timeout: 60s\n"
@@ -77,7 +77,7 @@ def networked(corner: Corner, possible: None) -> Corner:  # noqa: F811  # the fi
 
 
 def give_disks(corner: Corner) -> None:
-    """Each member has a file system of its own, large enough for what etcd takes before it writes anything."""
+    """Give each member its own file system, large enough for the space that etcd preallocates."""
     environment = corner.folder / "etcd-lab.yaml"
     text = environment.read_text(encoding="utf-8")
     environment.write_text(text.replace("kind: process\n", "kind: process\ndisk: 256mb\n"), encoding="utf-8")
@@ -88,7 +88,7 @@ def give_disks(corner: Corner) -> None:
 def test_nothing_of_any_fault_is_left_wherever_its_run_is_struck(
     networked: Corner, note_blow: Callable[[Aftermath], None], request: pytest.FixtureRequest, seed: int
 ) -> None:
-    """No process, namespace, link, rule, queue, mount or cgroup of it stays, and what was struck is no pass."""
+    """No process, namespace, link, rule, queue, mount or cgroup is left, and a disrupted run does not falsely pass."""
     blow = Blow.drawn(seed, GROUND)
     pulls = CATALOGUE[blow.scenario.removeprefix("under-").partition("-of-")[0]].pulls
     if reasons := [reason for name in CONDITION_NAMES if name in pulls and (reason := condition_unavailable_reason(name))]:
@@ -127,6 +127,6 @@ def test_nothing_of_any_fault_is_left_wherever_its_run_is_struck(
 
 
 def replay(seed: int) -> str:
-    """The command that strikes one run again."""
+    """Return the command that repeats the disruption for ``seed``."""
     name = test_nothing_of_any_fault_is_left_wherever_its_run_is_struck.__name__
     return f"{_SEEDS}={seed + 1} python -m pytest 'tests/lab/test_lab_storm_faults.py::{name}[{seed}]'"

@@ -1,4 +1,4 @@
-"""The watchdog by itself: the instants in which it could miss something, and the deadlines it goes by."""
+"""Tests for the watchdog: races in which it could miss something, its deadlines, and the runner's heartbeat."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ os.wait()
 
 
 def test_a_member_that_was_between_fork_and_exec_when_the_runner_died_is_found(corner: Corner) -> None:
-    """It does not bear the marker yet. It holds the journal's lock until it does, and so long the watchdog waits."""
+    """Such a member has no marker yet, but it holds the journal's lock until exec, so the watchdog waits for it."""
     gate, folder = corner.folder / "gate", corner.folder / "out" / "runs" / "leader-paused" / "001"
     os.mkfifo(gate)
     file = corner.folder / "chaos-scenarios.yaml"
@@ -80,7 +80,7 @@ def test_a_member_that_was_between_fork_and_exec_when_the_runner_died_is_found(c
 
 @pytest.mark.slow
 def test_a_whole_process_group_killed_leaves_the_watchdog_to_undo(corner: Corner) -> None:
-    """CI kills the group of what it started; the watchdog is in a session of its own."""
+    """CI kills the whole process group, but the watchdog has its own session and still rolls back."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
     os.killpg(run.process.pid, signal.SIGKILL)
@@ -95,7 +95,7 @@ def test_a_whole_process_group_killed_leaves_the_watchdog_to_undo(corner: Corner
     ids=lambda number: number.name,
 )
 def test_a_watchdog_heeds_no_signal_that_is_meant_for_the_runner(corner: Corner, number: signal.Signals) -> None:
-    """A polite signal to everything around does not take the watchdog away from a run."""
+    """SIGINT, SIGTERM and SIGHUP do not stop the watchdog, which still rolls back when the runner dies."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
     os.kill(run.watchdog, number)
@@ -107,7 +107,7 @@ def test_a_watchdog_heeds_no_signal_that_is_meant_for_the_runner(corner: Corner,
 
 @pytest.mark.slow
 def test_a_watchdog_that_comes_too_late_changes_nothing(corner: Corner) -> None:
-    """It was stopped while its runner died, and `recover` undid meanwhile: woken up, it finds nothing to do and goes."""
+    """A watchdog that is resumed after ``recover`` has already rolled back finds nothing to do and exits."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
     watchdog = run.watchdog
@@ -125,14 +125,14 @@ def test_a_watchdog_that_comes_too_late_changes_nothing(corner: Corner) -> None:
 
 @pytest.mark.slow
 def test_a_runner_that_hangs_while_it_undoes_is_killed_soon(corner: Corner) -> None:
-    """What counts then is the deadline of the revert, not that of the fault, which may be far away."""
+    """The revert's deadline applies, rather than the fault's, which may be much later."""
     scenarios = corner.folder / "chaos-scenarios.yaml"
     scenarios.write_text(scenarios.read_text().replace("within: 8s, verify", "within: 2s, verify"))
     run = corner.run("leader-killed-long")
     held_until = run.reached(ev.FaultIntended).deadline
     run.reached(ev.FaultInjected)
     for seen in corner.members():
-        os.kill(seen.pid, signal.SIGSTOP)  # alone, the member that is started again does not get ready
+        os.kill(seen.pid, signal.SIGSTOP)  # without its peers, the restarted member never becomes ready
     run.strike(signal.SIGINT)
     deadline = run.reached(ev.RevertIntended).deadline
     run.hang()
@@ -147,7 +147,7 @@ def test_a_runner_that_hangs_while_it_undoes_is_killed_soon(corner: Corner) -> N
 @pytest.mark.slow
 @pytest.mark.parametrize("standing", [False, True], ids=["deployed", "standing"])
 def test_the_next_run_starts_after_a_hung_run_was_killed(corner: Corner, standing: bool) -> None:
-    """The hung run is dead before the undo and has no verdict. The command says why, and runs the next scenario."""
+    """The hung runner is killed before the rollback. The command reports that and runs the next scenario."""
     if standing:
         assert corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")[0] == 0
     run = corner.run("leader-paused", "leader-killed", *(("--env", "lab") if standing else ()))
@@ -187,19 +187,19 @@ REVERT = ev.RevertIntended(node="a", members=("x",), calls=(Resume("x"),), deadl
     ],
 )
 def test_the_earliest_deadline_in_force_counts(events: tuple[ev.AnyEvent, ...], expected: int | None) -> None:
-    """Every intent that is not done has one; a revert and a teardown are given a little longer to say that they failed."""
+    """Every unfinished intent has a deadline. Reverts and teardowns get a little longer to report their failure."""
     assert earliest_deadline(record_of(*events)) == expected
 
 
 def test_a_revert_that_came_back_to_life_is_watched_again() -> None:
-    """A second intent after a failure has its own deadline."""
+    """A second revert intent after a failure has its own deadline."""
     failed = ev.RevertFailed(node="a", reason="no")
     again = ev.RevertIntended(node="a", members=("x",), calls=(), deadline=40 * S)
     assert earliest_deadline(record_of(FAULT, REVERT, failed, again)) == 42 * S
 
 
 def test_a_watchdog_without_a_runner_says_so(tmp_path: Path) -> None:
-    """Started for a process that is gone and a journal that is not there, it ends by itself and not with success."""
+    """If neither the runner nor its journal exists, the watchdog exits by itself with a non-zero code."""
     words = [sys.executable, "-P", "-m", "meshkit_chaos.run.watchdog_main", str(tmp_path), "2147483646", "1", "--"]
     done = subprocess.run(words, capture_output=True, timeout=300, check=False)
     assert done.stdout == b"ready\n"
@@ -207,7 +207,7 @@ def test_a_watchdog_without_a_runner_says_so(tmp_path: Path) -> None:
 
 
 class _DiesWhileRead:
-    """A journal's tail whose runner ends, and is reaped, while its deadline is looked up."""
+    """A fake journal tail that kills and reaps the runner while its deadline is being read."""
 
     finished = False
 
@@ -221,20 +221,20 @@ class _DiesWhileRead:
 
 
 def test_a_runner_that_ends_in_the_instant_of_its_deadline_is_undone_too() -> None:
-    """There is nobody left to kill then, which keeps the watchdog from nothing."""
+    """The watchdog still decides to roll back, even though there is no process left to kill."""
     runner = subprocess.Popen(["/bin/sleep", "60"])
     descriptor = pidfd_open(runner.pid)
     reading, writing = os.pipe()
     try:
         signs = HeartbeatMonitor(reading, runner.pid)
-        assert _watch_runner(_DiesWhileRead(runner), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # all that it reads
+        assert _watch_runner(_DiesWhileRead(runner), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # the fake has all that is used
     finally:
         for one in (descriptor, reading, writing):
             os.close(one)
 
 
 class Pulse:
-    """A runner's pipe in a test's hands: what is heard of it is asked at instants that the test chooses."""
+    """A runner's heartbeat pipe and its monitor, polled at times that the test chooses."""
 
     def __init__(self) -> None:
         self.reading, self.writing = os.pipe()
@@ -242,13 +242,14 @@ class Pulse:
         self.now = 0
 
     def missing(self, *, looks: int, every: int = S // 10) -> bool:
-        """Look so many times; whether it was silent for too long at the last of them."""
+        """Poll ``looks`` times, ``every`` nanoseconds apart, and return whether the last poll found the heartbeat missing."""
         for _ in range(looks):
             self.now += every
             missing = self.signs.is_overdue(self.now)
         return missing
 
     def show_life(self) -> None:
+        """Send one heartbeat."""
         os.write(self.writing, b".")
 
     def close(self) -> None:
@@ -266,20 +267,20 @@ def pulse() -> Iterator[Pulse]:
 
 
 def test_a_runner_is_silent_for_too_long_after_half_a_minute_of_looking(pulse: Pulse) -> None:
-    """Three hundred looks, a tenth of a second apart, without one sign of life."""
+    """The heartbeat counts as missing after 300 silent polls, a tenth of a second apart."""
     assert not pulse.missing(looks=300)
     assert pulse.missing(looks=2)
 
 
 def test_one_sign_of_life_is_enough(pulse: Pulse) -> None:
-    """However few there are on a busy machine: each begins the count anew."""
+    """Each heartbeat restarts the count, however rare heartbeats are on a busy machine."""
     for _ in range(20):
         assert not pulse.missing(looks=290)
         pulse.show_life()
 
 
 def test_a_machine_that_slept_proves_nothing(pulse: Pulse) -> None:
-    """Between two looks hours went by in which neither of the two ran: that counts no more than a slow look."""
+    """Hours between two polls, in which neither process ran, count no more than one slow poll."""
     pulse.show_life()
     assert not pulse.missing(looks=10)
     assert not pulse.missing(looks=5, every=3600 * S)
@@ -287,12 +288,12 @@ def test_a_machine_that_slept_proves_nothing(pulse: Pulse) -> None:
 
 
 def test_a_watchdog_that_is_hardly_run_itself_is_patient(pulse: Pulse) -> None:
-    """Where it gets its turn every five seconds, its runner may get none for ten minutes."""
+    """If the watchdog itself runs only every five seconds, the runner may be silent for ten minutes."""
     assert not pulse.missing(looks=120, every=5 * S)
 
 
 def test_a_pipe_that_was_closed_is_not_missed(pulse: Pulse) -> None:
-    """The run is over, or its loop is, and the process has gone on to its report: only deadlines count then."""
+    """The runner closes the pipe when its loop ends and it writes the report. Only deadlines apply after that."""
     os.close(pulse.writing)
     assert not pulse.missing(looks=1000)
     pulse.writing = os.open(os.devnull, os.O_WRONLY)
@@ -308,7 +309,7 @@ time.sleep(60)
 
 
 class _NothingDue:
-    """A journal in which nothing is due, and which has no end."""
+    """A fake journal tail that has no deadline and never finishes."""
 
     finished = False
 
@@ -317,7 +318,7 @@ class _NothingDue:
 
 
 def test_a_runner_that_is_stopped_is_killed_although_nothing_is_due() -> None:
-    """It showed signs of life, then it was stopped: once it has been silent for the limit, it is killed and to be undone."""
+    """A runner that sent heartbeats and was then stopped is killed once it has been silent for the limit."""
     runner = subprocess.Popen([sys.executable, "-I", "-S", "-c", LIVES], stdout=subprocess.PIPE)
     assert runner.stdout is not None
     descriptor = pidfd_open(runner.pid)
@@ -325,7 +326,7 @@ def test_a_runner_that_is_stopped_is_killed_although_nothing_is_due() -> None:
         select.select([runner.stdout], [], [], 30)
         os.kill(runner.pid, signal.SIGSTOP)
         signs = HeartbeatMonitor(runner.stdout.fileno(), runner.pid, limit_ns=S // 2)
-        why = _watch_runner(_NothingDue(), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # all that is asked of it
+        why = _watch_runner(_NothingDue(), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # the fake has all that is used
         assert why is not None
         assert "no heartbeat" in why
         assert runner.wait(timeout=300) == -signal.SIGKILL
@@ -339,7 +340,7 @@ def test_a_runner_that_is_stopped_is_killed_although_nothing_is_due() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("phase", ["baseline", pytest.param("settle", marks=pytest.mark.nightly)])
 def test_a_runner_that_is_stopped_outside_of_any_fault_is_killed_and_undone(corner: Corner, phase: str) -> None:
-    """Nothing is due for a long while; it is noticed within half a minute, and nothing is left of the mesh."""
+    """With no deadline near, the missing heartbeat is noticed within half a minute, and nothing of the mesh is left."""
     run = corner.run("leader-paused")
     run.in_phase(phase)
     run.hang()

@@ -1,4 +1,4 @@
-"""An authority of our own, with certificates for a server on loopback and for a client."""
+"""A private certificate authority for tests, with certificates for a loopback server and a client."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ def _openssl(folder: Path, *arguments: str) -> None:
 
 
 def made_certificates(folder: Path) -> Path:
-    """``ca.pem``, and ``server`` and ``client`` with their keys."""
+    """Write ``ca.pem`` and the ``server`` and ``client`` certificates and keys to ``folder``, and return it."""
     key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2")
     usage = ("-addext", "keyUsage=critical,keyCertSign,cRLSign")
     _openssl(folder, "req", "-x509", *key, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/CN=our own authority", *usage)
@@ -25,7 +25,7 @@ def made_certificates(folder: Path) -> Path:
 
 
 def server_side(folder: Path, *, asks_for_client: bool) -> ssl.SSLContext:
-    """What a server on loopback shows, and whether it wants to know who asks."""
+    """Return the TLS context of a loopback server, which optionally requires a client certificate."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(folder / "server.pem", folder / "server.key")
     if asks_for_client:

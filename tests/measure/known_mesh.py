@@ -1,7 +1,7 @@
-"""A mesh on loopback whose truth is known to the millisecond: three members, a leader, and levers that are files.
+"""A fake three-member system on loopback whose outage times are known to the millisecond.
 
-To kill a member is to touch a file, and to start it is to touch another. What a member says at any moment follows from when
-that was, so there is nothing to keep in step, and the outage is as long as the test says.
+The kill and start actions touch files. A member's responses are computed from the modification times of those files, so no
+state needs synchronising and an outage lasts exactly as long as the test specifies.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ metrics:
 
 @dataclass(kw_only=True)
 class KnownMesh:
-    """``leaderless``: for so many seconds nobody leads once the leader was killed. ``hidden``: what it does not export."""
+    """A fake system that has no leader for ``leaderless`` seconds after a kill, and omits the ``hidden`` metrics."""
 
     folder: Path
     leaderless: float
@@ -60,12 +60,12 @@ class KnownMesh:
         return self._touched(member, "started") > self._touched(member, "killed")
 
     def leads(self, member: str) -> bool:
-        """The first one, until it is killed for the first time; the second one, once it was elected."""
+        """Return whether a member is the leader: n1 until it is first killed, and n2 after the election."""
         killed = self._touched("n1", "killed")
         return member == ("n1" if not killed else "n2" if SystemClock().wall_ns() / 10**9 >= killed + self.leaderless else "")
 
     def page(self, member: str, **labels: str) -> str:
-        """Its metrics."""
+        """Return the metrics page of a member."""
         given = "{" + ",".join(f'{name}="{value}"' for name, value in labels.items()) + "}" if labels else ""
         values = {"known_leads": int(self.leads(member)), "known_synced": 1}
         return "".join(f"{name}{given} {value}\n" for name, value in values.items() if name not in self.hidden)
@@ -81,12 +81,12 @@ class KnownMesh:
         return answer
 
     async def of_all(self, request: Request) -> HttpResponse:
-        """One page for all that are up, as an exporter beside a mesh gives it."""
+        """Serve one metrics page for all members that are up, like a shared exporter."""
         del request
         return _text("".join(self.page(member, node=member) for member in MEMBERS if self.is_up(member)))
 
     def describe(self, prometheus: str) -> None:
-        """Write the environment document; ``prometheus`` is what stands below that key."""
+        """Write the environment file, with ``prometheus`` as the value of its ``prometheus`` key."""
         members = ", ".join(f"{{name: {name}, ports: {{http: {self.addresses[name].rpartition(':')[2]}}}}}" for name in MEMBERS)
         text = _ENVIRONMENT.format(name=self.folder.name, members=members, prometheus=prometheus)
         (self.folder / "mesh.yaml").write_text(text, encoding="utf-8")
@@ -98,7 +98,7 @@ def _text(page: str) -> HttpResponse:
 
 @asynccontextmanager
 async def known_mesh(folder: Path, *, leaderless: float, hidden: tuple[str, ...] = ()) -> AsyncIterator[KnownMesh]:
-    """A mesh that answers as long as the context lasts."""
+    """Serve a ``KnownMesh`` for the duration of the context."""
     mesh = KnownMesh(folder=folder, leaderless=leaderless, hidden=hidden)
     async with AsyncExitStack() as stack:
         for member in MEMBERS:

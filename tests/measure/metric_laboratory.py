@@ -1,4 +1,4 @@
-"""A laboratory whose metrics others scrape: real etcd members, a real Prometheus, and runs of the whole tool in it."""
+"""A lab of real etcd members scraped by a real Prometheus, and a helper that runs scenarios in it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ LAB: Final = "etcd-prometheus"
 
 
 def described(source: str) -> EnvironmentDescription:
-    """The demo's laboratory with a slow election (an outage of several rounds even at 1 s); ``source`` goes below metrics."""
+    """Return the demo's lab environment, with ``source`` under its ``metrics`` key.
+
+    Elections are slowed down so that an outage spans several samples even at a 1 s scrape interval.
+    """
     text = (files("meshkit_chaos") / "demo" / "etcd-lab.yaml").read_text(encoding="utf-8")
     head, rest = text.split("metrics:\n", 1)
     head = head.replace(
@@ -43,9 +46,9 @@ def described(source: str) -> EnvironmentDescription:
 
 @asynccontextmanager
 async def laboratory(folder: Path, clock: Clock, *, source: str, port: int) -> AsyncIterator[ProcessEnvironment]:
-    """Three etcd members and the Prometheus on ``port`` that scrapes them every second."""
+    """Deploy three etcd members and a Prometheus on ``port`` that scrapes them every second."""
     patched = pytest.MonkeyPatch()
-    patched.setenv("MESHKIT_CHAOS_STATE", str(folder / "state"))  # where a watchdog looks for it
+    patched.setenv("MESHKIT_CHAOS_STATE", str(folder / "state"))  # the watchdog reads the state from here
     environment = ProcessEnvironment.prepare(
         environment_folder(LAB), described(source), environment_id=LAB, marker=ulid(clock), overrides={}
     )
@@ -62,7 +65,7 @@ async def laboratory(folder: Path, clock: Clock, *, source: str, port: int) -> A
 
 
 def needed() -> None:
-    """Skip where the laboratory cannot be built."""
+    """Skip the test if Prometheus or the etcd binaries are missing."""
     if not is_installed("prometheus"):
         pytest.skip(f"prometheus is not installed: {HOW_TO_INSTALL}")
     if lab_folder() is None:
@@ -78,7 +81,7 @@ async def run_in(
     seed: int,
     beside: Callable[[Plan], AbstractAsyncContextManager[None]] | None = None,
 ) -> Record:
-    """One run in a laboratory that stands, with whatever goes on beside it."""
+    """Run a scenario once in a deployed lab and return its record. The context ``beside`` is active during the run."""
     description = environment.state.description
     loaded = load_scenarios(scenario, path="s.yaml", environment=description)
     assert loaded.value is not None, loaded.problems

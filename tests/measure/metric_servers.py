@@ -1,4 +1,4 @@
-"""Real metric servers on loopback (Debian packages), scraping members that the test itself serves."""
+"""Real metric servers (Debian packages) on loopback, and fake members for them to scrape."""
 
 from __future__ import annotations
 
@@ -41,9 +41,9 @@ def scraping(
     options: tuple[str, ...] = (),
     **more: object,
 ) -> Iterator[str]:
-    """The address of a server that scrapes the targets; it is ended and its data removed with the folder.
+    """Start a server that scrapes ``targets``, yield its URL, and kill it on exit. Its data is stored in ``folder``.
 
-    ``options``: further ones of its command. ``more``: parts of its configuration, instead of the usual ones.
+    ``options`` are extra command-line options. ``more`` overrides top-level keys of the configuration.
     """
     chosen = port or free_port()
     configuration = {
@@ -81,7 +81,7 @@ async def until_ready(kind: Kind, url: str) -> None:
 
 @asynccontextmanager
 async def members(page: Callable[[int], str | None], count: int = 3) -> AsyncIterator[list[str]]:
-    """Members that serve what ``page`` gives for their number (None: an error); their addresses as host:port."""
+    """Serve fake members and yield their ``host:port`` addresses. Member n serves ``page(n)``, or a 503 if that is None."""
 
     def handler(number: int) -> Callable[[Request], object]:
         async def handle(request: Request) -> HttpResponse:

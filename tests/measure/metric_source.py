@@ -1,4 +1,4 @@
-"""What the tests of metric servers share: a mesh that is scraped in virtual time, and the way from a fake to a source."""
+"""Shared by the metric server tests: a system scraped in virtual time, and helpers that connect a source to a fake."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ MS = 10**6
 
 @dataclass(frozen=True, slots=True)
 class OurClock:
-    """The loop's time, and a wall clock that is not at the beginning of the epoch."""
+    """A clock that follows the virtual loop, with a wall time that starts well after the Unix epoch."""
 
     loop: VirtualLoop
 
@@ -45,7 +45,7 @@ class OurClock:
 
 
 def transport(handler: Handler) -> httpx2.MockTransport:
-    """Requests go to the handler without a socket, so that time may be virtual."""
+    """Return a transport that passes requests to the handler without a socket, so that time can be virtual."""
 
     async def handle(request: httpx2.Request) -> httpx2.Response:
         answer = await handler(
@@ -64,6 +64,7 @@ def transport(handler: Handler) -> httpx2.MockTransport:
 
 
 def door(handler: Handler, *, headers: Mapping[str, str] | None = None, timeout_s: float = 5) -> ServerClient:
+    """Return a ``ServerClient`` whose requests go directly to ``handler``."""
     client = httpx2.AsyncClient(transport=transport(handler), headers=headers, follow_redirects=False, timeout=None)
     return ServerClient(
         url="http://prom", client=client, secrets=SourceSecrets(folder=Path(), variables={}), timeout_s=timeout_s
@@ -71,6 +72,7 @@ def door(handler: Handler, *, headers: Mapping[str, str] | None = None, timeout_
 
 
 def external(**changes: Any) -> ExternalMetrics:
+    """Return default ``ExternalMetrics`` settings with ``changes`` applied."""
     return ExternalMetrics(
         **{"access": ServerAccess(url="http://prom"), "every": Duration(SECOND), "lag": Duration(300 * MS), **changes}
     )
@@ -78,7 +80,7 @@ def external(**changes: Any) -> ExternalMetrics:
 
 @dataclass(slots=True)
 class Witness:
-    """What a source gave: rounds, samples and notes."""
+    """The rounds, samples and events that a metric source produced."""
 
     recorder: Recorder = field(default_factory=Recorder)
     rounds: list[Round] = field(default_factory=list)
@@ -98,9 +100,10 @@ class Witness:
 
 
 class ScrapedMesh:
-    """Members that a fake server scrapes every second, each at its own phase (ms). ``down``: member → from and until, ns.
+    """Members that a fake server scrapes every second, each at its own phase in ms.
 
-    Their metric ``leads`` is 1 for the first member and 0 for the others.
+    ``down`` maps a member to the start and end of its downtime in ns. The metric ``leads`` is 1 for the first member and 0 for
+    the others.
     """
 
     def __init__(self, loop: VirtualLoop, *, phases: Mapping[str, int], visible_after: int = 50 * MS, **fake: Any) -> None:
@@ -142,7 +145,7 @@ def watch(
     members: tuple[str, ...] = (),
     meanwhile: Any = None,
 ) -> Witness:
-    """Let a source watch the mesh for a while, and give what it said."""
+    """Run an external metric source against ``mesh`` for ``seconds`` of virtual time, and return its output."""
     witness = Witness()
     described = described or external()
     known = {member: member for member in members or mesh.phases}

@@ -1,4 +1,4 @@
-"""Metric targets on loopback, good and bad, each written out byte by byte."""
+"""Well-behaved and misbehaving scrape targets on loopback, which write their responses as raw bytes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ async def _request(reader: asyncio.StreamReader) -> bytes:
 
 
 def answer(body: bytes, *, status: str = "200 OK", headers: str = "Content-Type: text/plain; version=0.0.4\r\n") -> Behaviour:
-    """A proper HTTP/1.1 answer to every request of a kept connection."""
+    """Return a behaviour that sends a valid HTTP/1.1 response to every request on a keep-alive connection."""
 
     async def behave(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while True:
@@ -28,7 +28,7 @@ def answer(body: bytes, *, status: str = "200 OK", headers: str = "Content-Type:
 
 
 def raw(data: bytes) -> Behaviour:
-    """Exactly these bytes, then the connection is closed."""
+    """Return a behaviour that sends exactly these bytes and then closes the connection."""
 
     async def behave(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await _request(reader)
@@ -39,20 +39,20 @@ def raw(data: bytes) -> Behaviour:
 
 
 async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Takes the request and never answers."""
+    """Read the request and never respond."""
     await _request(reader)
     await asyncio.Event().wait()
 
 
 async def half(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Begins to answer and stalls."""
+    """Send the start of a response and then stall."""
     await _request(reader)
     writer.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 100\r\n\r\nm 1")
     await asyncio.Event().wait()
 
 
 async def resetting(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Resets the connection in the middle of the answer."""
+    """Reset the connection in the middle of the response."""
     await _request(reader)
     writer.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 100\r\n\r\nm 1\n")
     await writer.drain()
@@ -62,7 +62,7 @@ async def resetting(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) 
 
 
 class Endless:
-    """Never stops sending; counts what it got rid of."""
+    """A behaviour that never stops sending, and counts the bytes sent."""
 
     def __init__(self) -> None:
         self.sent = 0
@@ -79,7 +79,7 @@ class Endless:
 
 @asynccontextmanager
 async def serving(behave: Behaviour) -> AsyncIterator[str]:
-    """The address of a target that behaves so."""
+    """Serve a target with the given behaviour, and yield its URL."""
     tasks: set[asyncio.Task[None]] = set()
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -107,7 +107,7 @@ async def serving(behave: Behaviour) -> AsyncIterator[str]:
 
 
 def closed_address() -> str:
-    """An address of this machine on which nobody listens."""
+    """Return a loopback URL on which nothing listens."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         return f"http://127.0.0.1:{free.getsockname()[1]}/metrics"

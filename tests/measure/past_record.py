@@ -1,4 +1,4 @@
-"""What was seen of an invented past, as the record of a run that killed its leader."""
+"""Builds the record of a run that killed the leader from the samples of a synthetic outage."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 
 
 def objectives_of(past: Past) -> tuple[Objective, Objective]:
-    """How soon it was good again, and for how long it was bad while the fault was held."""
+    """Return a ``converge`` objective for the recovery time and a ``stay`` objective for the hold phase."""
     within = Duration(past.limit)
     return (
         Objective(id="soon", form="converge", indicator="i", within=within, settle=Duration(0), disturbance="optional"),
@@ -24,7 +24,7 @@ def objectives_of(past: Past) -> tuple[Objective, Objective]:
 
 
 def record_of(past: Past, witness: Witness) -> Record:
-    """The journal that such a run writes, with the samples that were given."""
+    """Return the record that a run with this outage would write, with the samples that the source produced."""
     undo, members = (Start("m1"),), ("m1",)
     begun, acted = past.act
     intended = ev.FaultIntended(node="hit", fault="kill", members=members, calls=(Kill("m1"),), undo=undo, deadline=0)

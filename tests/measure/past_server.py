@@ -1,8 +1,8 @@
-"""A real Prometheus that holds an invented past, and somebody who watches it as if it were happening.
+"""A real Prometheus backfilled with synthetic outages, and a helper that replays them as if they were live.
 
-``remembering`` writes samples into the database of Debian's Prometheus, and serves it. ``watched`` lets the product's own
-source ask in virtual time, and tells it at each moment what was there by then. So hours of outages at a minute between scrapes
-cost moments.
+``serve_backfilled`` writes the samples into the database of Debian's Prometheus and serves it. ``replay_outage`` runs the
+product's metric source in virtual time, and shows it only the samples that existed at each point. Hours of outages at
+one-minute scrape intervals therefore take very little real time.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ from meshkit_chaos.slo import Duration
 
 EPOCH = 1_767_225_600 * SECOND
 APART = 12 * 3600 * SECOND
-"""So long after one group of meshes comes the next."""
+"""The time between consecutive groups of systems, in ns."""
 TOGETHER = 10
-"""So many are on the server at once, as those of other teams are."""
+"""The number of systems that share the server at the same time, as the systems of different teams do."""
 
 
 def began(past: Past) -> int:
-    """When it was, by the server's clock."""
+    """Return the time on the server's clock at which observation of this outage starts, in ns."""
     return EPOCH + past.seed // TOGETHER * APART
 
 
 def _lines(pasts: Iterable[Past]) -> Iterator[str]:
-    """As OpenMetrics has it, metric by metric."""
+    """Yield the samples in OpenMetrics format, grouped by metric."""
     by_name: dict[str, list[tuple[Sample, int]]] = {}
     for past in pasts:
         for sample in past.samples():
@@ -58,7 +58,7 @@ def _lines(pasts: Iterable[Past]) -> Iterator[str]:
 
 @contextmanager
 def remembering(pasts: Iterable[Past], folder: Path) -> Iterator[str]:
-    """The address of a server that remembers them, and scrapes nothing."""
+    """Start a Prometheus that holds the samples of ``pasts`` and scrapes nothing, and yield its URL."""
     (folder / "past.om").write_text("\n".join(_lines(pasts)) + "\n", encoding="ascii")
     subprocess.run(
         ["promtool", "tsdb", "create-blocks-from", "--max-block-duration=9000h", "openmetrics", "past.om", "prometheus-data"],
@@ -72,7 +72,7 @@ def remembering(pasts: Iterable[Past], folder: Path) -> Iterator[str]:
 
 
 class _AsItHappened:
-    """What the server has, as it would have been told at each moment: one long answer for each selector, cut."""
+    """A source API that fetches each selector once, and responds with the part inside each requested window."""
 
     resolution = MS
 
@@ -104,7 +104,7 @@ def _inside(series: RawSeries, window: SourceWindow) -> RawSeries:
 
 
 def _handing_on(client: httpx2.Client, url: str) -> Handler:
-    """Requests go to the server while virtual time stands still."""
+    """Return a handler that forwards requests to the real server while virtual time stands still."""
 
     async def handle(request: Request) -> HttpResponse:
         kind = {"Content-Type": request.headers.get("content-type", "")}
@@ -115,7 +115,7 @@ def _handing_on(client: httpx2.Client, url: str) -> Handler:
 
 
 def watched(past: Past, url: str, client: httpx2.Client) -> Witness:
-    """What a run that lasts as long as the past would have been given."""
+    """Return the output that the metric source would have produced during a run with this outage."""
     loop, witness = VirtualLoop(), Witness()
     clock = OurClock(loop)
     query = parse(QUERIES[past.shape][0])

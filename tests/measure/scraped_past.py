@@ -1,9 +1,9 @@
-"""Outages whose true instants are known, as a Prometheus that many meshes share would have recorded them. Pure.
+"""Synthetic outages with known true times, as a Prometheus shared by many systems would have recorded them.
 
-Takes a seed; gives a ``Past``: the samples of one mesh and of what else bears its names, what the document says, and the truth.
-What is drawn: 250 ms to a minute between scrapes, another interval than was said, a target for each member or one for all,
-another exporter on the members' hosts, recording rules, counters that appear with their first event, scrapes that take long,
-outages of any length.
+A seed determines a ``SyntheticOutage``: the samples of one system and of unrelated series with the same names, the configured
+settings, and the ground truth. The random choices cover scrape intervals from 250 ms to a minute, a real interval that differs
+from the configured one, one target per member or one for all, another exporter on the members' hosts, recording rules, counters
+that appear with their first event, slow scrapes, and outages of any length.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ QUERIES: dict[Shape, tuple[str, str]] = {
     "all": ("min(mesh_synced)", "== 1"),
 }
 _BEFORE = 12
-"""So many intervals the server has been scraping when somebody begins to look."""
+"""The number of intervals for which the server has been scraping when observation starts."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Past:
-    """Instants are ns since somebody began to look. m1 leads, and is dead from ``hit`` to ``restored``.
+    """An outage in which the leader m1 is dead from ``hit`` to ``restored``. Times are ns since observation started.
 
-    ``outage``: when nobody led. ``spacing``: the true time between two scrapes; ``every``: what the document says.
+    ``outage`` is the period without a leader. ``spacing`` is the real scrape interval, and ``every`` is the configured one.
     """
 
     seed: int
@@ -69,33 +69,33 @@ class Past:
 
     @property
     def truth(self) -> int:
-        """From the act to the end of the outage: of errors, to the last one."""
+        """The true time from the injection to the end of the outage, or to the last error for the ``errors`` shape."""
         return (self.errors[-1] if self.shape == "errors" else self.outage[1]) - self.hit
 
     @property
     def bad(self) -> int:
-        """For how long it was bad while the fault was held. An error lasts no time: what is told of it is a span."""
+        """The time for which the indicator was bad during the hold. Errors have no duration, so they are reported as a span."""
         return max(0, min(self.outage[1], self.reverting) - max(self.outage[0], self.act[1]))
 
     @property
     def looked(self) -> bool:
-        """Whether anything of the time in which the fault was held can be known."""
+        """Whether any sample covers the hold phase."""
         held = range(self.act[1], self.reverting)
         return self.shape not in {"rule", "kept"} or any(at in held for at in self._evaluations)
 
     @property
     def _evaluations(self) -> range:
-        """Of recording rules."""
+        """The times at which recording rules are evaluated."""
         return range(self.rule_phase - self.rule_every, self.ended + 2 * self.rule_every, self.rule_every)
 
     @cached_property
     def errors(self) -> tuple[int, ...]:
-        """One now and then while nobody leads, all seen by m2."""
+        """The times of the errors that m2 counts while there is no leader."""
         start, end = self.outage
         return tuple(range(start, end, max(1, (end - start) // 7)))
 
     def value(self, metric: str, member: str, at: int) -> float | None:
-        """What a member says of itself; None where it does not answer, or has nothing to say."""
+        """Return the value that a member exports at ``at``, or None if it is down or does not export the metric."""
         out = self.outage[0] <= at < self.outage[1]
         if member == "m1" and self.hit <= at < self.restored:
             return None
@@ -118,14 +118,14 @@ class Past:
         return f"{self.job}-{member}" if self.layout == "one" else self.instance(member)
 
     def samples(self) -> Iterator[Sample]:
-        """Everything that the server has of it, each series oldest first."""
+        """Yield all samples that the server holds for this system, oldest first within each series."""
         found = [sample for member in MEMBERS for sample in self._scraped(member)]
         yield from found
         yield from self._targets()
         yield from self._rules([sample for sample in found if ("__name__", "mesh_is_leader") in sample[0]])
 
     def scrapes(self, member: str) -> Iterator[tuple[int, int]]:
-        """When each began, and how long it took: the same again and again."""
+        """Yield the start time and duration of each scrape of a member. The result is deterministic."""
         target = MEMBERS[0] if self.layout == "one" else member
         rng = Random(f"{self.seed}/{target}")
         first = self.phases[target] - _BEFORE * self.spacing
@@ -148,7 +148,7 @@ class Past:
                     yield make_labels(metric, bears), at, value
 
     def _targets(self) -> Iterator[Sample]:
-        """How scrapes went; of another exporter on the same hosts, too, which is down."""
+        """Yield the ``up`` and scrape duration samples, including those of another exporter that is down on the same hosts."""
         for member in MEMBERS[:1] if self.layout == "one" else MEMBERS:
             bears = {"job": self.job, "instance": self.instance("all" if self.layout == "one" else member)}
             rng = Random(f"{self.seed}/{member}/looks")
@@ -160,7 +160,7 @@ class Past:
                     yield make_labels("up", {**bears, "job": f"{self.job}-hosts"}), at + self.spacing // 3 // MS * MS, 0.0
 
     def _rules(self, leads: list[Sample]) -> Iterator[Sample]:
-        """What each member said last, of scrapes that were over, and the sum of it."""
+        """Yield the recording rule samples: each member's value in its last completed scrape, and their sum."""
         known: list[tuple[list[int], list[float | None]]] = []
         for member in MEMBERS:
             said = {at: value for labels, at, value in leads if self._is_of(labels, member)}
@@ -179,7 +179,7 @@ class Past:
 
 
 def past(seed: int) -> Past:
-    """Draw one."""
+    """Generate the outage for a seed."""
     rng = Random(f"scraped/{seed}")
     spacing = rng.choice([250 * MS, SECOND, SECOND, 5 * SECOND, 15 * SECOND, 60 * SECOND])
     every = rng.choice([spacing, spacing, spacing, 5 * spacing, max(250 * MS, spacing // 5)])

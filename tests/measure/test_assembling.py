@@ -1,4 +1,4 @@
-"""Rounds out of what another server scraped: nothing is lost, doubled or moved, and twice as much takes twice the work."""
+"""Tests that rounds built from another server's scrapes lose, duplicate and move no samples, and take linear work."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def series(name: str, instance: str, samples: dict[int, float]) -> RawSeries:
 
 
 class Server:
-    """Series with gaps, each visible a while after it was scraped, as an answer to one window after another."""
+    """A fake server whose series have gaps, and whose samples become visible some time after the scrape."""
 
     def __init__(self, rng: Random, members: int) -> None:
         self.samples: dict[Labels, list[tuple[int, float, int]]] = {}
@@ -62,7 +62,7 @@ class Server:
 
 
 def samples_in(given_out: Given) -> list[tuple[str, str, int, float]]:
-    """Metric, member, instant and value of everything that was given."""
+    """Return the metric, member, time and value of every emitted sample."""
     return [
         (dict(labels)["__name__"], member, time, value)
         for _, parts in given_out
@@ -74,7 +74,9 @@ def samples_in(given_out: Given) -> list[tuple[str, str, int, float]]:
 @settings(max_examples=examples(60), deadline=None)
 @given(seed=st.integers(0, 2**32), members=st.integers(1, 3), steps=st.lists(st.integers(50, 3000), min_size=3, max_size=25))
 def test_every_sample_that_was_there_in_time_is_given_once(seed: int, members: int, steps: list[int]) -> None:
-    """Whatever is missing or slow: rounds hold what was fetched before they were given, and what came later makes a doubt."""
+    """Rounds contain each sample that was fetched before they were emitted, and a late sample marks the next
+    round as doubtful.
+    """
     server, now = Server(Random(seed), members), 0
     assembler = assembler_of(members)
     fetched: dict[tuple[str, str, int], float] = {}
@@ -111,7 +113,7 @@ def test_every_sample_that_was_there_in_time_is_given_once(seed: int, members: i
 
 
 def steps_of(work: Callable[[], object]) -> int:
-    """How many calls some work makes: the same on every machine."""
+    """Return the number of profiler events that ``work`` causes, a cost measure that is the same on every machine."""
     count = 0
 
     def counted(*_: object) -> None:
@@ -128,7 +130,7 @@ def steps_of(work: Callable[[], object]) -> int:
 
 @pytest.mark.parametrize("together", [True, False], ids=["scraped together", "each at instants of its own"])
 def test_catching_up_takes_steps_in_proportion(together: bool) -> None:
-    """After a long silence of its server, twice the samples take twice the work, not four times."""
+    """After a long server outage, twice the samples take twice the work, not four times."""
 
     def work(rounds: int) -> Callable[[], object]:
         answer = [
@@ -150,7 +152,7 @@ def test_catching_up_takes_steps_in_proportion(together: bool) -> None:
 
 @pytest.mark.parametrize("took", [math.nan, math.inf, -math.inf, -1.0, 1e15, 1e300])
 def test_a_scrape_that_took_no_possible_number_of_seconds_lasts_a_whole_interval(took: float) -> None:
-    """What a member may export under the name of the scrape's duration stops nobody; the round is wider, not narrower."""
+    """An impossible scrape duration, which a member could export itself, widens the round and raises no error."""
     assembler = assembler_of(1)
     times = [at * SECOND for at in range(1, 5)]
     assembler.take(
@@ -162,7 +164,7 @@ def test_a_scrape_that_took_no_possible_number_of_seconds_lasts_a_whole_interval
 
 
 def test_a_member_that_is_not_scraped_any_more_is_failed_whatever_else_bears_its_name() -> None:
-    """A rule of the server's goes on with the label of a member that left its targets: nobody saw that member."""
+    """A member that left the server's targets counts as failed, although a recording rule still carries its label."""
     assembler = assembler_of(2)
     times = dict.fromkeys((at * SECOND for at in range(1, 6)), 1.0)
     assembler.take([series("up", "m0", times), series("up", "m1", {SECOND: 1.0, 2 * SECOND: 1.0}), series("a", "m1", times)])
@@ -172,7 +174,7 @@ def test_a_member_that_is_not_scraped_any_more_is_failed_whatever_else_bears_its
 
 
 def test_what_waits_of_others_is_left_out_once_members_have_it() -> None:
-    """A series that seemed to be nobody's is another mesh's, when a member turns out to export the metric."""
+    """A pending series without an owner is attributed to another system as soon as a member exports the same metric."""
     assembler = assembler_of(1)
     assembler.take([series("up", "m0", {SECOND: 1.0}), series("a", "", {SECOND: 7.0, 2 * SECOND: 7.0})])
     assembler.take([series("up", "m0", {2 * SECOND: 1.0}), series("a", "m0", {2 * SECOND: 1.0})])
@@ -186,7 +188,7 @@ def rounds_of(assembler: RoundAssembler, series_: list[RawSeries], *, until: int
 
 
 def test_no_scrape_is_passed_over_where_the_server_scrapes_more_often_than_said() -> None:
-    """An interval of five seconds holds five scrapes of a server that scrapes each second: all of them are rounds."""
+    """With a configured interval of 5 s and a real one of 1 s, every scrape becomes a round."""
     schedule = ScrapeSchedule(every=5 * SECOND, lag=0, member_label="instance", members={"m0": "a", "m1": "b"})
     ups = [series("up", f"m{number}", {at * SECOND + number * 50 * MS: 1.0 for at in range(40)}) for number in range(2)]
     rounds = rounds_of(RoundAssembler(schedule, begin=0), ups, until=40 * SECOND)
@@ -200,7 +202,7 @@ def labelled(name: str, labels: dict[str, str], value: float = 1.0) -> RawSeries
 
 
 def test_another_exporter_under_the_same_name_says_nothing_of_the_mesh() -> None:
-    """Whether a member is up is what the job says that has its metrics."""
+    """Only the ``up`` series of the job that has a member's metrics determines whether the member is up."""
     both = [labelled("up", {"instance": "m0", "job": "mesh"}), labelled("up", {"instance": "m0", "job": "node"}, 0.0)]
     metric = labelled("leads", {"instance": "m0", "job": "mesh"})
     rounds = rounds_of(assembler_of(1), [*both, metric], until=6 * SECOND)
@@ -211,7 +213,7 @@ def test_another_exporter_under_the_same_name_says_nothing_of_the_mesh() -> None
 
 
 def test_one_target_stands_for_the_members_behind_it() -> None:
-    """Where a label of the series tells members apart, their target's up is that of each; who is gone from its page is gone."""
+    """Members behind one target share its ``up`` series, and the series of a member that disappears from the page end."""
     schedule = ScrapeSchedule(every=SECOND, lag=0, member_label="node", members={"m0": "a", "m1": "b"})
     assembler = RoundAssembler(schedule, begin=0)
     place = {"instance": "all:1", "job": "mesh"}
@@ -239,7 +241,10 @@ def test_one_target_stands_for_the_members_behind_it() -> None:
     ],
 )
 def test_what_no_member_exports_is_read_where_it_is_surely_ours(labels: dict[str, str], selected: bool, ours: bool) -> None:
-    """A rule without a target's name may be the mesh's; another target's series are not, unless the document selects them."""
+    """A rule without an instance label may belong to the system.
+
+    Another target's series do not, unless the environment selects them.
+    """
     members = {"m0": "a"}
     assembler = RoundAssembler(
         ScrapeSchedule(every=SECOND, lag=0, member_label="instance", members=members, selected=selected), begin=0
@@ -251,7 +256,7 @@ def test_what_no_member_exports_is_read_where_it_is_surely_ours(labels: dict[str
 
 
 def test_a_rule_that_is_evaluated_seldom_is_there_between_its_samples() -> None:
-    """It ends only when it is silent for longer than it ever is."""
+    """A recording rule's series ends only after a gap that is longer than its usual ones."""
     recorder = Recorder()
     assembler = assembler_of(1)
     ups = series("up", "m0", {at * SECOND: 1.0 for at in range(1, 100)})
@@ -267,7 +272,7 @@ def test_a_rule_that_is_evaluated_seldom_is_there_between_its_samples() -> None:
 
 
 def test_a_member_that_stamps_its_samples_itself_is_read_whole() -> None:
-    """Its metrics are of the scrape that follows them, and the round begins when they were taken."""
+    """Samples that a member timestamps itself belong to the following scrape, and the round starts at their timestamp."""
     assembler = assembler_of(1)
     times = [at * SECOND + 500 * MS for at in range(1, 9)]
     own = series("a", "m0", {time - 300 * MS: 1.0 for time in times})
@@ -276,7 +281,9 @@ def test_a_member_that_stamps_its_samples_itself_is_read_whole() -> None:
 
 
 def test_a_rule_that_was_evaluated_in_a_long_silence_keeps_its_place() -> None:
-    """A server that scrapes more seldom than was said has rounds without scrapes: what came meanwhile is in the right one."""
+    """If the server scrapes less often than configured, a rule sample between scrapes goes into the round
+    that covers its time.
+    """
     assembler, recorder = assembler_of(1), Recorder()
     rule = RawSeries(make_labels("job:leads:sum", {}), (-299 * SECOND, 1200 * MS), (1.0, 1.0))
     assembler.take([series("up", "m0", {5 * SECOND: 1.0}), series("leads", "m0", {5 * SECOND: 1.0}), rule])
@@ -288,7 +295,7 @@ def test_a_rule_that_was_evaluated_in_a_long_silence_keeps_its_place() -> None:
 
 
 def test_a_rule_may_come_back_at_the_very_instant_of_a_scrape() -> None:
-    """The round of that scrape finds it ended, and the next one has its sample all the same."""
+    """The round of that scrape treats the rule's series as ended, but the next round still contains the sample."""
     assembler, recorder = assembler_of(1), Recorder()
     rule = series("mesh:leaders", "m0", {at * SECOND: 1.0 for at in (1, 2, 5, 6)})
     assembler.take([series("up", "m0", {at * SECOND: 1.0 for at in range(8)}), rule])
@@ -298,7 +305,7 @@ def test_a_rule_may_come_back_at_the_very_instant_of_a_scrape() -> None:
 
 
 def test_a_member_costs_nothing_in_rounds_that_have_no_news_of_it() -> None:
-    """Members that are scraped one after the other make eight times the rounds, and less than twice the work."""
+    """Staggered scrapes produce eight times as many rounds, but less than twice the work."""
 
     def work(apart: int) -> Callable[[], object]:
         assembler = assembler_of(40)
@@ -313,7 +320,7 @@ def test_a_member_costs_nothing_in_rounds_that_have_no_news_of_it() -> None:
     [(True, 0, set()), (False, 0, {"helper"}), (True, 4, {"helper"}), (True, 12, set())],
 )
 def test_a_helper_without_metrics_is_missed_only_if_it_was_scraped_before(optional, scraped_until, failed):
-    """A client or a dependency often has no metrics page."""
+    """A client or dependency often has no metrics page, so it is not expected until it has been scraped."""
     names = {"m": "member", "h": "helper"}
     schedule = ScrapeSchedule(
         every=SECOND, lag=0, member_label="instance", members=names, optional=frozenset(["helper"] * optional)
@@ -327,7 +334,7 @@ def test_a_helper_without_metrics_is_missed_only_if_it_was_scraped_before(option
 @pytest.mark.parametrize("scrapes", [5, 40], ids=["one by one", "at once"])
 @pytest.mark.parametrize("took", [0.45, 0.75, 0.95])
 def test_every_round_that_uses_a_slow_scrape_lasts_until_its_answer(took, scrapes):
-    """A paused member answers when it resumes, and the sample bears the time at which the scrape began."""
+    """A paused member responds when it resumes, but its sample has the start time of the scrape."""
     assembler, rounds, slow = assembler_of(3), [], (scrapes - 1) * SECOND
     for seen in (3, scrapes + 2):
         for number in range(3):

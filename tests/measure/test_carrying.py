@@ -1,4 +1,4 @@
-"""How many members a machine carries: by its processors, a container's quota, and its memory."""
+"""Tests how many members a machine can host, based on its CPUs, container quota and memory."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshkit_chaos.measure.machine_capacity import MEMBERS_PER_CPU, detect_capac
 
 
 def test_the_processors_of_a_machine_count(tmp_path: Path) -> None:
-    """Without a quota it is those that this process may use."""
+    """Without a quota, capacity depends on the CPUs that this process may use."""
     assert detect_capacity(cgroups=tmp_path, proc=tmp_path).members == len(os.sched_getaffinity(0)) * MEMBERS_PER_CPU
 
 
@@ -21,7 +21,7 @@ def test_the_processors_of_a_machine_count(tmp_path: Path) -> None:
     ids=["version-2", "version-1"],
 )
 def test_a_container_carries_what_its_quota_allows(tmp_path: Path, files: dict[str, str]) -> None:
-    """Half a processor carries half as many as one."""
+    """A container with half a CPU can host half as many members as one with a whole CPU."""
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text + "\n")
@@ -31,6 +31,6 @@ def test_a_container_carries_what_its_quota_allows(tmp_path: Path, files: dict[s
 
 
 def test_little_memory_carries_few(tmp_path: Path) -> None:
-    """Each member needs some."""
+    """Each member needs memory, so 200 MiB is enough for only two."""
     (tmp_path / "meminfo").write_text("MemTotal: 9 kB\nMemAvailable: 204800 kB\n")
     assert detect_capacity(proc=tmp_path, cgroups=tmp_path).members == 2

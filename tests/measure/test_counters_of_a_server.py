@@ -1,4 +1,4 @@
-"""Counters of members that a server scrapes one after the other: a round without news of one is no round without errors."""
+"""Tests counters with staggered scrapes, where a round without a new sample of a member does not mean zero errors."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ STAYS = objectives_of(HELD)[1]
 
 
 def recorded(*, reset: str = "", slow_ms: int = 0, **errors_ms: Iterable[int]) -> Record:
-    """Members are scraped 100, 400 and 700 ms after each second. A fault is held from 10 s to 30 s.
+    """Return a record in which members are scraped 100, 400 and 700 ms after each second, with a fault from 10 s to 30 s.
 
     From 17 s to 20 s, members wait for ``slow_ms`` before they read their counters.
     """
@@ -60,7 +60,7 @@ def states(record: Record, good: str) -> set[str]:
 
 
 def test_errors_without_a_break_are_bad_without_a_break() -> None:
-    """Guard rails and ``until`` read these same points."""
+    """Continuous errors give no good round in between. Guard rails and ``until`` read the same points."""
     record = recorded(m2=range(12_500, 22_400, 50))
     assert states(record, "== 0") == {"bad"}
     found = judge_stay(record, structs.replace(STAYS, allowed=Ratio.parse("30%")), ERRORS)
@@ -69,13 +69,15 @@ def test_errors_without_a_break_are_bad_without_a_break() -> None:
 
 @pytest.mark.parametrize(("good", "state"), [("<= 5", "bad"), ("<= 6", "good"), (">= 6", "good"), (">= 7", "bad")])
 def test_a_band_is_about_all_members_in_one_interval(good: str, state: str) -> None:
-    """Each of three counts two a second."""
+    """Three members that each count two errors per second give a value of six."""
     assert states(recorded(**dict.fromkeys(MEMBERS, range(0, 40_000, 500))), good) == {state}
 
 
 @pytest.mark.parametrize("member", MEMBERS)
 def test_an_error_at_the_border_of_a_phase_is_never_put_on_the_wrong_side(member: str) -> None:
-    """It is seen up to an interval later, and others were scraped in between."""
+    """An error is seen up to one interval late, after other members were scraped, so the verdict near a boundary may be
+    inconclusive.
+    """
     for at in (*range(7_950, 12_500, 300), *range(27_850, 33_000, 300)):
         right = "fail" if 10_000 < at < 30_000 else "pass"
         near = min(abs(at - 10_000), abs(at - 30_000)) < 2_000
@@ -88,7 +90,7 @@ def test_an_error_at_the_border_of_a_phase_is_never_put_on_the_wrong_side(member
 def test_load_that_moves_between_members_is_not_counted_twice_or_missed(
     good: str, state: str, old: str, new: str, moved_ms: int
 ) -> None:
-    """Together they count 20 a second throughout."""
+    """The members together count 20 per second throughout, and no round shows another rate."""
     record = recorded(**{old: range(0, moved_ms, 50), new: range(moved_ms, 40_000, 50)})
     assert states(record, good) - {"unknown"} == {state}
 
@@ -96,11 +98,11 @@ def test_load_that_moves_between_members_is_not_counted_twice_or_missed(
 @pytest.mark.parametrize("slow_ms", [300, 600, 900])
 @pytest.mark.parametrize(("good", "state"), [("<= 24", "good"), (">= 16", "good"), ("<= 16", "bad"), (">= 24", "bad")])
 def test_a_slow_answer_does_not_change_the_rate(good: str, state: str, slow_ms: int) -> None:
-    """A sample bears the time at which its scrape began, but the member counted on until it answered."""
+    """A sample has the start time of its scrape, although the member kept counting until it responded."""
     assert states(recorded(slow_ms=slow_ms, m2=range(0, 40_000, 50)), good) - {"unknown"} == {state}
 
 
 def test_a_reset_is_unknown_until_the_next_scrape_of_its_member() -> None:
-    """What it may have lost is not made good by news of the others (trap 9)."""
+    """New samples from other members do not make up for the increments that a reset may have lost (trap 9)."""
     found = judge_stay(recorded(reset="m2"), STAYS, ERRORS)
     assert (found.verdict, found.share.unknown) == ("inconclusive", SECOND)

@@ -1,4 +1,4 @@
-"""The Prometheus text format, read as it is written and refused as it is broken."""
+"""Tests that the parser for the Prometheus text format accepts valid pages and rejects malformed ones."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ def one(line: str) -> tuple[dict[str, str], float]:
 
 
 def test_keeps_only_wanted_metrics() -> None:
-    """A metric whose name only begins like a wanted one is not that one."""
+    """A metric whose name merely starts with a wanted name is dropped."""
     page = b'# HELP up x\n# TYPE up gauge\nup 1\nup_total 2\nupper{a="b"} 3\nother 4\n'
     assert parse_page(page, wanted("up")).samples == [(make_labels("up", {}), 1.0)]
 
 
 def test_wanting_nothing_keeps_nothing() -> None:
-    """No wanted names give no samples, and no problem either."""
+    """An empty filter gives no samples and no problems."""
     assert parse_page(b"up 1\n", wanted()) == ParsedPage(samples=[])
 
 
@@ -59,14 +59,16 @@ def test_wanting_nothing_keeps_nothing() -> None:
     ],
 )
 def test_reads_a_sample_line(line: str, labels: dict[str, str], value: float) -> None:
-    """Labels, escapes, blanks and names in quotes are read as Prometheus reads them, and so is what it tolerates."""
+    """Labels, escapes, whitespace and quoted names are parsed as Prometheus parses them, including the
+    deviations it tolerates.
+    """
     found, number = one(line)
     found.pop("__name__")
     assert (found, number) == (labels, value)
 
 
 def test_reads_the_values_that_are_no_numbers() -> None:
-    """NaN and the infinities are values, and a NaN of a target is never the staleness marker."""
+    """NaN and the infinities are valid sample values."""
     page = b"a NaN\nb +Inf\nc -Inf\n"
     values = [value for _, value in parse_page(page, ALL).samples]
     assert math.isnan(values[0])
@@ -107,19 +109,19 @@ def test_reads_the_values_that_are_no_numbers() -> None:
     ],
 )
 def test_reports_a_garbled_line(line: str) -> None:
-    """A line that is not in the format is a problem that quotes it; the lines around it are still read."""
+    """A malformed line is reported as one problem, and the lines around it are still parsed."""
     parsed = parse_page(f"first 1\n{line}\nlast 2\n".encode(), ALL)
     assert len(parsed.problems) == 1
     assert [dict(labels)["__name__"] for labels, _ in parsed.samples] == ["first", "last"]
 
 
 def test_reports_label_values_that_are_not_utf8() -> None:
-    """Bytes that are no text are a problem, not an exception."""
+    """Invalid UTF-8 is reported as a problem and raises no exception."""
     assert "UTF-8" in parse_page(b'm{a="\xff"} 1\n', ALL).problems[0]
 
 
 def test_reports_a_series_that_is_there_twice(golden) -> None:
-    """Two values for one series are a problem, in whatever order its labels stand; saying the same twice is none."""
+    """Two different values for one series are a problem regardless of label order. An exact duplicate is not."""
     assert parse_page(b"m 1\nm 1\n", ALL).problems == ()
     parsed = parse_page(b'm{a="1",b="2"} 1\nm{b="2",a="1"} 9\n', ALL)
     assert [value for _, value in parsed.samples] == [1.0]
@@ -127,26 +129,29 @@ def test_reports_a_series_that_is_there_twice(golden) -> None:
 
 
 def test_refuses_html() -> None:
-    """A page of markup gives nothing and says what it is."""
+    """An HTML page gives no samples, and the problem identifies it as HTML."""
     parsed = parse_page(b" \n<!DOCTYPE html><html>m 1\n", ALL)
     assert parsed.samples == []
     assert "HTML" in parsed.problems[0]
 
 
 def test_refuses_a_page_that_may_be_cut_short() -> None:
-    """Without the last line feed "12" may be the beginning of "123"."""
+    """Without the final newline, "12" could be the start of "123"."""
     assert "truncated" in parse_page(b"m 12", ALL).problems[0]
     assert parse_page(b"", ALL) == ParsedPage(samples=[])
 
 
 def test_what_is_known_to_be_whole_needs_no_line_feed() -> None:
-    """Where the exchange told the length of the page, Prometheus takes its last line as it is, and so do we."""
+    """If the response stated its length, the last line is accepted as it is, as in Prometheus."""
     assert parse_page(b"m 12", ALL, complete=True).samples == [(make_labels("m", {}), 12.0)]
 
 
 @pytest.mark.parametrize("line", ["m -", "# TYPE m guage", " m 1", 'm{a="1",a="2"} 1', "m\xa01"])
 def test_a_page_is_refused_for_lines_of_no_interest_too(line: str) -> None:
-    """A page that Prometheus would not take is no evidence, wherever it is wrong; and so again, when it comes again."""
+    """A page that Prometheus would reject is not evidence, wherever the error is.
+
+    The problem is reported again on a second parse.
+    """
     some = wanted("up")
     for _ in range(2):
         assert len(parse_page(f"up 1\n{line}\n".encode(), some).problems) == 1
@@ -162,7 +167,7 @@ took_seconds_count{zone="a,b"} 3 1.7e9
 
 
 def test_reads_openmetrics() -> None:
-    """Seconds, units and exemplars are of this dialect alone; timestamps are returned in milliseconds."""
+    """Timestamps in seconds, units and exemplars are valid only in OpenMetrics. Timestamps are returned in milliseconds."""
     parsed = parse_page(f"{OPEN}# EOF\n".encode(), ALL, openmetrics=True)
     assert parsed.problems == ()
     assert [value for _, value in parsed.samples] == [3.0, 3.0]
@@ -175,18 +180,18 @@ def test_reads_openmetrics() -> None:
     ["m  1", " m 1", "m 1 ", 'm{a="b",} 1', 'm{ a="b"} 1', "# a remark", "", "# UNIT m s", "m 1 NaN", "m 5 # {} 1", "# EOF"],
 )
 def test_openmetrics_is_strict(line: str) -> None:
-    """What the plain format tolerates is refused there, as Prometheus does."""
+    """OpenMetrics parsing rejects deviations that the plain format tolerates, as Prometheus does."""
     assert len(parse_page(f"first 1\n{line}\n# EOF\n".encode(), ALL, openmetrics=True).problems) == 1
 
 
 def test_openmetrics_must_end_as_it_promises() -> None:
-    """What calls itself OpenMetrics and lacks its end was cut short; with its end it needs no line feed."""
+    """An OpenMetrics page without ``# EOF`` is truncated. With the marker, it needs no final newline."""
     assert "truncated" in parse_page(b"m 12\n", ALL, openmetrics=True).problems[0]
     assert parse_page(b"m 12\n# EOF", ALL, openmetrics=True).problems == ()
 
 
 def test_refuses_pages_and_sample_counts_beyond_the_limits(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A page over a limit gives nothing at all: no part of it is evidence."""
+    """A page over a limit gives no samples, because no part of it counts as evidence."""
     monkeypatch.setattr(exposition_parser, "MAX_SAMPLES", 2)
     assert parse_page(b"a 1\nb 2\nc 3\n", ALL).samples == []
     assert "more than 2" in parse_page(b"a 1\nb 2\nc 3\n", ALL).problems[0]
@@ -195,7 +200,7 @@ def test_refuses_pages_and_sample_counts_beyond_the_limits(monkeypatch: pytest.M
 
 
 def test_stops_counting_problems() -> None:
-    """A page that is garbage throughout does not give a problem for every line."""
+    """A page that is malformed throughout gives 20 problems, not one per line."""
     assert len(parse_page(b"9\n" * 5000, ALL).problems) == 20
 
 
@@ -217,7 +222,7 @@ def written(name: str, labels: dict[str, str], value: float) -> str:
 @settings(deadline=None)
 @given(st.lists(st.tuples(series, values), max_size=8, unique_by=lambda item: make_labels(item[0][0], item[0][1])))
 def test_reads_what_was_written(samples: list[tuple[tuple[str, dict[str, str]], float]]) -> None:
-    """Any names, label texts and numbers come back exactly."""
+    """Any names, label values and numbers are parsed back exactly."""
     page = "".join(written(name, labels, value) + "\n" for (name, labels), value in samples)
     parsed = parse_page(page.encode(), ALL)
     assert parsed.problems == ()
@@ -234,7 +239,7 @@ pieces = st.sampled_from(
 @settings(deadline=None)
 @given(st.one_of(st.binary(max_size=200), st.lists(pieces, max_size=40).map(b"".join)), st.booleans())
 def test_never_raises(page: bytes, openmetrics: bool) -> None:
-    """Whatever the bytes, there is an answer, and no series is in it twice."""
+    """Arbitrary bytes always give a result, and the result has no duplicate series."""
     for one_wanted in (ALL, wanted("m")):
         parsed = parse_page(page, one_wanted, openmetrics=openmetrics)
         labels = [found for found, _ in parsed.samples]
@@ -244,7 +249,7 @@ def test_never_raises(page: bytes, openmetrics: bool) -> None:
 @settings(deadline=None)
 @given(st.lists(st.tuples(series, values), max_size=6, unique_by=lambda item: make_labels(item[0][0], item[0][1])), st.data())
 def test_wanting_some_is_filtering_all(samples: list[tuple[tuple[str, dict[str, str]], float]], data: st.DataObject) -> None:
-    """Asking for some names gives exactly those of all samples that bear them."""
+    """Parsing with a filter gives exactly the samples of a full parse that have the wanted names."""
     page = "".join(written(name, labels, value) + "\n" for (name, labels), value in samples).encode()
     some = data.draw(st.frozensets(st.sampled_from([name for (name, _), _ in samples] or ["m"])))
     kept = [labels for labels, _ in parse_page(page, MetricFilter(some)).samples]
@@ -266,7 +271,7 @@ def test_wanting_some_is_filtering_all(samples: list[tuple[tuple[str, dict[str, 
     ],
 )
 def test_names_that_are_spelt_otherwise_are_found(wanted: str, exported: str, same: bool) -> None:
-    """An instrument without its unit, with ``_total`` once or twice, or with dots, is the same; parts and relatives are not."""
+    """Names that differ by a unit, by ``_total`` suffixes or by dots match. Histogram parts and merely similar names do not."""
     names = MetricFilter(frozenset({wanted}))
     line = f'{{"{exported}",a="b"}} 1\n' if "." in exported else f'{exported}{{a="b"}} 1\n'
     parse_page(line.encode(), names)

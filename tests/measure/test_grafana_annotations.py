@@ -1,4 +1,4 @@
-"""Fault windows in Grafana: opened when a fault is injected, closed when it was undone, open after a crash."""
+"""Tests Grafana annotations of fault windows: opened at injection, closed at revert, and left open after a crash."""
 
 from __future__ import annotations
 
@@ -48,6 +48,7 @@ REVERTED = ev.RevertDone(node="leader-dies")
 
 
 def written(*events: tuple[ev.AnyEvent, float], refuse: tuple[HttpResponse, ...] = ()) -> tuple[FakeGrafana, list[str]]:
+    """Pass timed events to an annotator, and return the fake Grafana and the reported problems."""
     grafana = FakeGrafana(
         upstream=FakePrometheus(CLOCK).handle, clock=CLOCK, token=TOKEN, datasources=SOURCES, queued_responses=[*refuse]
     )
@@ -73,7 +74,7 @@ def written(*events: tuple[ev.AnyEvent, float], refuse: tuple[HttpResponse, ...]
 
 
 def test_a_fault_window_is_a_region_from_injection_to_revert(golden) -> None:
-    """Times are the wall's, in ms; tags say run, scenario, environment and fault."""
+    """The annotation has wall-clock times in ms, and tags for the run, scenario, environment and fault."""
     grafana, notes = written((started(), 0), (INTENDED, 2.5), (REVERTED, 6.75))
     (mark,) = grafana.annotations.values()
     zero = CLOCK.wall_ns() // 10**6
@@ -84,14 +85,14 @@ def test_a_fault_window_is_a_region_from_injection_to_revert(golden) -> None:
 
 
 def test_a_crash_leaves_an_open_mark() -> None:
-    """Where nobody told of a revert, the mark has no end."""
+    """An annotation has no end time if no revert was recorded."""
     grafana, _ = written((started(), 0), (INTENDED, 2))
     (mark,) = grafana.annotations.values()
     assert mark.end is None
 
 
 def test_an_injection_that_failed_is_closed_and_says_so(golden) -> None:
-    """The fault was perhaps in force for a moment; the mark tells that it was not as planned."""
+    """The fault may have been active briefly, so the annotation is closed and states that the injection failed."""
     failed = ev.FaultFailed(node="leader-dies", reason="no such process")
     grafana, _ = written((started(), 0), (INTENDED, 2), (failed, 3))
     (mark,) = grafana.annotations.values()
@@ -100,7 +101,7 @@ def test_an_injection_that_failed_is_closed_and_says_so(golden) -> None:
 
 
 def test_a_refusal_that_passes_is_tried_again() -> None:
-    """Grafana asks to wait a moment; the mark is written then."""
+    """After a 429 response from Grafana, the annotation is written on a retry."""
     later = HttpResponse.from_json({"message": "later"}, status=429, Retry_After="0")
     grafana, notes = written((started(), 0), (INTENDED, 2), (REVERTED, 3), refuse=(later, later))
     (mark,) = grafana.annotations.values()
@@ -109,7 +110,7 @@ def test_a_refusal_that_passes_is_tried_again() -> None:
 
 
 def test_what_grafana_refuses_is_noted_and_changes_nothing(golden) -> None:
-    """No permission: it is said once, and the run goes on."""
+    """A permission error is reported once, and the run continues."""
     denied = HttpResponse.from_json({"message": "Permission denied"}, status=403)
     grafana, notes = written((started(), 0), (INTENDED, 2), (REVERTED, 3), refuse=(denied,))
     assert not grafana.annotations
@@ -117,7 +118,7 @@ def test_what_grafana_refuses_is_noted_and_changes_nothing(golden) -> None:
 
 
 def test_a_missing_token_is_noted(golden) -> None:
-    """Without credentials nothing is written, and it is said why."""
+    """Without credentials, nothing is written and the reason is reported."""
     notes: list[str] = []
 
     @asynccontextmanager
@@ -134,7 +135,7 @@ def test_a_missing_token_is_noted(golden) -> None:
 
 @pytest.mark.parametrize("event", [ev.PhaseEntered(phase="hold"), ev.RevertDone(node="unknown")])
 def test_other_entries_are_not_marked(event: ev.AnyEvent) -> None:
-    """Only faults are windows; a revert of what was never opened marks nothing."""
+    """Only faults are annotated, and the revert of an unknown fault is ignored."""
     grafana, notes = written((started(), 0), (event, 1))
     assert not grafana.annotations
     assert not notes

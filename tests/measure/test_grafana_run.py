@@ -1,4 +1,4 @@
-"""A whole run judged through the fake Grafana with a real Prometheus behind it, its fault marked there."""
+"""Tests a full run that reads metrics from, and writes annotations to, a fake Grafana in front of a real Prometheus."""
 
 from __future__ import annotations
 
@@ -35,7 +35,9 @@ scenarios:
 
 
 def test_a_run_through_grafana_passes_and_marks_its_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The verdict is the same as without Grafana, the fault is a region in it, and the token is nowhere in the record."""
+    """The run passes as it does without Grafana, the fault becomes a region annotation, and the journal does not contain the
+    token.
+    """
     needed()
     monkeypatch.setenv("TEST_GRAFANA_TOKEN", TOKEN)
     clock = SystemClock()

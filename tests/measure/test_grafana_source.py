@@ -1,4 +1,4 @@
-"""Metrics through Grafana: the proxy, its own queries, and what it does to samples on the way."""
+"""Tests reading metrics through Grafana's proxy and query API, and detecting samples that Grafana altered."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ SOURCES = (Datasource(uid="abc", name="Prometheus"), Datasource(uid="pg", name="
 
 
 def with_token(handler: Handler, token: str = TOKEN) -> Handler:
-    """As the client would send it: the tests' own way to the fake has no headers of its own."""
+    """Return a handler that adds the bearer token, because the test client sends no headers of its own."""
 
     async def handle(request: Request) -> HttpResponse:
         headers = {**request.headers, "authorization": f"Bearer {token}"}
@@ -40,10 +40,11 @@ def with_token(handler: Handler, token: str = TOKEN) -> Handler:
 def seen_through(
     details: GrafanaSettings, *, token: str = TOKEN, seconds: int = 10, ahead_s: float = 0, **fake: object
 ) -> tuple[Witness, FakeGrafana]:
+    """Run a metric source through a fake Grafana, and return its output and the fake."""
     loop = VirtualLoop()
     clock = OurClock(loop)
     mesh = ScrapedMesh(loop, phases=PHASES, ahead=round(ahead_s * SECOND))
-    grafana = FakeGrafana(upstream=mesh.server.handle, clock=clock, token=TOKEN, datasources=SOURCES, **fake)  # type: ignore[arg-type]  # each test names its own
+    grafana = FakeGrafana(upstream=mesh.server.handle, clock=clock, token=TOKEN, datasources=SOURCES, **fake)  # type: ignore[arg-type]  # each test passes its own fields
     described = external(grafana=details)
     way = door(with_token(grafana.handle, token))
     seen = watch(loop, mesh, seconds=seconds, api=create_grafana_api(ServerSession(way, clock), described), described=described)
@@ -54,8 +55,10 @@ def seen_through(
 @pytest.mark.parametrize("via", ["proxy", "query"])
 @pytest.mark.parametrize("named", [{"uid": "abc"}, {"name": "Prometheus"}])
 def test_both_ways_give_the_samples_as_they_were_scraped(via: str, named: dict[str, str]) -> None:
-    """Through the proxy or a query, by uid or by name: the same rounds at the same true instants."""
-    seen, _ = seen_through(GrafanaSettings(via=via, **named))  # type: ignore[arg-type]  # the two ways there are
+    """The proxy and the query API both give rounds with the true scrape times, whether the data source is
+    given by uid or name.
+    """
+    seen, _ = seen_through(GrafanaSettings(via=via, **named))  # type: ignore[arg-type]  # the two valid values
     assert len(seen.rounds) >= 5
     for round_, samples in zip(seen.rounds, seen.samples, strict=True):
         assert not round_.failed
@@ -68,7 +71,7 @@ def test_both_ways_give_the_samples_as_they_were_scraped(via: str, named: dict[s
 
 
 def test_the_proxy_measures_the_clock_of_prometheus_and_a_query_that_of_grafana(golden) -> None:
-    """A query names its instant, so only Grafana's clock can be seen through it, and that is said."""
+    """A query specifies its own time, so the query API reveals only Grafana's clock. This limitation is reported."""
     exact, _ = seen_through(GrafanaSettings(uid="abc"), ahead_s=30)
     coarse, _ = seen_through(GrafanaSettings(uid="abc", via="query"))
     assert abs(exact.noted(ev.SourceDescribed)[0].offset - 30 * SECOND) < 2 * MS
@@ -79,7 +82,7 @@ def test_the_proxy_measures_the_clock_of_prometheus_and_a_query_that_of_grafana(
 
 @pytest.mark.parametrize("step_ms", [1000, 15_000])
 def test_samples_on_steps_are_refused(step_ms: int, golden) -> None:
-    """Grafana may put samples on a grid: then they are not those that were scraped, and there is no round at all."""
+    """Samples that Grafana aligned to a grid are not the scraped ones, so they give no usable round."""
     seen, _ = seen_through(GrafanaSettings(uid="abc", via="query"), align_step_ms=step_ms, seconds=20)
     assert not [round_ for round_ in seen.rounds if not round_.failed]
     if step_ms == 1000:
@@ -88,7 +91,7 @@ def test_samples_on_steps_are_refused(step_ms: int, golden) -> None:
 
 
 def test_a_notice_is_a_warning() -> None:
-    """What Prometheus warned of comes as a notice of the frame, and makes the rounds unknown all the same."""
+    """A Prometheus warning arrives as a notice on the frame, and still makes the rounds unknown."""
     seen, _ = seen_through(
         GrafanaSettings(uid="abc", via="query"), notices=({"severity": "warning", "text": "results truncated"},)
     )
@@ -106,7 +109,7 @@ def test_a_notice_is_a_warning() -> None:
     ],
 )
 def test_what_cannot_be_asked_says_why(details: GrafanaSettings, token: str, said: str) -> None:
-    """A wrong token, an unknown data source or one of another kind gives no round and a reason."""
+    """A wrong token, an unknown data source or one of the wrong type gives a reason and no rounds."""
     seen, _ = seen_through(details, token=token, seconds=3)
     assert seen.rounds == []
     assert said in seen.problems()
@@ -129,7 +132,7 @@ def body(*, fields: list[dict[str, object]] | None = None, values: object = None
 
 
 def test_a_frame_is_read_column_by_column() -> None:
-    """Times are ms, the metric's name is the field's, and labels are sorted."""
+    """Times are in ms, the metric name comes from the field name, and labels are sorted."""
     (series,) = parse_frames(body(), expression=EXPRESSION, window=WINDOW).series
     assert series.labels == (("__name__", "up"), ("instance", "a"))
     assert series.times == (1234 * MS, 2234 * MS, 3235 * MS)
@@ -154,7 +157,7 @@ def test_a_frame_is_read_column_by_column() -> None:
     ],
 )
 def test_what_is_no_raw_series_is_refused(data: bytes, said: str) -> None:
-    """Anything but the samples that were asked for, as they were scraped, is no evidence."""
+    """Only the requested samples, exactly as they were scraped, count as evidence."""
     with pytest.raises(UnusableResponse, match=said):
         parse_frames(data, expression=EXPRESSION, window=WINDOW)
 
@@ -182,7 +185,7 @@ def test_the_fake_refuses_what_grafana_refuses(request_: Request, status: int) -
 
 
 def test_the_two_ways_are_chosen_by_the_description() -> None:
-    """``via`` decides; a description without Grafana is our own mistake."""
+    """``via`` selects the API class. Settings without Grafana are a programming error."""
     exchange = ServerSession(door(FakePrometheus(ManualClock()).handle), ManualClock())
     assert isinstance(create_grafana_api(exchange, external(grafana=GrafanaSettings(uid="a"))), GrafanaProxy)
     assert isinstance(create_grafana_api(exchange, external(grafana=GrafanaSettings(uid="a", via="query"))), GrafanaQuery)

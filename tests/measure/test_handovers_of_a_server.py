@@ -1,4 +1,4 @@
-"""A server scrapes members one after the other, so a clean handover can look like no leader or two."""
+"""Tests leader handovers with staggered scrapes, where a clean handover can look like no leader or two."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ Leading = list[tuple[str, int, int]]
 
 
 def verdicts(query: str, leading: Leading, stated: int = SECOND) -> set[str]:
-    """Members lead from and until so many ms. They are scraped 100, 400 and 700 ms after each second."""
+    """Return the verdicts for leader terms given as (member, start ms, end ms).
+
+    Members are scraped 100, 400 and 700 ms after each second.
+    """
     schedule = ScrapeSchedule(every=stated, lag=0, member_label="instance", members={one: one for one in MEMBERS})
     assembler, recorder = RoundAssembler(schedule, begin=0), Recorder()
     for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
@@ -58,7 +61,7 @@ def verdicts(query: str, leading: Leading, stated: int = SECOND) -> set[str]:
 @pytest.mark.parametrize("at", [17_000, 17_250, 17_550, 17_850])
 @pytest.mark.parametrize(("old", "new"), [("m2", "m3"), ("m3", "m2")])
 def test_a_clean_handover_is_no_failure(old: str, new: str, at: int, query: str) -> None:
-    """There is exactly one leader at every instant."""
+    """With exactly one leader at every instant, the result is inconclusive and names a handover as the possible cause."""
     assert verdicts(query, [(old, 0, at), (new, at, 40_000)]) == {"handover"}
 
 
@@ -73,7 +76,7 @@ def test_a_clean_handover_is_no_failure(old: str, new: str, at: int, query: str)
     ],
 )
 def test_what_no_handover_explains_still_fails(leading: Leading, query: str) -> None:
-    """The outage is too long for that, or only one member changed."""
+    """The objectives fail if the outage is too long for a handover, or if only one member changed."""
     assert verdicts(query, leading) == {"fail"}
 
 
@@ -88,5 +91,5 @@ def test_an_overlapping_handover_is_no_failure_for_any_query_that_combines_membe
 
 @pytest.mark.parametrize(("stated", "back"), [(5, 21_500), (8, 22_000), (10, 25_000)])
 def test_the_real_scrape_interval_bounds_a_handover(stated, back):
-    """The environment states a longer interval than the server uses."""
+    """If the configured interval is longer than the real one, a long outage is still not attributed to a handover."""
     assert "handover" not in verdicts(QUERIES[0], [("m2", 0, 17_000), ("m3", back, 40_000)], stated * SECOND)

@@ -1,4 +1,4 @@
-"""Trouble in the instrument is unknown: it is never counted for or against a member. In virtual time."""
+"""Tests in virtual time that failures of the measuring tool give unknown samples, and never count for or against a member."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Trouble = Callable[[VirtualLoop], Awaitable[None]]
 
 
 async def no_trouble(loop: VirtualLoop) -> None:
-    """The instrument works."""
+    """Simulate a tool that works normally."""
 
 
 def stall(at: float, lasting: float) -> Trouble:
@@ -86,7 +86,7 @@ CASES = {
 
 
 def points_of(query: str, band: str, members: dict[str, tuple[Trouble, float]]) -> list[str]:
-    """The states of an indicator in one round of a probe with a timeout of 500 ms."""
+    """Return the states of an indicator in one round of a probe with a timeout of 500 ms."""
     loop, recorder, states = VirtualLoop(), Recorder(), []
     probe = Probe(name="p", check=TcpCheck(address="x:1"), every=Duration.parse("100s"), timeout=Duration(500 * MS))
     follower = IndicatorTracker(Indicator(name="i", query=query, band=Band.parse(band), source="p", probe=probe), {"p": probe})
@@ -112,13 +112,13 @@ def points_of(query: str, band: str, members: dict[str, tuple[Trouble, float]]) 
 
 @pytest.mark.parametrize(("trouble", "latency", "state"), CASES.values(), ids=CASES)
 def test_a_probe_counts_only_the_members_time(trouble: Trouble, latency: float, state: str) -> None:
-    """The member is good or bad where its own time shows that, and unknown otherwise."""
+    """A sample is good or bad only if the member's own response time shows that, and unknown otherwise."""
     assert points_of('min(probe_success{probe="p"})', ">= 1", {"a": (trouble, latency)}) == [state]
 
 
 @pytest.mark.parametrize(("trouble", "latency", "state"), CASES.values(), ids=CASES)
 def test_a_scrape_is_never_failed_by_the_instrument(trouble: Trouble, latency: float, state: str) -> None:
-    """A member counts as silent only if it had its whole timeout."""
+    """A member counts as unresponsive only if it had its full timeout to respond."""
     loop = VirtualLoop()
 
     async def answer(*_: str) -> httpx2.Response:
@@ -147,7 +147,7 @@ def test_a_scrape_is_never_failed_by_the_instrument(trouble: Trouble, latency: f
 def test_a_member_without_a_result_matters_only_if_it_decides(
     aggregate: str, band: str, others: tuple[float, float], state: str
 ) -> None:
-    """``need`` is known where both possible answers of that member give the same state."""
+    """With ``need``, the state is known if both possible results of the missing member give the same state."""
     members = {"a": (lookup(3000), 0.01), "b": (no_trouble, others[0]), "c": (no_trouble, others[1])}
     assert points_of(f'{aggregate}(probe_success{{probe="p"}})', band, members) == [state]
 
@@ -171,7 +171,7 @@ def test_a_duration_is_not_bad_because_of_the_instrument(trouble: Trouble, laten
     [("max", "<= 1", "unknown"), ("avg", "<= 0.4", "unknown"), ("max", "<= 0.3", "bad"), ("min", "<= 0.1", "good")],
 )
 def test_the_duration_of_a_timeout_is_a_lower_bound(aggregate: str, band: str, state: str) -> None:
-    """A threshold above the timeout is not met by a member that never answers."""
+    """A member that never responds does not meet a threshold that is above the timeout."""
     members = {"a": (no_trouble, FROZEN), "b": (no_trouble, 0.01)}
     assert points_of(f'{aggregate}(probe_duration_seconds{{probe="p"}})', band, members) == [state]
 
@@ -182,5 +182,5 @@ async def refused(loop: VirtualLoop) -> None:
 
 @pytest.mark.parametrize(("other", "state"), [(refused, "unknown"), (no_trouble, "good")])
 def test_a_dead_system_is_not_fast(other: Trouble, state: str) -> None:
-    """A refused connection takes no time. That counts only while some member answers."""
+    """A refused connection takes no time, which counts as fast only while some member responds."""
     assert points_of('max(probe_duration_seconds{probe="p"})', "<= 0.1", {"a": (refused, 0), "b": (other, 0.01)}) == [state]

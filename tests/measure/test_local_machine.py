@@ -1,4 +1,4 @@
-"""This machine as it tells of itself: real figures from `/proc`, and a plain word for what it does not tell."""
+"""Tests reading the machine's load from ``/proc``, and reporting the metrics that are unavailable."""
 
 from __future__ import annotations
 
@@ -22,19 +22,20 @@ STAT = "7 (a (b) c) S 1 1 1 0 -1 4194304 100 0 0 0 {user} {system} 0 0 20 0 1 0 
 
 
 def told(machine: LocalMachine) -> dict[tuple[str, str], float]:
+    """Return the machine's load samples, keyed by metric name and label value."""
     samples, _ = machine.read_load()
     return {(label(one, "__name__"), label(one, "of") or label(one, "for")): value for one, value in samples}
 
 
 def test_this_machine_tells_of_itself() -> None:
-    """Processor time and memory are there on every Linux, and our own process is a part of the whole."""
+    """CPU time and memory are available on every Linux, and this process uses a part of the total."""
     found = told(LocalMachine(lambda: [os.getpid()]))
     assert 0 < found[CPU_SECONDS, "members"] <= found[CPU_SECONDS, "all"]
     assert 0 < found[MEMORY_BYTES, "members"] < found[MEMORY_BYTES, "all"]
 
 
 def staged(folder: Path, *, user: int = 100, started: int = 5) -> Path:
-    """A `/proc` of one member, with pressure on the processor only."""
+    """Write a fake ``/proc`` with one member, and with pressure data for the CPU only."""
     tick = os.sysconf("SC_CLK_TCK")
     (folder / "7").mkdir(exist_ok=True)
     (folder / "7" / "stat").write_text(STAT.format(user=user * tick, system=0, started=started))
@@ -52,7 +53,7 @@ def staged(folder: Path, *, user: int = 100, started: int = 5) -> Path:
 
 
 def test_each_figure_is_read_from_its_place(tmp_path: Path) -> None:
-    """Busy, idle and stolen time, who waited, memory and disk, of all and of the members."""
+    """Busy, idle and stolen time, waiting time, memory and disk are read for the whole machine and for the members."""
     found = told(LocalMachine(lambda: [7], proc=staged(tmp_path)))
     assert found == {
         (CPU_SECONDS, "all"): 243,
@@ -70,14 +71,14 @@ def test_each_figure_is_read_from_its_place(tmp_path: Path) -> None:
 
 
 def test_what_is_missing_is_told_and_not_made_up(tmp_path: Path) -> None:
-    """A kernel without `/proc/pressure/memory` gives no series of it, and the reason."""
+    """A kernel without ``/proc/pressure/memory`` gives a reason instead of that series."""
     _, failed = LocalMachine(lambda: [7, 8], proc=staged(tmp_path)).read_load()
     assert failed.keys() == {"pressure on memory", "pressure on disk"}
     assert "FileNotFoundError" in failed["pressure on memory"]
 
 
 def test_a_member_that_was_replaced_takes_nothing_back(tmp_path: Path) -> None:
-    """What a process used stays counted when another one has its pid."""
+    """The CPU time of a process stays in the total when another process reuses its pid."""
     machine = LocalMachine(lambda: [7], proc=staged(tmp_path))
     assert told(machine)[CPU_SECONDS, "members"] == 100
     staged(tmp_path, user=3, started=9)
@@ -89,12 +90,12 @@ def test_a_member_that_was_replaced_takes_nothing_back(tmp_path: Path) -> None:
     [("3:cpu,cpuacct:/meshkit-chaos-M-a", 0.0), ("0::/jobs/meshkit-chaos-M-a", 0.0), ("4:memory:/meshkit-chaos-M-a", None)],
 )
 def test_waits_under_a_cpu_limit_are_kept_apart(tmp_path: Path, cgroup: str, waited: float | None) -> None:
-    """The three seconds that a throttled member waited are the fault's doing."""
+    """The three seconds that a throttled member waited are caused by the fault, not by the machine."""
     (staged(tmp_path) / "7" / "cgroup").write_text(f"1:cpuset:/\n{cgroup}\n")
     assert told(LocalMachine(lambda: [7], proc=tmp_path)).get((MEMBER_WAIT_SECONDS, UNTHROTTLED)) == waited
 
 
 def test_a_members_own_disk_is_not_counted_twice(tmp_path: Path) -> None:
-    """What passes through a loop device is counted again on the disk underneath."""
+    """I/O through a loop device also appears on the underlying disk, and is counted only once."""
     (staged(tmp_path) / "diskstats").write_text("7 0 loop0 1 0 10 0 1 0 20 0\n8 0 sda 1 0 10 0 1 0 20 0\n")
     assert told(LocalMachine(lambda: [7], proc=tmp_path))[DISK_BYTES, "all"] == 15 * 1024

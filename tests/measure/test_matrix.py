@@ -1,4 +1,4 @@
-"""Raw samples as an API writes them: the fast way reads what the slow way reads, bit for bit, or leaves it alone."""
+"""Tests that the fast decoder for raw samples either matches the slow decoder bit for bit or declines the input."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def agree(written: bytes) -> None:
 
 @given(st.lists(st.tuples(STAMPS, VALUES), max_size=6))
 def test_what_is_read_at_once_is_what_is_read_one_by_one(samples: list[tuple[str, str]]) -> None:
-    """Whatever the values, both ways give the same bits."""
+    """Both decoders give the same bits for any values."""
     agree(f"[{','.join(f'[{at},{json.dumps(value)}]' for at, value in samples)}]".encode())
 
 
@@ -48,7 +48,7 @@ def test_what_is_read_at_once_is_what_is_read_one_by_one(samples: list[tuple[str
 @example('[[1,"5,"],[6]]')
 @example('2,3"],["5')
 def test_what_is_no_list_of_samples_is_not_read_at_once(text: str) -> None:
-    """A text that holds commas, quotes in other places, too few or too many parts: never samples that nobody wrote."""
+    """Embedded commas, misplaced quotes and wrong numbers of parts never give samples that are not in the input."""
     for written in (text, f'[[1,{text}"]]', f'[[1,"{text}"]]', f'[[1,"2"],{text},[3,"4"]]'):
         try:
             json.loads(written)
@@ -58,7 +58,7 @@ def test_what_is_no_list_of_samples_is_not_read_at_once(text: str) -> None:
 
 
 def test_ordinary_samples_are_read_at_once() -> None:
-    """As Prometheus writes them, whole seconds and milliseconds."""
+    """The fast decoder accepts samples as Prometheus writes them, with whole seconds or milliseconds."""
     assert _decode_samples_fast(b'[[1700000000,"1"],[1700000001.001,"2.5e-7"]]') == ([1700000000, 1700000001.001], [1, 2.5e-7])
     assert _decode_samples_fast(b'[[1700000000.5,"-3"]]') == ([1700000000.5], [-3])
 
@@ -69,7 +69,7 @@ def matrix(*series: tuple[dict[str, str], list[list[object]]]) -> msgspec.Raw:
 
 
 def test_the_window_cuts_and_series_without_samples_in_it_are_left_out() -> None:
-    """From after the start to the end; labels without a value are absent."""
+    """The window excludes its start and includes its end. Labels with empty values are dropped."""
     data = matrix(
         ({"b": "2", "a": "1", "c": ""}, [[1, "1"], [2, "2"], [3, "NaN"], [4, "4"]]),
         ({"a": "2"}, [[1, "1"]]),
@@ -85,7 +85,7 @@ def test_the_window_cuts_and_series_without_samples_in_it_are_left_out() -> None
 
 
 def test_series_that_were_scraped_together_share_their_instants() -> None:
-    """The instants of the next series are the same object where they are the same."""
+    """Consecutive series with equal timestamps share one timestamps object."""
     values: list[list[object]] = [[1, "1"], [2, "2"]]
     first, second = parse_matrix(matrix(({"a": "1"}, values), ({"a": "2"}, values)), ALL)
     assert first.times is second.times
@@ -96,13 +96,13 @@ def test_series_that_were_scraped_together_share_their_instants() -> None:
     [[[2, "1"], [1, "2"]], [[1, "1"], [1, "2"]], [[1, 2]], [["1", "2"]], [[1, "2", "3"]], [[1, "one"]], [[None, "1"]], None],
 )
 def test_what_cannot_be_samples_is_refused(values: list[list[object]] | None) -> None:
-    """Instants that do not increase, values that are no numbers, samples of another form."""
+    """Non-increasing timestamps, non-numeric values and samples of the wrong shape raise a decoding error."""
     with pytest.raises(DECODE_ERRORS):
         parse_matrix(matrix(({"a": "1"}, values or [])) if values else matrix(({"a": "1"}, None)), ALL)  # type: ignore[arg-type]  # what a server may send
 
 
 @pytest.mark.parametrize(("kind", "result"), [("vector", [{"metric": {}, "value": [1, "2"]}]), ("scalar", [1, "2"])])
 def test_another_kind_of_answer_is_named(kind: str, result: object) -> None:
-    """An answer that holds no raw samples says what it holds instead."""
+    """If a response is not a matrix, the error names its actual result type."""
     with pytest.raises(NotMatrixError, match=kind):
         parse_matrix(msgspec.Raw(json.dumps({"resultType": kind, "result": result}).encode()), ALL)

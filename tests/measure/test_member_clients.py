@@ -1,4 +1,4 @@
-"""Clients for members: certificates of an own authority, and kept connections that a member lets go of."""
+"""Tests HTTP clients for members: private certificate authorities, and keep-alive connections that a member closes."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def _ready(_: Request) -> HttpResponse:
 
 
 async def _seen(url: str, files: TlsFiles | None, folder: Path) -> tuple[bool, bool]:
-    """Whether a check holds, and whether a page comes."""
+    """Return whether a check passes and whether a scrape returns a page."""
     async with member_client(files, folder) as client, create_scrape_client(1, files, folder) as scraping:
         found = await run_check(HttpCheck(url=url), client=client, timeout=WITHIN)
         return found.ok, isinstance(await fetch_page(scraping, url, within=WITHIN, max_bytes=100), MetricsPage)
@@ -59,10 +59,10 @@ async def _seen(url: str, files: TlsFiles | None, folder: Path) -> tuple[bool, b
         (None, False, True, True),
     ],
 )
-def test_members_behind_an_own_authority_are_seen(  # one row a way to say whom to trust
+def test_members_behind_an_own_authority_are_seen(  # one row for each way to configure trust
     certificates: Path, monkeypatch: pytest.MonkeyPatch, files: TlsFiles | None, asks_for_client: bool, usual: bool, works: bool
 ) -> None:
-    """By the keys of the environment's document or by the usual variable: checks and scrapes alike."""
+    """Checks and scrapes both trust a CA given in the environment file or in ``SSL_CERT_FILE``."""
     if usual:
         monkeypatch.setenv("SSL_CERT_FILE", str(certificates / "ca.pem"))
 
@@ -74,7 +74,7 @@ def test_members_behind_an_own_authority_are_seen(  # one row a way to say whom 
 
 
 def test_the_document_names_the_certificates() -> None:
-    """They are relative to it; half a certificate is a mistake of the document."""
+    """The ``tls`` key is loaded with its relative paths, and a certificate without a key is an error."""
     found = load_environment(MESH + b"tls: {ca: ca.pem, certificate: client.pem, key: client.key}\n", path="m.yaml")
     assert found.value is not None, found.problems
     assert found.value.tls == KNOWN
@@ -83,7 +83,7 @@ def test_the_document_names_the_certificates() -> None:
 
 
 def test_certificates_that_cannot_be_read_are_told_before_a_run(tmp_path: Path, golden) -> None:
-    """And where an environment is opened all the same, to undo something in it, they are the cause of what fails."""
+    """If the environment is opened anyway, for a rollback, failed checks name the certificates as the cause."""
     with pytest.raises(CannotRun) as raised:
         require_usable_certificates(KNOWN, tmp_path)
     assert str(raised.value) == golden
@@ -96,7 +96,10 @@ def test_certificates_that_cannot_be_read_are_told_before_a_run(tmp_path: Path, 
 
 
 class LettingGo:
-    """Answers some requests of a connection; then reads one more and closes. ``asked``: how many it read."""
+    """A server that responds to ``answers`` requests per connection, then reads one more and closes it.
+
+    ``asked`` counts the requests read.
+    """
 
     def __init__(self, answers: int) -> None:
         self.answers, self.asked = answers, 0
@@ -136,7 +139,7 @@ async def _checked(url: str) -> list[bool]:
 
 @pytest.mark.parametrize("work", [_scraped, _checked])
 def test_a_kept_connection_that_was_closed_is_no_failure(work: Callable[[str], Awaitable[list[bool]]]) -> None:
-    """The request is sent again on a new connection, as Go's client does it; what meets a new one like that has failed."""
+    """The request is resent on a new connection, as Go's client does. If a new connection is closed too, the request fails."""
     assert run_against(LettingGo(answers=2), work) == [True] * 4
     silent = LettingGo(answers=0)
     assert run_against(silent, work) == [False] * 4
@@ -144,7 +147,7 @@ def test_a_kept_connection_that_was_closed_is_no_failure(work: Callable[[str], A
 
 
 def test_what_changes_something_is_not_sent_twice() -> None:
-    """Nobody knows whether a member did it before it closed the connection."""
+    """The member may have executed the request before it closed the connection, so resending is unsafe."""
 
     async def changed(url: str) -> list[bool]:
         async with member_client(None, Path()) as client:
@@ -159,7 +162,7 @@ def test_what_changes_something_is_not_sent_twice() -> None:
 
 
 def test_a_page_that_cannot_be_had_says_why(certificates: Path) -> None:
-    """An authority that nobody vouches for is told in the words of TLS."""
+    """The scrape failure for an untrusted CA includes the TLS error message."""
 
     async def work() -> MetricsPage | ScrapeFailure:
         async with (

@@ -1,4 +1,4 @@
-"""Behind a server: targets that share a member's name, one after the other or at the same time."""
+"""Tests Prometheus targets that share a member's name, either in sequence or at the same time."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_the_series_of_a_replaced_target_end() -> None:
 
 
 def test_a_namesake_that_no_query_selects_does_not_fail_the_member() -> None:
-    """A pod of the same name and job that is down in another namespace says nothing about ours."""
+    """A pod with the same name and job that is down in another namespace does not affect the member."""
     ours = [raw(name, 1.0, range(1, 12), namespace="staging") for name in ("up", "leads")]
     rounds = recorded(*ours, raw("up", 0.0, range(1, 12), namespace="production")).rounds_of("scrape")
     assert rounds

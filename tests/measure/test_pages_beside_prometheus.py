@@ -1,4 +1,4 @@
-"""Pages read by us and by Debian's Prometheus: what it takes we take, with its values; what it refuses is a failed scrape."""
+"""Differential test of the page parser against Debian's Prometheus: both accept the same pages, with the same values."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, se
 pytestmark = pytest.mark.slow
 PAGES = 800
 STRICTER = "appears twice, with different values"
-"""What only we refuse."""
+"""The only problem that this parser reports and Prometheus does not."""
 ABOUT = {
     "up",
     "scrape_duration_seconds",
@@ -38,11 +38,11 @@ mesh_rtt_milliseconds_bucket{otel_scope_name="Mesh.Peers",le="+Inf"} 14 NOW
 mesh_rtt_milliseconds_sum{otel_scope_name="Mesh.Peers"} 27.25 NOW
 # EOF
 """
-"""As the exporters of OpenTelemetry write it for .NET."""
+"""A page as the OpenTelemetry exporters for .NET write it."""
 
 
 class Author:
-    """Writes pages that are mostly right, by putting together what parsers stumble over."""
+    """A generator of mostly valid metrics pages, built from fragments that often trip up parsers."""
 
     def __init__(self, seed: int) -> None:
         self.dice = random.Random(seed)
@@ -86,7 +86,7 @@ class Author:
 
 
 def written(now_ms: int) -> list[tuple[bytes, bool]]:
-    """Pages, and whether each is called OpenMetrics."""
+    """Return the test pages, each with whether it is served as OpenMetrics."""
     author = Author(7)
     kinds = [number % 3 == 2 for number in range(PAGES)]
     generated = [(author.page(openmetrics=openmetrics).encode(), openmetrics) for openmetrics in kinds]
@@ -94,7 +94,7 @@ def written(now_ms: int) -> list[tuple[bytes, bool]]:
 
 
 async def taken(pages: list[tuple[bytes, bool]], folder: Path) -> list[tuple[bool, dict[Any, float], str]]:
-    """Of each page whether the server took it, the series that it has then, and its complaint."""
+    """Return, for each page, whether Prometheus accepted it, the resulting series and the scrape error."""
 
     async def handle(request: Request) -> HttpResponse:
         body, openmetrics = pages[int(request.path[1:])]
@@ -115,7 +115,7 @@ async def taken(pages: list[tuple[bytes, bool]], folder: Path) -> list[tuple[boo
                 answer = await client.get(f"{server}/api/v1/query", params={"query": query}, timeout=300)
                 return list(answer.json()["data"]["result"])
 
-            while len(ups := await ask("up")) < len(pages):  # noqa: ASYNC110  # another process scrapes
+            while len(ups := await ask("up")) < len(pages):  # noqa: ASYNC110  # polls another process
                 await asyncio.sleep(0.3)
             found: list[tuple[bool, dict[Any, float], str]] = [(False, {}, "")] * len(pages)
             listed = (await client.get(f"{server}/api/v1/targets", timeout=300)).json()["data"]["activeTargets"]
@@ -137,7 +137,9 @@ def same(mine: dict[Any, float], theirs: dict[Any, float]) -> bool:
 
 
 def test_pages_are_taken_as_prometheus_takes_them(tmp_path: Path) -> None:
-    """Generated pages in both formats, and one of a real exporter's kind: the same are refused, and the others say the same."""
+    """For generated pages in both formats and one realistic page, both parsers reject the same pages and read
+    the same values.
+    """
     if not is_installed("prometheus"):
         pytest.skip(f"prometheus is not installed: {HOW_TO_INSTALL}")
     pages = written(SystemClock().wall_ns() // 10**6)

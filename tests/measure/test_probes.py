@@ -1,4 +1,4 @@
-"""Probing in virtual time: every duration comes out exact."""
+"""Tests the prober in virtual time, where every duration is exact."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def probed(
     members: tuple[str, ...] = ("n1",),
     **options: Any,
 ) -> list[tuple[Round, MemberSamples]]:
-    """All rounds of a prober that is stopped at a virtual second."""
+    """Run a prober until the virtual time ``until``, in seconds, and return all its rounds."""
     loop = VirtualLoop()
     got: list[tuple[Round, MemberSamples]] = []
     prober = Prober(
@@ -56,7 +56,7 @@ def probed(
 
 
 def shown(rounds: list[tuple[Round, MemberSamples]], member: str = "n1") -> list[tuple[int, float | None, int | None]]:
-    """Tick in ms, success, duration in ms."""
+    """Return the tick in ms, the success value and the duration in ms of each round."""
     return [
         (
             round_.tick // MS,
@@ -68,7 +68,7 @@ def shown(rounds: list[tuple[Round, MemberSamples]], member: str = "n1") -> list
 
 
 def slow_until(instant: float, *, quick: float = 0.01) -> Callable[[VirtualLoop], RunCheck]:
-    """A member that answers nothing before an instant, then quickly."""
+    """Return a check factory for a member that responds no earlier than ``instant``, and quickly afterwards."""
 
     def make(loop: VirtualLoop) -> RunCheck:
         async def check(member: str, check: Check, within: Duration) -> CheckResult:
@@ -81,12 +81,12 @@ def slow_until(instant: float, *, quick: float = 0.01) -> Callable[[VirtualLoop]
 
 
 def test_every_tick_has_its_round() -> None:
-    """A quick member gives a success and its duration at each tick."""
+    """A fast member gives a success and a duration at each tick."""
     assert shown(probed(slow_until(0), until=0.35)) == [(0, 1.0, 10), (100, 1.0, 10), (200, 1.0, 10), (300, 1.0, 10)]
 
 
 def test_a_number_in_the_answer_is_a_series() -> None:
-    """Where the check found a number, there is ``probe_value``, also of a member that fails the check; else there is none."""
+    """``probe_value`` exists exactly when the check found a number, even if the check failed."""
     numbers = iter([(True, 7.0), (False, 8.0), (True, None)])
 
     async def check(member: str, check: Check, within: Duration) -> CheckResult:
@@ -98,7 +98,7 @@ def test_a_number_in_the_answer_is_a_series() -> None:
 
 
 def test_a_stall_is_felt_by_every_check_that_was_due() -> None:
-    """A member that stalls for half a second makes six checks slow, not one: no coordinated omission."""
+    """A stall of half a second slows every check that was due during it, so there is no coordinated omission."""
     assert shown(probed(slow_until(0.5), until=0.65)) == [
         (0, 1.0, 500),
         (100, 1.0, 400),
@@ -111,7 +111,7 @@ def test_a_stall_is_felt_by_every_check_that_was_due() -> None:
 
 
 def test_a_check_that_runs_out_of_time_has_failed_for_that_long() -> None:
-    """The time-out is a failure of the member with the time-out as duration, never an absence."""
+    """A timeout is recorded as a failure of the member, never as a missing sample."""
     rounds = probed(slow_until(99), probe=a_probe(timeout="250ms"), until=0.25)
     assert shown(rounds) == [(0, 0.0, 250), (100, 0.0, 250), (200, 0.0, 250)]
     assert [round_.end // MS for round_, _ in rounds] == [250, 350, 450]
@@ -119,14 +119,14 @@ def test_a_check_that_runs_out_of_time_has_failed_for_that_long() -> None:
 
 
 def test_a_check_that_finds_no_free_slot_has_no_result() -> None:
-    """It was never sent, so it says nothing about the member."""
+    """A check that was never sent is no evidence about the member."""
     rounds = probed(slow_until(0.35), until=0.45, max_outstanding=2)
     assert shown(rounds) == [(0, 1.0, 350), (100, 1.0, 250), (200, None, None), (300, None, None), (400, 1.0, 10)]
     assert [list(round_.failed) for round_, _ in rounds] == [[], [], ["n1"], ["n1"], []]
 
 
 def test_a_check_that_shrugs_off_its_time_out_holds_nothing_up() -> None:
-    """Rounds go on in time; the stuck check keeps its slot until it really ends."""
+    """Rounds stay on schedule, and the stuck check keeps its slot until it really ends."""
     running: list[int] = []
 
     def make(loop: VirtualLoop) -> RunCheck:
@@ -146,14 +146,14 @@ def test_a_check_that_shrugs_off_its_time_out_holds_nothing_up() -> None:
 
 
 def test_rounds_come_in_the_order_of_their_ticks() -> None:
-    """A slow first round holds back the quick ones after it."""
+    """Rounds are delivered in tick order, so a slow first round holds back the faster ones after it."""
     got = probed(slow_until(0.25), until=0.45, members=("n1", "n2"))
     assert [round_.tick // MS for round_, _ in got] == [0, 100, 200, 300, 400]
     assert all(round_.tick <= round_.start <= round_.end for round_, _ in got)
 
 
 def test_a_failed_check_is_a_zero() -> None:
-    """A check that answers no is recorded as 0 at once."""
+    """A check that returns a failure is recorded as 0 immediately."""
 
     def make(loop: VirtualLoop) -> RunCheck:
         async def check(member: str, check: Check, within: Duration) -> CheckResult:
@@ -167,7 +167,7 @@ def test_a_failed_check_is_a_zero() -> None:
 
 
 def test_a_probe_that_breaks_says_nothing_about_its_member() -> None:
-    """An exception of the check is our fault: no value, and the round says so; other members keep theirs."""
+    """An exception in a check is the tool's fault, so the round records the reason and keeps the other members' values."""
 
     def make(loop: VirtualLoop) -> RunCheck:
         async def check(member: str, check: Check, within: Duration) -> CheckResult:
@@ -188,7 +188,7 @@ def test_a_probe_that_breaks_says_nothing_about_its_member() -> None:
 
 
 def test_a_check_that_breaks_before_it_runs() -> None:
-    """A check function that is not even a coroutine, and raises, is caught the same way."""
+    """A check function that raises before it returns a coroutine is handled like any other exception."""
 
     def make(loop: VirtualLoop) -> RunCheck:
         def check(member: str, check: Check, within: Duration) -> Any:
@@ -201,7 +201,7 @@ def test_a_check_that_breaks_before_it_runs() -> None:
 
 
 def test_cancelling_cancels_the_checks() -> None:
-    """Nothing of a cancelled prober runs on."""
+    """Cancelling a prober leaves none of its checks running."""
     loop = VirtualLoop()
     ended: list[str] = []
 
@@ -233,7 +233,7 @@ def test_cancelling_cancels_the_checks() -> None:
 
 @pytest.mark.parametrize(("timeout", "most"), [("0s", 1), ("1s", 0)])
 def test_impossible_limits_are_refused(timeout: str, most: int) -> None:
-    """Without any time or any slot no check could ever succeed."""
+    """No check could ever succeed with a timeout of zero or without a slot."""
     with pytest.raises(ValueError, match="the probe 'p'"):
         Prober(
             probe=a_probe(timeout=timeout),
@@ -246,7 +246,7 @@ def test_impossible_limits_are_refused(timeout: str, most: int) -> None:
 
 
 def test_nobody_to_check_is_refused(golden) -> None:
-    """A probe without members would give rounds that say nothing."""
+    """A probe without members would produce only empty rounds."""
     with pytest.raises(ValueError) as raised:
         Prober(
             probe=a_probe(),
@@ -261,7 +261,7 @@ def test_nobody_to_check_is_refused(golden) -> None:
 @settings(deadline=None, max_examples=examples(60))
 @given(st.lists(st.integers(0, 400), min_size=1, max_size=20), st.integers(1, 300))
 def test_each_tick_is_answered_once_whatever_the_delays(delays: list[int], timeout: int) -> None:
-    """For any answering times each tick has one value a member, in order, bounded by the time-out."""
+    """For any response times, each tick has one value per member, in order, with a duration of at most the timeout."""
     asked = iter(delays * 100)
 
     def make(loop: VirtualLoop) -> RunCheck:

@@ -1,4 +1,4 @@
-"""How metric servers are reached: credentials, certificates, flavours, and what is said where something is wrong."""
+"""Tests access to metric servers: credentials, certificates, server flavours and error messages."""
 
 from __future__ import annotations
 
@@ -37,6 +37,8 @@ WINDOW = SourceWindow(start=CLOCK.wall_ns() - 10 * SECOND, end=CLOCK.wall_ns())
 
 
 def asking(handler: Handler, ask: Callable[[PrometheusApi], Awaitable[T]], flavour: Flavour = "prometheus") -> T:
+    """Call ``ask`` with a Prometheus API that is served by ``handler``, and return the result."""
+
     async def main() -> T:
         way = door(handler)
         async with way.client:
@@ -54,7 +56,7 @@ def reached(
     tenant: str = "",
     tls: ssl.SSLContext | None = None,
 ) -> int | RequestFailure:
-    """What ``time()`` gives over a real connection."""
+    """Return the result of ``time()`` over a real connection."""
 
     async def main() -> int | RequestFailure:
         async with serve_on_loopback(handler, tls=tls) as url:
@@ -84,7 +86,7 @@ def reached(
     ],
 )
 def test_each_flavour_is_told_not_to_give_half_an_answer(flavour: Flavour, sent: dict[str, str]) -> None:
-    """What a server needs to answer with all raw samples or none goes with every query."""
+    """Every query carries the parameters that make this server return all raw samples or none."""
     fake = FakePrometheus(CLOCK)
     asking(fake.handle, lambda api: api.raw("up", WINDOW), flavour)
     (form,) = fake.asked
@@ -95,7 +97,7 @@ def test_each_flavour_is_told_not_to_give_half_an_answer(flavour: Flavour, sent:
 
 @pytest.mark.parametrize("closed", [True, False])
 def test_a_sample_at_a_windows_border_is_given_once(closed: bool) -> None:
-    """Neighbouring windows share no sample and lose none, whichever way the server treats the border."""
+    """Adjacent windows neither share nor lose a sample, whether or not the server's ranges include their start."""
     fake = FakePrometheus(CLOCK, closed=closed)
     labels = make_labels("up", {"instance": "a"})
     times = [WINDOW.start + number * SECOND for number in range(11)]
@@ -111,7 +113,7 @@ def test_a_sample_at_a_windows_border_is_given_once(closed: bool) -> None:
 
 
 def test_special_values_come_as_they_are() -> None:
-    """NaN and the infinities are values of the server, and stay what they are."""
+    """NaN and the infinities from the server are returned unchanged."""
     fake = FakePrometheus(CLOCK)
     for place, value in enumerate((float("inf"), float("-inf"), float("nan"), 1.5)):
         fake.add(make_labels("m", {}), WINDOW.end - (4 - place) * SECOND, value)
@@ -146,7 +148,7 @@ def test_special_values_come_as_they_are() -> None:
     ],
 )
 def test_what_is_no_answer_says_why(answer: HttpResponse, cause: str, wait: Duration | None) -> None:
-    """Errors, pages, cuts and redirects give a cause, and how long the server wants to be left alone."""
+    """Errors, HTML pages, truncated bodies and redirects give a cause, and the ``Retry-After`` delay if there is one."""
 
     async def handle(request: Request) -> HttpResponse:
         return answer
@@ -158,7 +160,7 @@ def test_what_is_no_answer_says_why(answer: HttpResponse, cause: str, wait: Dura
 
 
 def test_credentials_are_sent_and_never_told() -> None:
-    """Bearer, basic, tenant and headers reach the server; where it repeats them, they are taken out."""
+    """Bearer, basic, tenant and custom headers reach the server, and secrets that it echoes are redacted."""
     seen: list[dict[str, str]] = []
 
     async def repeating(request: Request) -> HttpResponse:
@@ -197,7 +199,7 @@ def test_a_secret_in_an_error_is_redacted_whatever_the_status(status: int) -> No
 
 
 def test_a_secret_may_lie_in_a_file_beside_the_document(tmp_path: Path) -> None:
-    """A file's last line feed is not of the secret."""
+    """A secret can come from a file next to the environment file. Its final newline is not part of the secret."""
     (tmp_path / "token").write_text("from-a-file\n", encoding="utf-8")
     secrets = SourceSecrets(folder=tmp_path, variables={})
     assert secrets.read(SecretRef(file="token"), purpose="the token") == "from-a-file"
@@ -213,7 +215,7 @@ def test_a_secret_may_lie_in_a_file_beside_the_document(tmp_path: Path) -> None:
     ],
 )
 def test_a_secret_that_cannot_be_used_is_an_error_before_anything(reference: SecretRef, said: str, tmp_path: Path) -> None:
-    """What is missing, empty or would break a header is refused, with where it was looked for and not what was found."""
+    """A secret that is missing, empty or invalid in a header is rejected. The error names its location but not its value."""
     secrets = SourceSecrets(folder=tmp_path, variables={"EMPTY": "", "LINES": "top-one\nsecret-two"})
     with pytest.raises(CannotRun) as refused:
         secrets.read(reference, purpose="the token")
@@ -222,7 +224,7 @@ def test_a_secret_that_cannot_be_used_is_an_error_before_anything(reference: Sec
 
 
 def test_an_address_from_a_variable_holds_no_credentials(tmp_path: Path) -> None:
-    """User and password in an address would be recorded; they are refused and not repeated."""
+    """A user and password in a URL would be recorded, so the URL is rejected without being printed."""
     with pytest.raises(CannotRun) as refused:
         open_server_client(
             ServerAccess(url="${var.prom}"),
@@ -251,7 +253,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_certificates_decide_who_is_believed(
     certificates: Path, files: TlsFiles | None, asks_for_client: bool, works: bool
 ) -> None:
-    """An authority of our own is believed where it is given; a server that wants to know us gets our certificate."""
+    """A private CA is trusted if it is configured, and the client certificate is sent to a server that requires one."""
     fake = FakePrometheus(CLOCK)
     tls = server_side(certificates, asks_for_client=asks_for_client)
     found = reached(fake.handle, ServerAccess(url="", tls=files), folder=certificates, tls=tls)
@@ -259,14 +261,14 @@ def test_certificates_decide_who_is_believed(
 
 
 def test_certificates_that_are_none_are_refused(tmp_path: Path) -> None:
-    """A file that is no PEM is an error before anything is asked."""
+    """A file that is not PEM is an error before any request is sent."""
     (tmp_path / "ca.pem").write_text("not a certificate", encoding="ascii")
     with pytest.raises(CannotRun, match="certificates of the metric source"):
         tls_context(TlsFiles(ca="ca.pem"), tmp_path, of="the metric source")
 
 
 def test_a_server_that_stalls_is_given_up_in_time(golden) -> None:
-    """No answer within the time-out is a cause, not a wait."""
+    """A request without a response within the timeout fails with a cause instead of hanging."""
 
     async def stalling(request: Request) -> HttpResponse:
         await asyncio.sleep(30)
@@ -278,12 +280,12 @@ def test_a_server_that_stalls_is_given_up_in_time(golden) -> None:
 
 
 def test_lag_and_interval_give_the_time_to_wait() -> None:
-    """A round is known after its interval, its lag and one more request."""
+    """A round is available after its interval, the server's lag and one more request."""
     assert external(every=Duration(SECOND), lag=Duration(2 * SECOND)).sample_lag == Duration(4 * SECOND)
 
 
 def test_an_indicator_says_why_nothing_is_known(tmp_path: Path) -> None:
-    """As long as the server cannot be reached, readings are unknown and name the cause; the journal is told once."""
+    """While the server is unreachable, the sampler exposes the cause and emits one problem event."""
     indicator = Indicator(name="one-leader", query="sum(leads)", band=Band.parse("== 1"))
     described = external(access=ServerAccess(url=closed_address().removesuffix("/metrics")))
     clock = SystemClock()
@@ -303,7 +305,7 @@ def test_an_indicator_says_why_nothing_is_known(tmp_path: Path) -> None:
     async def main() -> None:
         task = asyncio.create_task(sampler.run())
         async with asyncio.timeout(5):
-            while not told:  # noqa: ASYNC110  # the sampler is asked, as the engine asks it
+            while not told:  # noqa: ASYNC110  # polls the sampler, as the engine does
                 await asyncio.sleep(0.01)
         sampler.stop()
         await task
@@ -316,7 +318,7 @@ def test_an_indicator_says_why_nothing_is_known(tmp_path: Path) -> None:
 
 
 def test_members_that_look_alike_to_the_source_are_refused(tmp_path: Path, golden) -> None:
-    """Of two members with one label value the second would never be missed."""
+    """If two members shared a label value, the absence of the second would never be noticed."""
     clock = SystemClock()
     connection = ServerConnection(external=external(), label_values={"a": "same", "b": "same"}, folder=tmp_path, clock=clock)
 

@@ -1,4 +1,4 @@
-"""One fault, three witnesses: Prometheus at 1 s, our own rounds at 200 ms and a probe at 50 ms see the same convergence."""
+"""Tests that Prometheus at 1 s, direct scrapes at 200 ms and a probe at 50 ms measure the same convergence."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ RUNS = int(os.environ.get("MESHKIT_CHAOS_CONVERGENCE_RUNS", "3"))
 MS = 10**6
 OWN = Duration(200 * 10**6)
 WIDEST = (2200 * MS, 400 * MS, 200 * MS)
-"""Two rounds and how long they take: what a median run must not exceed."""
+"""For each source, the limit on the median interval width in ns: two rounds plus their duration."""
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(120 + 60 * RUNS)]
 SOURCE = """prometheus:
     url: http://127.0.0.1:PORT
@@ -68,7 +68,7 @@ scenarios:
 
 
 def own_rounds(plan: Plan, environment: ProcessEnvironment, clock: Clock) -> Sampler:
-    """What the tool does where nobody else scrapes."""
+    """Return a sampler that scrapes the members directly, as the tool does without a metric server."""
     targets = {
         spec.name: f"http://{spec.values['member.host']}:{spec.values['member.port.client']}/metrics"
         for spec in environment.state.members
@@ -80,7 +80,7 @@ def own_rounds(plan: Plan, environment: ProcessEnvironment, clock: Clock) -> Sam
 
 
 def seen_by_own(record: Record, samples: Samples) -> Record:
-    """The same run, as if only our own rounds had been recorded of the metric."""
+    """Return the record of the same run as if only the direct scrapes had been recorded."""
     entries = tuple(entry for entry in record.entries if not isinstance(entry.event, ev.SourceDescribed))
     started = record.started
     assert started is not None
@@ -92,7 +92,7 @@ def seen_by_own(record: Record, samples: Samples) -> Record:
 
 @dataclass(frozen=True)
 class Seen:
-    """What one witness says of a run. ``sighted``: it saw every round from the last bad one to the end of its window."""
+    """The interval that one source measured. ``sighted`` means that it missed no round after the last bad one."""
 
     lo: int
     hi: int
@@ -104,9 +104,9 @@ class Seen:
 
 
 def seen(record: Record, objective: str) -> Seen:
-    """A judged objective's interval: a pass for whoever saw every round since the recovery.
+    """Return the measured interval of an objective, and assert a pass if no round since the recovery was missed.
 
-    One that is blind after it, if only for two rounds, has a wider interval, and may not be able to tell.
+    A source that misses even two rounds after the recovery has a wider interval, and may be inconclusive.
     """
     finding = next(found for found in judge(record).findings if found.id == objective)
     assert finding.measured is not None, finding
@@ -126,9 +126,9 @@ def seen(record: Record, objective: str) -> Seen:
 
 
 def witnesses_of(record: Record, samples: Samples) -> tuple[Seen, Seen, Seen]:
-    """What each says of one run, which no one fails and which leaves the laboratory as it was: the slowest one first.
+    """Return the interval of each source, slowest first, and assert that the run did not fail and left the lab clean.
 
-    A busy machine skips rounds of 50 ms; a baseline with a hole is then inconclusive, and rightly so.
+    A busy machine skips 50 ms rounds, and a baseline with a gap is then correctly inconclusive.
     """
     verdict = judge(record)
     assert verdict.verdict in {"pass", "inconclusive"}, [finding for finding in verdict.findings if finding.verdict != "pass"]
@@ -142,10 +142,10 @@ def witnesses_of(record: Record, samples: Samples) -> tuple[Seen, Seen, Seen]:
 
 @pytest.mark.punctual
 def test_three_witnesses_agree_and_the_faster_one_is_narrower(tmp_path: Path, request: pytest.FixtureRequest) -> None:
-    """Their intervals overlap in every run; in each run that all of them saw, each is narrower than that of the slower one.
+    """The three intervals overlap in every run, and a faster source gives a narrower one if neither source missed rounds.
 
-    A witness that was blind for two rounds or more, because the machine was too busy to ask in time, has an interval that
-    reaches over that moment: wide, and true. At least a third of the runs must have been seen by all, or nothing is proven.
+    A source that misses two or more rounds on a busy machine gives a wide but correct interval. At least a third of the runs
+    must have no missed rounds, or the test proves nothing.
     """
     needed()
     clock = SystemClock()

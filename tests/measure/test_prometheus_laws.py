@@ -1,4 +1,4 @@
-"""Laws of placing what another machine scraped: clock offsets, scrape intervals as rounds, windows in pieces, selectors."""
+"""Property tests for samples from another server: clock offsets, scrapes as rounds, window splitting and selectors."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ MS = 10**6
     resolution=st.sampled_from([MS, SECOND]),
 )
 def test_the_true_offset_is_never_left_out(offset: int, ppm: int, looks: list[tuple[int, int, int]], resolution: int) -> None:
-    """However slow the answers and however the clock is slewed (within what clocks are), the truth stays inside."""
+    """The bounds contain the true offset for any response delays and any realistic clock slew."""
     now, known = 0, None
     for wait, going, coming in looks:
         asked = now + wait
@@ -45,7 +45,7 @@ def test_the_true_offset_is_never_left_out(offset: int, ppm: int, looks: list[tu
 
 
 def test_a_clock_that_was_set_is_noticed() -> None:
-    """A reading that contradicts all before it starts anew and says so."""
+    """A reading that contradicts all earlier ones restarts the estimate and sets ``stepped``."""
     known = ClockOffset.first(ClockReading(sent_at=0, received_at=MS, remote_time=100 * SECOND, resolution=MS))
     after = known.refine(ClockReading(sent_at=SECOND, received_at=SECOND + MS, remote_time=103 * SECOND, resolution=MS))
     assert after.stepped
@@ -63,7 +63,9 @@ def test_a_clock_that_was_set_is_noticed() -> None:
 def test_every_scrape_is_in_one_round_with_the_newest_of_all_others(
     phases: list[int], begin: int, jitters: list[int], polls: list[int], offset: int
 ) -> None:
-    """Whatever the phases, the jitter and the times of asking: no scrape is lost or doubled, and a round says how old it is."""
+    """For any phases, jitter and polling times, no scrape is lost or duplicated, and a round starts at its
+    oldest value in use.
+    """
     members = {f"m{number}": f"m{number}" for number in range(len(phases))}
     schedule = ScrapeSchedule(every=SECOND, lag=200 * MS, member_label="instance", members=members)
     assembler = RoundAssembler(schedule, begin=begin)
@@ -109,7 +111,7 @@ def _series(member: str, times: list[int]) -> RawSeries:
 
 @given(start=st.integers(0, 10**12), length=st.integers(0, 10**12), longest=st.integers(10**9, 10**12))
 def test_pieces_cover_a_window_without_gap_or_overlap(start: int, length: int, longest: int) -> None:
-    """Each piece begins where the one before ended, and none is too long."""
+    """Each piece starts where the previous one ended, and none is too long."""
     found = list(split_window(SourceWindow(start=start, end=start + length), longest))
     assert all(0 < piece.end - piece.start <= longest for piece in found)
     assert all(earlier.end == later.start for earlier, later in pairwise(found))
@@ -117,7 +119,7 @@ def test_pieces_cover_a_window_without_gap_or_overlap(start: int, length: int, l
 
 
 def test_selectors_are_asked_for_without_ranges_offsets_and_our_own_label() -> None:
-    """What the source is asked for are its own series, each selector once."""
+    """The server is queried for plain series with its own labels, once per distinct selector."""
     queries = [
         parse('sum(rate(a_total{job="x",member="m1"}[30s])) / sum(rate(a_total{job="x"}[1m] offset 5m))'),
         parse('{member="m1"}'),

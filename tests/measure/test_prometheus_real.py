@@ -1,4 +1,4 @@
-"""The same source against the real Prometheus and VictoriaMetrics of Debian, direct and behind the fake Grafana."""
+"""Tests the metric source against Debian's Prometheus and VictoriaMetrics, directly and through the fake Grafana."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ TOKEN = "glsa_real-enough"
 async def watched(
     kind: Kind, folder: Path, *, seconds: float, every: str, lag_ms: int, grafana: GrafanaSettings | None = None
 ) -> tuple[Witness, list[tuple[int, int]], FakeGrafana | None]:
-    """Members 0-2, of which the first leads until a moment in the middle; also gives when it stopped and when it was served."""
+    """Run a source while member 0 stops leading and member 2 goes down halfway through.
+
+    Return the source's output, the member and time of each scrape that was served, and the fake Grafana if there is one.
+    """
     clock, witness = SystemClock(), Witness()
     lost: list[int] = []
     served: list[tuple[int, int]] = []
@@ -71,7 +74,7 @@ async def watched(
             clock=clock,
             secrets_from={"TOKEN": TOKEN},
         )
-        await everybody.wait()  # a server takes seconds to take its targets up
+        await everybody.wait()  # a server takes seconds to discover its targets
         await asyncio.sleep(Duration.parse(every).seconds * 2)
         async with connection.open([QUERY], on_round=witness.on_round, on_event=witness.notes.append) as source:
             task = asyncio.create_task(source.run())
@@ -84,7 +87,7 @@ async def watched(
 
 
 def check(witness: Witness, served: list[tuple[int, int]], *, least: int) -> None:
-    """Rounds are whole, lie around when members were really asked, and show the loss of the leader and of a member."""
+    """Assert that rounds are complete, match the real scrape times, and show the loss of the leader and of a member."""
     asked = Counter[int]()
     for round_, samples in zip(witness.rounds, witness.samples, strict=True):
         assert not round_.doubt
@@ -110,7 +113,7 @@ def check(witness: Witness, served: list[tuple[int, int]], *, least: int) -> Non
     ("kind", "every", "lag_ms"), [("prometheus", "250ms", 150), ("prometheus", "1s", 300), ("victoria-metrics", "1s", 2500)]
 )
 def test_a_real_server_gives_true_rounds(kind: Kind, every: str, lag_ms: int, tmp_path: Path) -> None:
-    """What the server scraped comes out as rounds at the instants at which the members were really asked."""
+    """The server's scrapes become rounds at the times at which the members were really scraped."""
     if not is_installed(kind):
         pytest.skip(f"{kind} is not installed: {HOW_TO_INSTALL}")
     seconds = (6 if every == "250ms" else 9) + 3 * lag_ms / 1000  # the last rounds need their lag
@@ -128,10 +131,10 @@ def test_a_real_server_gives_true_rounds(kind: Kind, every: str, lag_ms: int, tm
 
 @pytest.mark.parametrize("via", ["proxy", "query"])
 def test_grafana_in_front_of_a_real_prometheus(via: str, tmp_path: Path) -> None:
-    """Through the fake Grafana the real server's samples are the same, and every request is as documented."""
+    """The real server's samples are the same through the fake Grafana, and every request follows the documented API."""
     if not is_installed("prometheus"):
         pytest.skip(f"prometheus is not installed: {HOW_TO_INSTALL}")
-    details = GrafanaSettings(name="P", via=via)  # type: ignore[arg-type]  # the two ways there are
+    details = GrafanaSettings(name="P", via=via)  # type: ignore[arg-type]  # the two valid values
     witness, served, fake = asyncio.run(watched("prometheus", tmp_path, seconds=6, every="250ms", lag_ms=150, grafana=details))
     check(witness, served, least=8)
     assert fake is not None

@@ -1,6 +1,6 @@
-"""A Prometheus that others use, too: whole runs of the tool on meshes whose truth is known, scraped by Debian's Prometheus.
+"""Tests full runs on fake systems with known outages, scraped by one shared Prometheus from Debian.
 
-All meshes run at once and are on one server, with the same metrics, as those of several teams are.
+All systems run at once and export the same metric names, as the systems of several teams would.
 """
 
 from __future__ import annotations
@@ -48,7 +48,9 @@ SOON = "{converge: one-leader, within: 9s}"
 
 @dataclass(frozen=True, kw_only=True)
 class Story:
-    """``scraped``: the true interval; ``every``: what the document says. ``leaderless``: the truth, in seconds."""
+    """One test system. ``scraped`` is the real scrape interval, ``every`` the configured one, and ``leaderless`` the outage, in
+    seconds.
+    """
 
     leaderless: float
     scraped: int = 1
@@ -100,11 +102,11 @@ OTHERWISE = {
     "unrecorded": "sum(known_leads) - (count(known_errors_total) or 0 * sum(known_leads))",
     "future": "sum(known_leads offset -5s)",
 }
-"""Other queries for a run that is over: of what nobody recorded, and of what was not yet so."""
+"""Alternative queries for a finished run: one reads a metric that was not recorded, and one reads future samples."""
 
 
 def jobs(meshes: dict[str, KnownMesh], hosts: str) -> list[dict[str, object]]:
-    """How the server scrapes each mesh. On the hosts of one there is another exporter, which is down."""
+    """Return the scrape configuration of each system. The hosts of one system also have another exporter, which is down."""
     found: list[dict[str, object]] = []
     for name, mesh in meshes.items():
         scraped = f"{STORIES[name].scraped}s"
@@ -120,7 +122,7 @@ def jobs(meshes: dict[str, KnownMesh], hosts: str) -> list[dict[str, object]]:
 
 
 def slowly(handler: Handler) -> Handler:
-    """A server that has much to do."""
+    """Return a handler that responds late, like an overloaded server."""
 
     async def handle(request: Request) -> HttpResponse:
         await asyncio.sleep(SLOWNESS)
@@ -136,7 +138,7 @@ async def broken(request: Request) -> HttpResponse:
 
 @dataclass(frozen=True, kw_only=True)
 class Told:
-    """What a command ended with and printed, and its verdict as a document. ``folder``: that of the mesh."""
+    """The exit code, output and verdict JSON of a command. ``folder`` is the directory of the system."""
 
     folder: Path
     code: int
@@ -149,7 +151,7 @@ class Told:
 
 
 def bad_while_held(said: Told, story: Story) -> int:
-    """The truth: for how long nobody led between the hold's beginning and its end, in ns."""
+    """Return the true time without a leader during the hold phase, in ns."""
     (folder,) = (said.folder / "out" / "runs" / "leader-lost").iterdir()
     record = read_record(folder)
     assert record.started is not None
@@ -159,7 +161,7 @@ def bad_while_held(said: Told, story: Story) -> int:
 
 
 async def command(folder: Path, *words: str) -> Told:
-    """The tool as people call it."""
+    """Run the CLI as a subprocess."""
     home = {"HOME": str(folder), "XDG_STATE_HOME": str(folder / "state"), "PATH": os.environ["PATH"], "COLUMNS": "300"}
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "meshkit_chaos", *words, cwd=folder, env=home,
@@ -174,7 +176,7 @@ async def command(folder: Path, *words: str) -> Told:
 
 @asynccontextmanager
 async def everybody(folder: Path) -> AsyncIterator[None]:
-    """All meshes, and the server that scrapes them."""
+    """Serve all systems, and the Prometheus that scrapes them."""
     async with AsyncExitStack() as stack:
         meshes = {
             name: await stack.enter_async_context(known_mesh(folder / name, leaderless=story.leaderless, hidden=story.hidden))
@@ -198,7 +200,7 @@ async def everybody(folder: Path) -> AsyncIterator[None]:
 
 
 async def other_query(folder: Path, query: str) -> Told:
-    """What the tool says of a run that is over, had the indicator been another."""
+    """Evaluate a finished run again with a different query for its indicator."""
     text = STORIES["often"].text.replace("sum(known_leads)", query)
     file = folder / f"{len(query)}.yaml"
     file.write_text(text, encoding="utf-8")
@@ -207,7 +209,7 @@ async def other_query(folder: Path, query: str) -> Told:
 
 @pytest.fixture(scope="module")
 def told(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Told]:
-    """What the tool said of every mesh."""
+    """The CLI result for each system and for each what-if query."""
     if not is_installed("prometheus"):
         pytest.skip(f"prometheus is not installed: {HOW_TO_INSTALL}")
     folder = tmp_path_factory.mktemp("shared")
@@ -227,7 +229,9 @@ def told(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Told]:
     [("ruled", "converge-told"), *((name, "converge-one-leader") for name in ("late", "housed", "fronted"))],
 )
 def test_the_truth_lies_in_the_interval(told: dict[str, Told], name: str, objective: str) -> None:
-    """Through a rule, a slow server, beside another exporter and behind one target: it is seen, and timed truly."""
+    """The outage is timed correctly through a recording rule, through a slow server, next to another exporter and behind a
+    shared target.
+    """
     said = told[name]
     measured = said.finding(objective)["measured"]
     assert measured is not None, said.printed
@@ -236,7 +240,7 @@ def test_the_truth_lies_in_the_interval(told: dict[str, Told], name: str, object
 
 
 def test_a_metric_of_another_mesh_says_nothing_of_this_one(told: dict[str, Told]) -> None:
-    """What only others export is unknown here; it is said who has it, and how to say that it is ours."""
+    """A metric that only other systems export is unknown, and the output explains how to select it."""
     said = told["lacking"]
     assert said.code == 2, said.printed
     assert "known_synced" in said.printed
@@ -244,7 +248,7 @@ def test_a_metric_of_another_mesh_says_nothing_of_this_one(told: dict[str, Told]
 
 
 def test_every_scrape_counts_however_seldom_the_document_says_they_come(told: dict[str, Told]) -> None:
-    """An outage is seen by scrapes of each second, although the document says five."""
+    """An outage is measured with the real 1 s scrapes, although the environment file says 5 s."""
     said = told["often"]
     share = said.finding("stay-one-leader")["share"]
     assert share["least"] <= bad_while_held(said, STORIES["often"]) <= share["most"], said.printed
@@ -253,7 +257,7 @@ def test_every_scrape_counts_however_seldom_the_document_says_they_come(told: di
 
 
 def test_an_outage_between_two_scrapes_is_no_failure(told: dict[str, Told]) -> None:
-    """Seen by one scrape, it lasted for any time until the next one; seen by none, nobody can tell."""
+    """An outage that one scrape saw may have lasted until the next scrape, and one that no scrape saw cannot be detected."""
     said = told["sparse"]
     share = said.finding("stay-one-leader")["share"]
     assert share["least"] <= bad_while_held(said, STORIES["sparse"]) <= share["most"] or share["most"] == 0, said.printed
@@ -261,17 +265,17 @@ def test_an_outage_between_two_scrapes_is_no_failure(told: dict[str, Told]) -> N
 
 
 def test_what_was_not_recorded_was_not_absent(told: dict[str, Told]) -> None:
-    """Other thresholds for an old run can only ask for what it kept."""
+    """Evaluating an old run again can use only the metrics that it recorded."""
     assert told["unrecorded"].code == 2, told["unrecorded"].printed
     assert "known_errors_total was not recorded" in " ".join(told["unrecorded"].printed.split())
 
 
 def test_nobody_looks_into_the_future(told: dict[str, Told]) -> None:
-    """A query of later samples would time a recovery before it came; it is refused where it stands."""
+    """A query that reads later samples would report a recovery before it happened."""
     assert told["future"].code == 4, told["future"].printed
     assert "it would read future" in told["future"].printed
 
 
 def test_a_slow_server_is_named_once(told: dict[str, Told]) -> None:
-    """People learn why they wait, and are not told again each time."""
+    """The output explains the delay once, and not on every request."""
     assert told["late"].printed.count("to respond, so samples arrive that") == 1, told["late"].printed

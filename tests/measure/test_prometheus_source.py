@@ -1,4 +1,4 @@
-"""Rounds out of a server that scrapes the members, in virtual time."""
+"""Tests in virtual time that the external metric source builds rounds from a server that scrapes the members."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def loop() -> VirtualLoop:
 
 
 def test_each_scrape_makes_a_round_at_its_true_time(loop: VirtualLoop) -> None:
-    """Whatever the phases, a round has what was scraped anew and reaches back to the oldest value in use."""
+    """For any scrape phases, a round contains the new samples and starts at the oldest value in use."""
     mesh = ScrapedMesh(loop, phases=PHASES)
     seen = watch(loop, mesh, seconds=10)
     assert len(seen.rounds) >= 6
@@ -49,7 +49,7 @@ def test_each_scrape_makes_a_round_at_its_true_time(loop: VirtualLoop) -> None:
 
 @pytest.mark.parametrize("ahead_s", [-90, -0.3, 0, 0.3, 3600])
 def test_trap_24_another_clock_moves_no_round(loop: VirtualLoop, ahead_s: float) -> None:
-    """A server whose clock is off gives the same rounds; beyond a second it is said, with the difference."""
+    """A server with a wrong clock gives the same rounds. An offset of more than a second is reported."""
     mesh = ScrapedMesh(loop, phases=PHASES, ahead=round(ahead_s * SECOND))
     seen = watch(loop, mesh, seconds=6)
     assert seen.rounds
@@ -61,7 +61,7 @@ def test_trap_24_another_clock_moves_no_round(loop: VirtualLoop, ahead_s: float)
 
 
 def test_a_failed_scrape_is_a_failed_member_and_staleness(loop: VirtualLoop) -> None:
-    """While up is 0 the member is failed in its rounds, and its series are gone at once, not five minutes later."""
+    """While ``up`` is 0, the member is failed and its series end immediately, not five minutes later."""
     mesh = ScrapedMesh(loop, phases=PHASES)
     mesh.down["a"] = (4 * SECOND, 7 * SECOND)
     seen = watch(loop, mesh, seconds=12)
@@ -74,7 +74,7 @@ def test_a_failed_scrape_is_a_failed_member_and_staleness(loop: VirtualLoop) -> 
 
 
 def test_a_member_without_samples_is_failed(loop: VirtualLoop) -> None:
-    """A target that the server no longer knows is as unseen as one that does not answer."""
+    """A target that the server no longer lists is treated like one that does not respond."""
     mesh = ScrapedMesh(loop, phases=PHASES)
     mesh.gone["b"] = (4 * SECOND, 60 * SECOND)
     seen = watch(loop, mesh, seconds=8)
@@ -82,7 +82,7 @@ def test_a_member_without_samples_is_failed(loop: VirtualLoop) -> None:
 
 
 def test_members_that_come_later_get_intervals_of_their_own(loop: VirtualLoop) -> None:
-    """Where a member is first scraped in the middle of the run, the border moves out of the way of its phase."""
+    """If a member is first scraped in the middle of a run, later rounds adapt to its phase and have no failures."""
     mesh = ScrapedMesh(loop, phases={"a": 100, "b": 350, "c": 930})
     mesh.gone["c"] = (0, 6 * SECOND)
     seen = watch(loop, mesh, seconds=14)
@@ -93,7 +93,7 @@ def test_members_that_come_later_get_intervals_of_their_own(loop: VirtualLoop) -
 
 
 def test_other_meshes_on_the_same_server_are_left_out(loop: VirtualLoop) -> None:
-    """What members export is read from members alone, and it is said that others have it too."""
+    """Metrics that members export are read only from members, and other exporters of them are not reported as a problem."""
     mesh = ScrapedMesh(loop, phases={**PHASES, "elsewhere": 800})
     seen = watch(loop, mesh, seconds=6, members=tuple(PHASES), query="count(leads)")
     assert seen.rounds
@@ -103,7 +103,7 @@ def test_other_meshes_on_the_same_server_are_left_out(loop: VirtualLoop) -> None
 
 
 def test_what_no_member_exports_is_read_from_whoever_does(loop: VirtualLoop) -> None:
-    """A recording rule or another exporter belongs to no member; it is there, and gone when its samples end."""
+    """A series from a recording rule or another exporter belongs to no member, and is available until its samples end."""
     mesh = ScrapedMesh(loop, phases=PHASES)
 
     async def rule() -> None:
@@ -118,7 +118,7 @@ def test_what_no_member_exports_is_read_from_whoever_does(loop: VirtualLoop) -> 
 
 
 def test_a_warning_makes_its_rounds_unknown_and_is_quoted(loop: VirtualLoop, golden) -> None:
-    """Status 200 with warnings is no evidence: the rounds carry the words, whatever the values say."""
+    """A 200 response with warnings is no evidence, so its rounds carry the warning regardless of their values."""
     mesh = ScrapedMesh(loop, phases=PHASES)
 
     async def later() -> None:
@@ -143,7 +143,7 @@ def test_a_warning_makes_its_rounds_unknown_and_is_quoted(loop: VirtualLoop, gol
     ],
 )
 def test_half_an_answer_is_no_evidence(loop: VirtualLoop, said: dict[str, object], quoted: str) -> None:
-    """Truncated and partial answers are unknown in every round that they are of."""
+    """Every round from a truncated or partial response is marked as doubtful."""
     mesh = ScrapedMesh(loop, phases=PHASES)
     mesh.server.say |= said
     seen = watch(loop, mesh, seconds=6)
@@ -152,7 +152,7 @@ def test_half_an_answer_is_no_evidence(loop: VirtualLoop, said: dict[str, object
 
 
 def test_infos_are_noted_and_doubt_nothing(loop: VirtualLoop, golden) -> None:
-    """A remark about a metric's name is kept for people; it says nothing about the data."""
+    """An informational note about a metric name is reported, but does not affect the data."""
     mesh = ScrapedMesh(loop, phases=PHASES)
     mesh.server.say["infos"] = ["metric might not be a counter"]
     seen = watch(loop, mesh, seconds=5)
@@ -161,7 +161,7 @@ def test_infos_are_noted_and_doubt_nothing(loop: VirtualLoop, golden) -> None:
 
 
 def test_what_an_unreachable_server_kept_is_fetched_later(loop: VirtualLoop, golden) -> None:
-    """A server that refuses for a while is left alone as long as it wants; then the rounds come, none of them lost."""
+    """The source waits for ``Retry-After``, and then fetches the missed rounds without losing any."""
     mesh = ScrapedMesh(loop, phases=PHASES)
 
     async def later() -> None:
@@ -179,7 +179,7 @@ def test_what_an_unreachable_server_kept_is_fetched_later(loop: VirtualLoop, gol
 
 
 def test_a_server_that_wants_to_be_left_alone_is_not_even_asked_at_the_end(loop: VirtualLoop) -> None:
-    """The last look is left out while Retry-After lasts; what was asked together is refused together."""
+    """After one batch of requests is rate limited, no further request is sent, not even the final fetch."""
     mesh = ScrapedMesh(loop, phases=PHASES)
     asked: list[int] = []
 
@@ -195,7 +195,7 @@ def test_a_server_that_wants_to_be_left_alone_is_not_even_asked_at_the_end(loop:
 
 @pytest.mark.parametrize(("status", "works"), [(403, True), (404, True), (401, False)])
 def test_a_version_that_may_not_be_asked_for_is_not_told(loop: VirtualLoop, status: int, works: bool) -> None:
-    """A gateway that serves queries only is good enough; without credentials nothing is."""
+    """A gateway that serves only queries is sufficient, but a 401 response means that nothing can be read."""
     mesh = ScrapedMesh(loop, phases=PHASES)
 
     async def handle(request: Request) -> HttpResponse:
@@ -209,7 +209,7 @@ def test_a_version_that_may_not_be_asked_for_is_not_told(loop: VirtualLoop, stat
 
 
 def test_an_answer_that_is_cut_gives_no_round(loop: VirtualLoop) -> None:
-    """Half a body is not half the data; nothing of it is used."""
+    """No part of a truncated body is used."""
     mesh = ScrapedMesh(loop, phases=PHASES)
 
     async def later() -> None:
@@ -222,7 +222,7 @@ def test_an_answer_that_is_cut_gives_no_round(loop: VirtualLoop) -> None:
 
 
 def test_a_metric_that_is_not_there_is_told_with_near_names(loop: VirtualLoop) -> None:
-    """An empty result names what the server has that looks like it."""
+    """An empty result is reported together with similar metric names that the server has."""
     mesh = ScrapedMesh(loop, phases=PHASES)
     seen = watch(loop, mesh, seconds=6, query="sum(leds)")
     assert [(missing.metric, missing.near) for missing in seen.noted(ev.MetricMissing)] == [("leds", ("leads",))]
@@ -240,13 +240,13 @@ def test_a_metric_that_is_not_there_is_told_with_near_names(loop: VirtualLoop) -
     ],
 )
 def test_a_matcher_that_the_server_applies_is_named(loop: VirtualLoop, query: str, blamed: str) -> None:
-    """Where the server returns nothing for a selector, the record says which matcher excluded the members' series."""
+    """If the server returns nothing for a selector, the record names the matcher that excluded the members' series."""
     missing = watch(loop, ScrapedMesh(loop, phases=PHASES), seconds=6, query=query).noted(ev.MetricMissing)
     assert [f"matches {blamed}" in one.matcher for one in missing] == ([True] if blamed else [])
 
 
 def test_samples_that_come_after_the_lag_make_the_next_round_doubtful(loop: VirtualLoop) -> None:
-    """A lag that is longer than was said is found out, and never a pass."""
+    """A real lag that is longer than the configured one is detected, and can never produce a pass."""
     mesh = ScrapedMesh(loop, phases=PHASES, visible_after=900 * MS)
     seen = watch(loop, mesh, seconds=8, described=external(lag=Duration(100 * MS)))
     assert any("raise `lag`" in round_.doubt for round_ in seen.rounds)
@@ -254,7 +254,7 @@ def test_samples_that_come_after_the_lag_make_the_next_round_doubtful(loop: Virt
 
 
 def test_another_scrape_interval_than_was_said_is_told(loop: VirtualLoop, golden) -> None:
-    """Samples every second where the environment says every 250ms leave most rounds empty, and it is said why."""
+    """With scrapes every second and a configured interval of 250 ms, most rounds are empty and the reason is reported."""
     mesh = ScrapedMesh(loop, phases=PHASES)
     seen = watch(loop, mesh, seconds=6, described=external(every=Duration(250 * MS)))
     assert seen.problems() == golden
@@ -262,7 +262,7 @@ def test_another_scrape_interval_than_was_said_is_told(loop: VirtualLoop, golden
 
 
 def test_trap_24_a_clock_that_is_set_widens_every_later_round(loop: VirtualLoop, golden) -> None:
-    """After a step of the server's clock an instant is known only to the size of that step."""
+    """After the server's clock steps, times are known only to within the size of the step."""
     mesh = ScrapedMesh(loop, phases=PHASES)
 
     async def later() -> None:
@@ -277,7 +277,7 @@ def test_trap_24_a_clock_that_is_set_widens_every_later_round(loop: VirtualLoop,
 
 
 def test_a_server_that_never_answers_gives_nothing_but_a_reason(loop: VirtualLoop) -> None:
-    """No answer, no round: and why is on record."""
+    """A server that always responds with 503 gives no rounds, and its error is recorded."""
     mesh = ScrapedMesh(loop, phases=PHASES)
 
     async def refusing(request: Request) -> HttpResponse:
@@ -292,21 +292,21 @@ def test_a_server_that_never_answers_gives_nothing_but_a_reason(loop: VirtualLoo
     ("version", "boundaries"), [("2.42.0+ds", "closed"), ("3.1.0", "left-open"), ("v3.0.0-rc.1", "left-open")]
 )
 def test_the_version_decides_the_range_boundaries(loop: VirtualLoop, version: str, boundaries: str) -> None:
-    """Version 2 takes a range's first instant in, version 3 does not; which it was is recorded."""
+    """Prometheus 2 includes the start of a range and Prometheus 3 does not. The record states which applies."""
     mesh = ScrapedMesh(loop, phases=PHASES, build={"version": version})
     (described,) = watch(loop, mesh, seconds=3).noted(ev.SourceDescribed)
     assert (described.version, described.range_boundaries) == (version, boundaries)
 
 
 def test_a_server_that_says_it_is_a_mimir_is_told(loop: VirtualLoop) -> None:
-    """Another flavour than the environment says is pointed out, for its ways differ."""
+    """A flavour that differs from the configured one is reported, because it behaves differently."""
     mesh = ScrapedMesh(loop, phases=PHASES, build={"application": "Grafana Mimir", "version": "2.14.0"})
     seen = watch(loop, mesh, seconds=3)
     assert "set `flavour: mimir" in seen.problems()
 
 
 def test_the_fake_tells_what_is_not_of_the_api(loop: VirtualLoop) -> None:
-    """A request that the real API would refuse is refused by the fake, and remembered."""
+    """The fake rejects and remembers a request that the real API would reject."""
     fake = FakePrometheus(loop)
     request = Request(method="GET", path="/api/v1/query", query={}, headers={}, body=b"")
     answer = asyncio.run(fake.handle(request))

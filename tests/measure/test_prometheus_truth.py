@@ -1,4 +1,4 @@
-"""Three hundred outages and scrape intervals on a real Prometheus: the truth lies in whatever is stated of them."""
+"""Tests 300 synthetic outages on a real Prometheus: every reported interval must contain the true value."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ AT_ONCE = 60
 
 
 def wrong_time(outage: Past, found: Finding) -> Iterator[str]:
-    """What a finding about the time until it was good again says against the truth."""
+    """Yield the ways in which a finding about the recovery time contradicts the ground truth."""
     measured = found.measured
     if measured is not None and not measured.lo <= outage.truth <= (outage.truth if measured.hi is None else measured.hi):
         yield f"the truth is {outage.truth}, and not from {measured.lo} to {measured.hi}"
@@ -31,7 +31,10 @@ def wrong_time(outage: Past, found: Finding) -> Iterator[str]:
 
 
 def wrong_share(outage: Past, found: Finding) -> Iterator[str]:
-    """The same of the time for which it was bad while the fault was held. An outage between two scrapes may be seen by none."""
+    """Yield the ways in which a finding about the bad time during the hold contradicts the ground truth.
+
+    An outage between two scrapes may go unseen.
+    """
     share = found.share
     seen = share is not None and share.most > 0
     between = outage.spacing + outage.longest + (outage.rule_every if outage.shape in {"rule", "kept"} else 0)
@@ -47,7 +50,7 @@ def wrong_share(outage: Past, found: Finding) -> Iterator[str]:
 
 @pytest.mark.parametrize("first", range(0, OUTAGES, AT_ONCE))
 def test_the_truth_lies_in_every_interval_that_is_stated(first: int, tmp_path: Path) -> None:
-    """However the server scrapes and whatever it was said to do, no interval and no verdict contradicts what happened."""
+    """For any real and configured scrape settings, no interval and no verdict contradicts what happened."""
     if not is_installed("prometheus"):
         pytest.skip(f"prometheus is not installed: {HOW_TO_INSTALL}")
     outages = [past(seed) for seed in range(first, first + AT_ONCE)]

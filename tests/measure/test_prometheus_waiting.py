@@ -1,4 +1,4 @@
-"""What a lag changes in a run: it waits for samples before it asks, and keeps what it needs for the record."""
+"""Tests how a metric server's lag affects a run: it waits for samples before deciding, and records what it needs."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def planned(environment: EnvironmentDescription) -> Plan:
 
 
 def test_the_plan_knows_the_lag_and_allows_time_for_it() -> None:
-    """Two intervals and the lag; whoever waits for an indicator may take so much longer before a watchdog steps in."""
+    """The sample lag is two intervals plus the server's lag, and extends the time before the watchdog intervenes."""
     plan = planned(described())
     assert plan.sample_lag == Duration(7 * S)
     assert plan.round_every == Duration(2 * S)
@@ -80,7 +80,7 @@ def test_the_plan_knows_the_lag_and_allows_time_for_it() -> None:
 
 
 def test_the_record_of_a_plan_holds_where_secrets_are_and_not_what_they_are(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only the reference is written; the value is hidden wherever it would turn up."""
+    """Only the reference to a secret is written, and its value is redacted wherever it appears."""
     monkeypatch.setenv("METRICS_TEST_TOKEN", "sesame-open-now")
     written = encode(planned(described()))
     assert b"METRICS_TEST_TOKEN" in written
@@ -89,7 +89,7 @@ def test_the_record_of_a_plan_holds_where_secrets_are_and_not_what_they_are(monk
 
 
 def test_a_missing_token_is_refused_before_anything_starts(monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """A run that could not ask its metric source is not begun."""
+    """A run does not start if it could not query its metric source."""
     monkeypatch.delenv("METRICS_TEST_TOKEN", raising=False)
     with pytest.raises(CannotRun) as raised:
         Secrets.from_description(described()).require_all()
@@ -97,7 +97,7 @@ def test_a_missing_token_is_refused_before_anything_starts(monkeypatch: pytest.M
 
 
 def test_a_simulated_mesh_is_scraped_by_nobody(golden) -> None:
-    """What nothing real scrapes cannot be read from a server: the plan refuses it."""
+    """No real server scrapes a simulated system, so planning rejects the combination."""
     with pytest.raises(CannotRun) as raised:
         planned(described(kind="simulated"))
     assert str(raised.value) == golden
@@ -108,7 +108,7 @@ def timers(commands: tuple[do.Command, ...]) -> dict[str, int]:
 
 
 def test_the_baseline_lasts_until_its_rounds_are_known() -> None:
-    """Two rounds at least, and then the time until they can be seen."""
+    """The baseline lasts for at least two rounds, plus the time until their samples arrive."""
     state = State(plan=planned(described()), deploys=True, stage="checking")
     _, commands = step(state, do.PrerequisitesResult(held=True), 100 * S)
     assert timers(commands)["baseline"] == (100 + 4 + 7) * S
@@ -126,14 +126,14 @@ def test_what_the_settle_phase_saw_arrives_before_the_run_is_verified() -> None:
 
 
 def test_an_abort_does_not_wait_for_samples() -> None:
-    """Undoing comes first; what was seen in the end matters less than a mesh that is whole."""
+    """On an abort, restoring the system takes priority over the last samples."""
     state = State(plan=planned(described()), deploys=True, stage="baseline")
     _, commands = step(state, ev.SignalReceived(signal="SIGTERM"), 5 * S)
     assert not timers(commands)
 
 
 def test_sight_gives_a_scraped_indicator_more_time() -> None:
-    """Only what others scrape is known later; a probe is not waited for any longer."""
+    """Only samples from the metric server arrive late, so the wait for a probe is not extended."""
     plan = planned(described())
     probe = Probe(name="writes", check=TcpCheck(address="x:1"), every=Duration(S), timeout=Duration(S))
     writes = Indicator(
@@ -159,7 +159,7 @@ LEADS = make_labels("leads", {"member": "a"})
 
 
 def test_samples_keep_their_own_instants_and_end_when_they_were_seen_to_end() -> None:
-    """A series that is gone is marked at the instant of its member's last scrape, not at the round's end."""
+    """A series that disappears is marked stale at its member's last scrape, not at the end of the round."""
     recorder = Recorder()
     recorder.add_timed(
         Round(source="scrape", tick=30, start=5, end=35),
@@ -177,7 +177,7 @@ def test_samples_keep_their_own_instants_and_end_when_they_were_seen_to_end() ->
 
 
 def test_a_doubtful_round_is_stored_and_older_blocks_are_read() -> None:
-    """The new field has a default, so that a journal from before it exists reads as it did."""
+    """``doubt`` is stored and has a default, so journals written without the field can still be read."""
     round_ = Round(source="scrape", tick=30, start=5, end=35, doubt="the metrics source warns")
     assert decode_block(encode_block(Block(rounds=(round_,), series=()))).rounds == (round_,)
     assert decode(b'{"source":"scrape","tick":1,"start":2,"end":3,"failed":{}}', Round).doubt == ""
@@ -191,7 +191,7 @@ def test_a_doubtful_round_is_stored_and_older_blocks_are_read() -> None:
     ids=["a moment between two others", "good for a while", "never"],
 )
 def test_what_a_slow_server_tells_later_was_in_time(state: Literal["good", "bad"], leads: tuple[int, ...], met: bool) -> None:
-    """Several rounds come at once, after the time that a step waits: each counts that was within it."""
+    """If several rounds arrive after a step's timeout, each round that was sampled within the timeout still counts."""
     loop = VirtualLoop()
     plan, recorder = planned(described()), Recorder()
     sight = LiveIndicators(

@@ -1,4 +1,4 @@
-"""Rounds that are made from columns are those that are made scrape by scrape."""
+"""Tests that assembling rounds in batches gives the same result as assembling them scrape by scrape."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MISHAPS = ("down", "late", "gap", "twice", "more", "fewer", "rule", "other port"
 
 
 def scraped(chance: random.Random, members: list[str]) -> dict:
-    """Label set → instant → value, of scrapes that are a little unpunctual and now and then meet a mishap."""
+    """Return label set → time → value for scrapes with some jitter and occasional anomalies."""
     series = defaultdict(dict)
     for member in members:
         at, timed = BEGIN - chance.randrange(20) * 50 * MS, chance.random() < 0.8
@@ -47,7 +47,7 @@ def scraped(chance: random.Random, members: list[str]) -> dict:
 
 
 def recorded(seed: int) -> tuple[tuple, int]:
-    """All rounds and samples, polled at uneven times; and how many tables brought them."""
+    """Return all rounds and samples from polling at uneven times, and the number of batched tables that carried them."""
     chance = random.Random(seed)
     members = ["a", "b", "c", "d"][: chance.randint(1, 4)]
     series = scraped(chance, members)
@@ -68,7 +68,7 @@ def recorded(seed: int) -> tuple[tuple, int]:
 
 
 def test_both_ways_give_the_same_record(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Bit for bit, whatever happens before, between and behind regular stretches."""
+    """The records are identical bit for bit, whatever happens before, between and after stretches of regular scrapes."""
     seeds = range(examples(300))
     monkeypatch.setattr(scrape_round_assembler, "_SLOTS_PER_BATCH", 100)
     at_once = [recorded(seed) for seed in seeds]

@@ -1,4 +1,4 @@
-"""What the page parser remembers from earlier scrapes changes its speed and never its result."""
+"""Tests that the page parser's cache of earlier scrapes affects only its speed, never its result."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_a_page_reads_the_same_after_any_other_pages(
 
 
 def test_only_unchanged_blocks_are_cut() -> None:
-    """A block with one changed value stays whole, and the blocks behind it are still found."""
+    """A block with one changed value is kept whole, and the unchanged blocks after it are still recognised."""
     page = ("\n".join(LINES) + "\n").encode()
     blocks = StableBlocks()
     blocks.rebuild(page, lambda line: line.startswith("other"))

@@ -1,4 +1,4 @@
-"""The sampler as the engine uses it: real targets, probes, readings, followers."""
+"""Tests the sampler as the engine uses it, with real targets, probes and indicator trackers."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def leader(value: int) -> Behaviour:
 
 
 def points_of(sampler: Sampler, indicator: Indicator, held: tuple[str, ...] = ()) -> list[IndicatorPoint]:
-    """What was seen in every round, of which a fault held some members throughout."""
+    """Return the indicator's point in every round, with the members in ``held`` under a fault throughout."""
     follower = IndicatorTracker(indicator, {probe.name: probe for probe in unique_probes([indicator])})
     rounds = sampler.recorder.rounds_of(follower.source)
     intent = ev.FaultIntended(node="it", fault="pause", members=held, calls=(), undo=(), deadline=0)
@@ -62,7 +62,7 @@ def points_of(sampler: Sampler, indicator: Indicator, held: tuple[str, ...] = ()
 async def after_rounds(
     indicator: Indicator, behaviours: tuple[Behaviour, Behaviour], *, count: int, held: tuple[str, ...] = ()
 ) -> tuple[IndicatorPoint, Sampler]:
-    """The last point after so many rounds of two members, n1 and n2."""
+    """Sample the members n1 and n2 for ``count`` rounds, and return the last point and the sampler."""
     async with serving(behaviours[0]) as first, serving(behaviours[1]) as second:
         sampler = Sampler(
             indicators=[indicator],
@@ -86,7 +86,7 @@ async def after_rounds(
 
 
 def test_an_indicator_is_read_in_the_last_round() -> None:
-    """Two members that answer give the sum of what they export, assessed against the band."""
+    """The indicator is the sum of what two responding members export, compared with its threshold."""
     reading, sampler = run(after_rounds(an_indicator(), (leader(1), leader(0)), count=1))
     assert (reading.state, reading.value) == ("good", 1)
     assert sampler.skipped == {"scrape": 0}
@@ -95,7 +95,7 @@ def test_an_indicator_is_read_in_the_last_round() -> None:
 
 
 def test_a_member_that_was_not_seen_makes_it_unknown_unless_held() -> None:
-    """A sum over half of the members is no evidence, except of members that a fault holds."""
+    """A sum over half of the members is no evidence, unless the missing members are under a fault."""
     unknown, _ = run(after_rounds(an_indicator(), (leader(1), silent), count=1))
     assert unknown.state == "unknown"
     assert "no metrics from n2: no whole answer" in unknown.reason
@@ -108,21 +108,21 @@ def test_a_member_that_was_not_seen_makes_it_unknown_unless_held() -> None:
     [("absent_metric", "nothing"), ("leader", "2 series"), ("leader / 0", "2 series"), ("sum(leader) / 0 - 1 / 0", "NaN")],
 )
 def test_what_gives_no_number_is_unknown(query: str, said: str) -> None:
-    """Nothing, several series and NaN are unknown, and the detail says which."""
+    """An empty result, several series and NaN are all unknown, and the reason says which it was."""
     reading, _ = run(after_rounds(an_indicator(query, band=">= 0"), (leader(1), leader(0)), count=1))
     assert reading.state == "unknown"
     assert said in reading.reason
 
 
 def test_a_query_that_cannot_be_evaluated_is_unknown() -> None:
-    """An ambiguous match is a reason, not an end of the run."""
+    """An ambiguous vector match makes the sample unknown with a reason, and does not end the run."""
     reading, _ = run(after_rounds(an_indicator("leader * on() other"), (leader(1), leader(0)), count=1))
     assert reading.state == "unknown"
     assert reading.reason
 
 
 def test_an_event_indicator_reads_increases() -> None:
-    """A counter that stands still is good from the second round on."""
+    """A constant counter is good from the second round on."""
     indicator = an_indicator('leader{member="n1"}', kind="event", band="== 0")
     second, sampler = run(after_rounds(indicator, (leader(7), leader(0)), count=2))
     assert (second.state, second.value) == ("good", 0)
@@ -130,7 +130,7 @@ def test_an_event_indicator_reads_increases() -> None:
 
 
 def test_what_is_recorded_reads_the_same_later() -> None:
-    """The block of a live run, through bytes and back, gives the same value at the same instant, and only wanted series."""
+    """An encoded and decoded block contains only the wanted series, and gives the same value as the live run."""
     reading, sampler = run(after_rounds(an_indicator(), (leader(1), leader(0)), count=1))
     block = sampler.recorder.take_block()
     assert block is not None
@@ -154,7 +154,7 @@ def probing(loop: Clock, *, check: Any = fine, **options: Any) -> tuple[Sampler,
 
 
 def test_a_probe_is_a_source_of_its_own() -> None:
-    """Without anything to scrape, probes alone are sampled, each once however many indicators use it."""
+    """Probes are sampled even without scrape targets, and only once if several indicators use them."""
     loop = VirtualLoop()
     sampler, indicator = probing(loop)
     loop.call_later(0.35, sampler.stop)
@@ -166,7 +166,7 @@ def test_a_probe_is_a_source_of_its_own() -> None:
 
 
 def test_a_probe_that_breaks_leaves_the_indicator_unknown(golden) -> None:
-    """After a broken probe there is no old success to be seen: its series is stale and the round unknown."""
+    """After a probe raises an exception, its series is stale and the round is unknown, so no old success is used."""
     broken = asyncio.Event()
 
     async def check(member: str, check: Check, within: Duration) -> CheckResult:
@@ -187,7 +187,7 @@ def test_a_probe_that_breaks_leaves_the_indicator_unknown(golden) -> None:
 
 
 def test_a_given_client_is_used_and_left_open() -> None:
-    """An environment brings its own way to speak to its members, and scrapes keep to virtual time as well."""
+    """An environment can supply its own HTTP client, which also lets scrapes run in virtual time."""
     loop = VirtualLoop()
 
     async def answered(request: httpx2.Request) -> httpx2.Response:
@@ -225,7 +225,7 @@ def test_stopping_before_running_samples_nothing() -> None:
 
 
 def test_an_error_of_a_follower_is_not_swallowed() -> None:
-    """Our own errors end the run: they are not a gap in the samples."""
+    """An internal error ends the run instead of appearing as a gap in the samples."""
 
     def wrong(round_: Round) -> None:
         raise LookupError("ours")
@@ -239,7 +239,7 @@ def test_an_error_of_a_follower_is_not_swallowed() -> None:
 
 
 def test_queries_say_what_is_wanted() -> None:
-    """The names that queries read are kept; a selector without a name keeps everything."""
+    """The filter keeps the metrics that queries read. A selector without a name keeps everything."""
     some = build_metric_filter([parse("sum(a) + rate(b[1m])"), parse("c")])
     page = b"a 1\nb 2\nc 3\nd 4\n"
     assert [value for _, value in read_page(page, some).samples] == [1, 2, 3]
@@ -251,12 +251,12 @@ def test_queries_say_what_is_wanted() -> None:
     [("sum by (a) (x)", False), ('sum({"a.b"})', True), ('x{"a.b"="1"}', True), ('sum by ("a.b") (x)', True)],
 )
 def test_names_in_quotes_are_asked_for_where_a_query_has_them(query: str, asked: bool) -> None:
-    """Exporters write names of Prometheus 3 with their dots only for who asks; other queries know them without."""
+    """Exporters write Prometheus 3 names with dots only on request. Other queries expect the escaped names."""
     assert build_metric_filter([parse(query)]).any_names is asked
 
 
 def test_probes_have_names_of_their_own(golden) -> None:
-    """Two different probes of one name, or one called like the scrapes, are refused."""
+    """Two different probes with one name are rejected, and so is a probe named ``scrape``."""
     same = [an_indicator(probe=a_probe()), an_indicator(probe=a_probe())]
     assert unique_probes(same) == (a_probe(),)
     with pytest.raises(ValueError) as raised:

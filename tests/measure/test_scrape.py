@@ -1,4 +1,4 @@
-"""Scraping real sockets on loopback: what a target does wrong is its cause, never our exception."""
+"""Tests scraping real loopback sockets: a misbehaving target gives a failure cause, never an exception."""
 
 from __future__ import annotations
 
@@ -50,14 +50,14 @@ def cause(behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**
 
 
 def test_a_good_page_comes_whole() -> None:
-    """The bytes of the body, and whether the target calls them OpenMetrics."""
+    """A page consists of the body's bytes and whether the target declared them as OpenMetrics."""
     assert run(fetched(answer(b"m 1\n"))) == MetricsPage(b"m 1\n")
     openmetrics = answer(b"m 1\n# EOF\n", headers="Content-Type: application/openmetrics-text; version=1.0.0\r\n")
     assert run(fetched(openmetrics)) == MetricsPage(b"m 1\n# EOF\n", openmetrics=True)
 
 
 def test_a_page_may_be_compressed_or_elsewhere() -> None:
-    """Prometheus unpacks gzip and follows redirects, so a page that it can have is there for us too."""
+    """Prometheus decompresses gzip and follows redirects, so the scraper does too."""
     assert run(fetched(answer(gzip.compress(b"m 1\n"), headers="Content-Encoding: gzip\r\n"))) == MetricsPage(b"m 1\n")
 
     async def moved() -> MetricsPage | ScrapeFailure:
@@ -68,13 +68,13 @@ def test_a_page_may_be_compressed_or_elsewhere() -> None:
 
 
 def test_a_page_that_ends_with_its_connection_may_be_cut_short() -> None:
-    """Nobody said how long it is, so its last line feed must tell."""
+    """Without a stated length, only the final newline can show that a page is complete."""
     assert run(fetched(raw(b"HTTP/1.0 200 OK\r\n\r\nm 12"))) == MetricsPage(b"m 12", whole=False)
 
 
 @pytest.mark.parametrize("behave", [silent, half])
 def test_a_target_that_stalls_runs_out_of_time(behave: Behaviour, golden) -> None:
-    """No answer and half an answer are the same: nothing, within the time that was given."""
+    """No response and half a response both end as a timeout."""
     assert cause(behave, within=Duration.parse("50ms")) == golden
     assert cause(behave, within=Duration(49_444_463)) == golden
 
@@ -97,12 +97,12 @@ def test_a_target_that_stalls_runs_out_of_time(behave: Behaviour, golden) -> Non
     ],
 )
 def test_a_broken_answer_has_its_cause(behave: Behaviour, said: str) -> None:
-    """Whatever is wrong with the exchange is told in a phrase."""
+    """Each kind of invalid HTTP response gives a short description as its cause."""
     assert said in cause(behave)
 
 
 def test_an_address_where_nobody_listens() -> None:
-    """A refused connection is told as such, at once."""
+    """A refused connection is reported immediately as a connection failure."""
 
     async def work() -> MetricsPage | ScrapeFailure:
         async with create_scrape_client(1) as client:
@@ -115,7 +115,7 @@ def test_an_address_where_nobody_listens() -> None:
 
 @pytest.mark.parametrize("url", ["", "no address", "ftp://127.0.0.1/", "http://[::1", "http://127.0.0.1:99999/"])
 def test_an_impossible_address_is_a_cause_too(url: str) -> None:
-    """An address that cannot be asked fails its member, not the scraper."""
+    """An invalid URL fails its member, not the scraper."""
 
     async def work() -> MetricsPage | ScrapeFailure:
         async with create_scrape_client(1) as client:
@@ -125,21 +125,21 @@ def test_an_impossible_address_is_a_cause_too(url: str) -> None:
 
 
 def test_an_endless_page_is_cut_at_the_limit(golden) -> None:
-    """Reading stops at the limit, so the target cannot send much more than that and what sockets hold."""
+    """Reading stops at the limit, so the target cannot send much more than the limit plus the socket buffers."""
     endless = Endless()
     assert cause(endless, largest=100_000) == golden
     assert endless.sent < 20 * 2**20
 
 
 def test_a_proxy_of_the_environment_is_not_used(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Members are asked directly, whatever proxy the shell has."""
+    """Members are scraped directly, regardless of proxy environment variables."""
     for name in ("http_proxy", "HTTP_PROXY", "ALL_PROXY", "all_proxy"):
         monkeypatch.setenv(name, closed_address())
     assert run(fetched(answer(b"m 1\n"))) == MetricsPage(b"m 1\n")
 
 
 async def scraped(behaviours: dict[str, Behaviour], *, rounds: int, every: Duration = SHORT, wanted: str = "m") -> Rounds:
-    """So many rounds of real scraping."""
+    """Scrape real loopback targets for the given number of rounds, and return those rounds."""
     got: Rounds = []
     async with AsyncExitStack() as stack:
         targets = {member: await stack.enter_async_context(serving(behave)) for member, behave in behaviours.items()}
@@ -164,7 +164,7 @@ async def scraped(behaviours: dict[str, Behaviour], *, rounds: int, every: Durat
 
 
 def test_members_fail_one_by_one(golden) -> None:
-    """In each round the good member has its samples, every bad one its cause and ``up`` 0."""
+    """In each round, the healthy member has its samples, and each failing member has a cause and ``up`` 0."""
     good = answer(b'm{zone="a"} 7\n')
     bad: dict[str, Behaviour] = {
         "silent": silent,
@@ -187,7 +187,7 @@ def test_members_fail_one_by_one(golden) -> None:
 
 
 def test_rounds_keep_to_their_schedule_while_a_member_stalls() -> None:
-    """Ticks stand on one grid, and rounds neither overlap nor bunch, although each runs out of time."""
+    """Ticks stay on one grid, and rounds neither overlap nor bunch up, although each of them times out."""
     rounds = [round_ for round_, _ in run(scraped({"n1": answer(b"m 1\n"), "n2": silent}, rounds=8))]
     every = SHORT.ns
     assert all((round_.tick - rounds[0].tick) % every == 0 for round_ in rounds)
@@ -198,14 +198,14 @@ def test_rounds_keep_to_their_schedule_while_a_member_stalls() -> None:
 
 
 def test_a_member_without_the_wanted_metric_is_up() -> None:
-    """A page without what is wanted is a good page: that the series is absent is the fact."""
+    """A page without the wanted metric is valid, and shows that the series is absent."""
     ((round_, samples),) = run(scraped({"n1": answer(b"other 1\n")}, rounds=1, every=Duration.parse("2s")))
     assert round_.failed == {}
     assert samples["n1"] == [(up_labels("n1"), 1.0)]
 
 
 def test_scraping_goes_on_when_a_target_comes_back() -> None:
-    """A member that was silent and then answers is good again in a later round, over new connections."""
+    """A member that starts responding again is scraped successfully in a later round, over a new connection."""
     behaviour = [silent]
 
     async def changing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -239,7 +239,7 @@ def test_scraping_goes_on_when_a_target_comes_back() -> None:
 
 
 def test_cancelling_ends_it_at_once() -> None:
-    """A scraper in the middle of a round lets itself be cancelled."""
+    """Cancelling a scraper in the middle of a round ends it immediately."""
 
     async def work() -> None:
         async with serving(silent) as url, create_scrape_client(1) as client:
@@ -264,7 +264,7 @@ def test_cancelling_ends_it_at_once() -> None:
 
 @pytest.mark.parametrize(("every", "timeout"), [("1s", "0s"), ("1s", "2s")])
 def test_a_timeout_must_fit_its_interval(every: str, timeout: str, golden) -> None:
-    """Otherwise rounds would run into each other."""
+    """A timeout of zero is rejected, and so is one longer than the interval, which would make rounds overlap."""
     with pytest.raises(ValueError) as raised:
         Scraper(
             targets={},
@@ -279,7 +279,7 @@ def test_a_timeout_must_fit_its_interval(every: str, timeout: str, golden) -> No
 
 
 def test_the_targets_own_labels_move_out_of_the_way() -> None:
-    """What a target calls ``member`` or ``instance`` becomes ``exported_…``, again and again where that is taken."""
+    """A target's own ``member`` or ``instance`` label gets the ``exported_`` prefix, repeatedly if that name is taken."""
     own = make_labels("m", {"member": "x", "exported_member": "y", "a": "b"})
     assert dict(add_target_labels(own, "n1")) == {
         "__name__": "m",
@@ -292,5 +292,5 @@ def test_the_targets_own_labels_move_out_of_the_way() -> None:
 
 
 def test_a_target_cannot_say_that_it_is_up() -> None:
-    """A target's own ``up`` does not stand beside ours, whichever value it has."""
+    """An ``up`` series that a target exports itself is dropped in favour of the scraper's."""
     assert label_scraped_samples([(make_labels("up", {}), 1.0)], member="n1", is_up=False) == [(up_labels("n1"), 0.0)]

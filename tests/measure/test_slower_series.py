@@ -1,4 +1,4 @@
-"""Series that a Prometheus writes less often than it scrapes the members: alerts, rules and a second job."""
+"""Tests series that Prometheus writes less often than it scrapes the members: alerts, rules and a second job."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SLOWER = pytest.mark.parametrize(("every", "phase"), [(3, 250), (4, 1850), (5, 5
 
 
 def record_with(indicator, *more, scraped=lambda member, at: True):
-    """Members are scraped once a second."""
+    """Return a record with the extra series ``more``, in which members are scraped once per second."""
     schedule = ScrapeSchedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
     assembler, recorder = RoundAssembler(schedule, begin=0), Recorder()
     for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
@@ -50,7 +50,7 @@ def is_broken(at):
 @SLOWER
 @pytest.mark.parametrize(("name", "states"), [("ALERTS", {"bad"}), ("node:broken", {"bad"}), ("broken", {"bad", "unknown"})])
 def test_a_series_is_not_gone_between_two_evaluations(name, states, every, phase):
-    """It exists only while the member is broken."""
+    """A series that exists only while a member is broken does not make the indicator good between two evaluations."""
     times = list(filter(is_broken, range(phase * MS, HELD.ended, every * SECOND)))
     indicator = Indicator(name="i", query=f"count(serving unless on(instance) {name})", band=Band.parse("== 3"))
     record = record_with(indicator, series(name, times, instance="m2", job="mesh"))
@@ -62,7 +62,7 @@ def test_a_series_is_not_gone_between_two_evaluations(name, states, every, phase
 
 @SLOWER
 def test_the_interval_reaches_back_to_the_last_scrape_of_a_slower_job(every, phase):
-    """The query also reads the faster job."""
+    """The measured interval contains the true recovery time when a query reads both a slow and a fast job."""
     times = range(phase * MS, HELD.ended, every * SECOND)
     healthy = [float(not is_broken(at)) for at in times]
     labels = {"instance": "m2", "job": "checks"}
@@ -75,7 +75,7 @@ def test_the_interval_reaches_back_to_the_last_scrape_of_a_slower_job(every, pha
 
 @pytest.mark.parametrize(("every", "phase"), [(2, 250), (2, 1450), (3, 1450)])
 def test_the_absence_of_a_rule_reaches_back_to_its_last_evaluation(every, phase):
-    """The series comes back only with the next evaluation."""
+    """An absent rule series can return only at the next evaluation, so its absence is dated to the previous one."""
     times = [at for at in range(phase * MS, HELD.ended, every * SECOND) if not is_broken(at)]
     indicator = Indicator(name="i", query="absent(job:healthy) or vector(0)", band=Band.parse("== 0"), missing="skip")
     points = series_of(record_with(indicator, series("job:healthy", times, job="mesh")), indicator)
@@ -85,7 +85,7 @@ def test_the_absence_of_a_rule_reaches_back_to_its_last_evaluation(every, phase)
 @pytest.mark.parametrize(("every", "phase"), [(1, 250), (2, 1450), (3, 50)])
 @pytest.mark.parametrize("query", ["absent(job:healthy) or vector(0)", "1 - job:healthy"])
 def test_a_missed_evaluation_is_not_good(query, every, phase):
-    """The gap is too short for the series to count as ended."""
+    """A gap that is too short for the series to count as ended is unknown."""
     times = list(range(phase * MS, HELD.ended, every * SECOND))
     missed = times.pop(5)
     indicator = Indicator(name="i", query=query, band=Band.parse("== 0"), missing="skip")
@@ -96,7 +96,7 @@ def test_a_missed_evaluation_is_not_good(query, every, phase):
 
 @SLOWER
 def test_a_series_ends_when_its_rule_writes_the_others(every, phase):
-    """No round is unknown, and the old value is not counted after that evaluation."""
+    """A series ends at the first evaluation that writes only the rule's other series, and no round is unknown."""
     times = list(range(phase * MS, HELD.ended, every * SECOND))
     indicator = Indicator(name="i", query="count(node:serving)", band=Band.parse("== 2"), missing="skip")
     written = (series("node:serving", times[:3] if one == "m2" else times, instance=one, job="mesh") for one in MEMBERS)
@@ -107,7 +107,7 @@ def test_a_series_ends_when_its_rule_writes_the_others(every, phase):
 
 @pytest.mark.parametrize("name", ["ALERTS", "job:broken"])
 def test_an_alert_that_fired_once_does_not_fire_for_five_minutes(name):
-    """Nothing shows when it ended, so the run must not fail."""
+    """Nothing shows when an alert with a single sample ended, so the objective is inconclusive instead of failed."""
     converge = structs.replace(objectives_of(HELD)[0], within=Duration(5 * SECOND))
     indicator = Indicator(name="i", query=f"count({name}) or vector(0)", band=Band.parse("== 0"), missing="skip")
     record = record_with(indicator, series(name, [BROKEN[0] + 250 * MS], instance="m2", job="mesh"))
@@ -118,7 +118,7 @@ def test_an_alert_that_fired_once_does_not_fire_for_five_minutes(name):
 @pytest.mark.parametrize("stale_at", [18_950, 19_250, 19_550], ids=["no member", "one member", "two members"])
 @pytest.mark.parametrize("name", ["job:broken", "ALERTS"])
 def test_a_rule_that_is_evaluated_after_a_stall_rests_on_the_scrapes_before_it(name, stale_at):
-    """Prometheus stood still from 13 s to 19 s, and had not scraped every member again when it evaluated the rule."""
+    """Prometheus stalls from 13 s to 19 s, and evaluates the rule before it has scraped every member again."""
     times = [at for at in range(stale_at * MS % SECOND, HELD.ended, SECOND) if at < 13 * SECOND or at >= stale_at * MS]
     values = [float(BROKEN[0] <= at <= stale_at * MS) for at in times]
     indicator = Indicator(name="i", query=name, band=Band.parse("== 0"))
@@ -129,7 +129,7 @@ def test_a_rule_that_is_evaluated_after_a_stall_rests_on_the_scrapes_before_it(n
 
 
 def test_a_target_that_is_gone_does_not_age_a_rule():
-    """The others go on being scraped."""
+    """A rule's samples stay current while the remaining members are still scraped."""
     times = range(250 * MS, HELD.ended, SECOND)
     indicator = Indicator(name="i", query="job:broken", band=Band.parse("== 0"))
     rule = series("job:broken", times, [float(is_broken(at)) for at in times], job="mesh")
@@ -142,7 +142,7 @@ def test_a_target_that_is_gone_does_not_age_a_rule():
     [(1, None, "pass"), (2, None, "pass"), (5, None, "inconclusive"), (8, 3, "inconclusive"), (5, 6, "pass")],
 )
 def test_stay_does_not_pass_on_a_rule_that_could_miss_an_outage(every, tolerate, verdict):
-    """Every evaluation is good."""
+    """Even if every evaluation is good, ``stay`` is inconclusive if a disallowed outage could fit between two of them."""
     indicator = Indicator(name="i", query="job:healthy", band=Band.parse("== 1"))
     stay = next(one for one in objectives_of(HELD) if one.form == "stay")
     stay = structs.replace(stay, tolerate=tolerate and Duration(tolerate * SECOND))
@@ -152,7 +152,7 @@ def test_stay_does_not_pass_on_a_rule_that_could_miss_an_outage(every, tolerate,
 
 @pytest.mark.parametrize(("took", "state"), [(1.0, "bad"), (1.7, "unknown"), (4.0, "unknown")])
 def test_a_scrape_that_outlasts_its_timeout_is_not_the_fault_of_the_member(took, state):
-    """A timeout is at most the interval of one second."""
+    """A timeout is at most the 1 s interval, so a longer failed scrape is not the member's fault."""
     times = range(400 * MS, HELD.ended, SECOND)
     indicator = Indicator(name="i", query="up == 0", band=Band.parse("== 0"), alert=True)
     up = series("up", times, [float(at != times[5]) for at in times], instance="m2", job="mesh")

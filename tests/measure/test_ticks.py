@@ -1,4 +1,4 @@
-"""The schedule: on its grid, never twice, never bunched."""
+"""Tests that ticks stay on their grid, and are never repeated or bunched up."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MS = 10**6
     share=st.floats(0, 1),
 )
 def test_the_next_tick_is_the_first_not_too_late(origin: int, every: int, at_least: int, late: int, share: float) -> None:
-    """It is no more than the grace late, and the one before it was, or was already given."""
+    """The next tick is late by at most the grace period, and the previous one was later than that or already delivered."""
     grace = int(every * share)
     now = origin + late
     due = next_due_index(origin=origin, every=every, grace=grace, at_least=at_least, now=now)
@@ -33,7 +33,7 @@ def test_the_next_tick_is_the_first_not_too_late(origin: int, every: int, at_lea
 
 
 def test_late_ticks_are_skipped_and_counted() -> None:
-    """After the thread was held up there is a gap, then the grid again: no two rounds in a row to make up for it."""
+    """After the thread stalls, there is a gap and ticks resume on the grid, without extra rounds to catch up."""
     loop = VirtualLoop()
     ticker = Ticker(every=Duration(100 * MS), grace=Duration(50 * MS), clock=loop)
 
@@ -46,14 +46,14 @@ def test_late_ticks_are_skipped_and_counted() -> None:
             loop.hang(hang)
         return got
 
-    # Held up 260 ms from 200 on: 300 and 400 are 160 and 60 ms late and are skipped; 500 comes in its time.
-    # Held up 150 ms from 600 on: 700 is just 50 ms late and still asked.
+    # A 260 ms stall from 200: ticks 300 and 400 are 160 and 60 ms late and are skipped, and 500 is on time. A 150 ms stall from
+    # 600: tick 700 is exactly 50 ms late and still delivered.
     assert run_virtually(loop, work()) == [(0, 0), (100, 100), (200, 200), (500, 500), (600, 600), (700, 750)]
     assert ticker.skipped == 2
 
 
 def test_a_stopped_schedule_has_no_next_tick() -> None:
-    """Stopping wakes whoever waits for a tick."""
+    """Stopping the ticker wakes a task that is waiting for a tick."""
     loop = VirtualLoop()
     ticker = Ticker(every=Duration(10**12), grace=Duration(0), clock=loop)
 
@@ -66,13 +66,13 @@ def test_a_stopped_schedule_has_no_next_tick() -> None:
 
 
 def test_an_interval_must_be_some_time() -> None:
-    """A schedule without an interval would never let go."""
+    """A ticker with an interval of zero would never yield to other tasks."""
     with pytest.raises(ValueError, match="more than 0s"):
         Ticker(every=Duration(0), grace=Duration(0), clock=ManualClock())
 
 
 def test_more_ticks_between_those_of_the_schedule() -> None:
-    """They keep their distance from the schedule, which is kept; and end as soon as nobody wants them."""
+    """Extra ticks keep their distance from scheduled ticks, do not move them, and stop when they are switched off."""
     loop = VirtualLoop()
     ticker = Ticker(every=Duration(100 * MS), grace=Duration(50 * MS), clock=loop)
 

@@ -1,4 +1,4 @@
-"""Guard rails: bad for how long, without a break."""
+"""Tests how a guard rail tracks the time for which an indicator has been continuously bad."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ def fed(states: list[Goodness], bad_for: str = "2s") -> GuardRailState:
     ],
 )
 def test_a_guard_trips_when_bad_without_a_break(letters: str, tripped: bool) -> None:
-    """Good is a break; unknown is none, and does not count either; once tripped stays tripped."""
+    """A good sample resets the time, and an unknown one neither resets it nor counts. A tripped guard rail stays tripped."""
     names: dict[str, Goodness] = {"b": "bad", "g": "good", "u": "unknown"}
     assert fed([names[letter] for letter in letters]).tripped is tripped
 
 
 def test_a_tripped_guard_says_why(golden) -> None:
-    """The detail names the indicator, how long, the limit and what was seen last."""
+    """The detail names the indicator, the bad time, the limit and the last value."""
     assert fed(["bad", "bad", "bad"]).detail == golden
 
 
@@ -65,7 +65,7 @@ states = st.sampled_from(["good", "bad", "unknown"])
 @settings(deadline=None)
 @given(st.lists(states, max_size=30), st.integers(0, 6))
 def test_a_guard_never_trips_without_that_much_bad(history: list[Goodness], limit: int) -> None:
-    """Tripped means: some stretch without a good round had more bad rounds than the limit has seconds."""
+    """A guard rail trips exactly if some stretch without a good round has more bad rounds than the limit has seconds."""
     longest = max(
         (stretch.count("b") for stretch in "".join(state[0] for state in history).split("g")),
         default=0,

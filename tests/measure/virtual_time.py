@@ -1,4 +1,4 @@
-"""An event loop whose time is a number: waiting costs nothing, and every instant comes out exact."""
+"""An event loop with virtual time, in which waiting is free and all times are exact."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 class _JumpingSelector(selectors.SelectSelector):
-    """Instead of waiting it moves the time on."""
+    """A selector that advances virtual time instead of waiting."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -24,7 +24,7 @@ class _JumpingSelector(selectors.SelectSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """A loop that jumps to the next timer; it is the clock as well."""
+    """An event loop that jumps to the next timer, and also serves as the clock."""
 
     def __init__(self) -> None:
         self.jumping = _JumpingSelector()
@@ -40,12 +40,15 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return self.jumping.now_ns
 
     def hang(self, ns: int) -> None:
-        """As if this thread had been held up: time passes and nothing runs."""
+        """Simulate a stalled thread: advance time by ``ns`` without running anything."""
         self.jumping.now_ns += ns
 
 
 def run_virtually(loop: VirtualLoop, work: Coroutine[Any, Any, T], *, longest: float = 3600) -> T:
-    """Run to the end, then end what is still running, as ``asyncio.run`` does. ``longest``: so many seconds may pass."""
+    """Run ``work`` and then cancel the remaining tasks, as ``asyncio.run`` does.
+
+    ``longest`` is the timeout in virtual seconds.
+    """
     try:
         return loop.run_until_complete(asyncio.wait_for(work, longest))
     finally:

@@ -1,4 +1,4 @@
-"""The project's own files as the house rules see them: paths, syntax trees, comments."""
+"""The project's files as the code convention tests see them: paths, syntax trees and comments."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ SRC = ROOT / "src"
 PACKAGE = SRC / "meshkit_chaos"
 TESTS = ROOT / "tests"
 PACKS = PACKAGE / "packs"
-"""Data: what programs are in there are processes of a mesh, and no modules of the package."""
+"""The packs directory. Its programs are members of a system under test, not modules of the package."""
 AnyFunction = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 @dataclass(frozen=True)
 class Source:
-    """One Python file; ``name`` is its path from the project's root, with slashes."""
+    """A Python file. ``name`` is its path relative to the project root, with forward slashes."""
 
     path: Path
 
@@ -39,12 +39,12 @@ class Source:
 
     @cached_property
     def nodes(self) -> tuple[ast.AST, ...]:
-        """Every node of the tree: rules look at them again and again."""
+        """All nodes of the syntax tree, cached because many rules scan them."""
         return tuple(ast.walk(self.tree))
 
     @property
     def module(self) -> str:
-        """As it is imported: ``meshkit_chaos.slo.threshold``."""
+        """The dotted module name, such as ``meshkit_chaos.slo.threshold``."""
         parts = self.path.relative_to(SRC).with_suffix("").parts
         return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 
@@ -52,7 +52,7 @@ class Source:
         return (node for node in self.nodes if isinstance(node, AnyFunction))
 
     def imports(self) -> Iterator[tuple[int, str]]:
-        """Line and full name of everything imported, wherever the import stands: ``from a import b`` is ``a.b``."""
+        """Yield the line and full name of every import, at any depth. ``from a import b`` gives ``a.b``."""
         for node in self.nodes:
             if isinstance(node, ast.Import):
                 yield from ((node.lineno, alias.name) for alias in node.names)
@@ -61,7 +61,7 @@ class Source:
 
     @cached_property
     def comments(self) -> tuple[tuple[int, str], ...]:
-        """Line and text of every comment."""
+        """The line and text of every comment."""
         if "#" not in self.text:
             return ()
         tokens = tokenize.generate_tokens(io.StringIO(self.text).readline)
@@ -70,22 +70,22 @@ class Source:
 
 @lru_cache
 def shipped() -> tuple[Source, ...]:
-    """Every module that ships."""
+    """Return every module of the shipped package."""
     return tuple(Source(path) for path in sorted(PACKAGE.rglob("*.py")) if PACKS not in path.parents)
 
 
 @lru_cache
 def checks() -> tuple[Source, ...]:
-    """Every module of the tests, their fakes and builders included, and the stand-ins of packs."""
+    """Return every test module, including fakes and builders, and the stand-ins of the packs."""
     return tuple(Source(path) for path in (*sorted(TESTS.rglob("*.py")), *sorted(PACKS.rglob("*.py"))))
 
 
 BUILT = {"target", "native-build"}
-"""Folders of an example in which a compiler works."""
+"""The build output directories of the examples."""
 
 
 def documents() -> Iterator[Path]:
-    """What people read and CI runs, besides Python."""
+    """Yield the project's non-Python files: documentation, examples, configuration and CI files."""
     for folder in ("docs", "examples", "decisions", ".github", ".ci"):
         yield from (path for path in sorted((ROOT / folder).rglob("*")) if path.is_file() and not BUILT & set(path.parts))
     yield from (path for path in sorted(ROOT.iterdir()) if path.is_file() and path.name != ".git")

@@ -102,7 +102,10 @@ def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path,
 
 
 def test_no_code_compares_an_objective_type_or_a_platform_with_a_name():
-    """A new one would silently take the other branch. Ask the registered object, or use ``match`` with ``assert_never``."""
+    """A new type or platform would silently take the other branch.
+
+    Use the registered object, or ``match`` with ``assert_never``.
+    """
     forms, platforms = "|".join(get_args(Form)), "|".join(PLATFORMS)
     comparison = re.compile(rf'form (==|!=|in|not in) [({{]?"({forms})"|(platform|to) (==|!=|in|not in) [({{]?"({platforms})"')
     assert not [source.name for source in shipped() if comparison.search(source.text)]

@@ -1,4 +1,4 @@
-"""The order of the rooms holds, says so understandably when it does not, and every room can be imported first."""
+"""Tests that the package layering holds, that violations get clear errors, and that there are no import cycles."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ def lint(folder: Path, src: Path) -> subprocess.CompletedProcess[str]:
 
 
 def copy_of(folder: Path) -> Path:
-    """The project's configuration and modules, to be broken."""
+    """Copy the project's configuration and modules, so that a test can break them."""
     shutil.copy(ROOT / "pyproject.toml", folder)
     shutil.copytree(PACKAGE, folder / "src" / "meshkit_chaos", ignore=shutil.ignore_patterns("__pycache__"))
     return folder / "src"
 
 
 def test_rooms_import_only_from_rooms_above() -> None:
-    """The contract holds for the project as it is."""
+    """The project satisfies its import contract."""
     result = lint(ROOT, SRC)
     assert result.returncode == 0, result.stdout + result.stderr
     assert "1 kept, 0 broken" in result.stdout
@@ -49,7 +49,7 @@ def test_rooms_import_only_from_rooms_above() -> None:
 
 @pytest.mark.parametrize(("room", "other"), some([("slo", "cli"), ("journal", "run"), ("measure", "environments")]))
 def test_a_wrong_import_is_told_with_both_rooms(tmp_path: Path, room: str, other: str) -> None:
-    """Whoever imports against the order reads which room may not import which, and in which line it stands."""
+    """An import against the layer order is reported with both packages and the line."""
     src = copy_of(tmp_path)
     wrong = src / "meshkit_chaos" / room / "wrongly_placed.py"
     wrong.write_text(f'"""Stands in the wrong room."""\n\nimport meshkit_chaos.{other}\n', encoding="utf-8")
@@ -61,7 +61,7 @@ def test_a_wrong_import_is_told_with_both_rooms(tmp_path: Path, room: str, other
 
 
 def test_a_new_room_must_be_given_its_place(tmp_path: Path) -> None:
-    """A package that the order does not know breaks the contract."""
+    """A package that the layer order does not list breaks the contract."""
     src = copy_of(tmp_path)
     (src / "meshkit_chaos" / "attic").mkdir()
     (src / "meshkit_chaos" / "attic" / "__init__.py").write_text('"""A room without a place."""\n', encoding="utf-8")
@@ -81,7 +81,7 @@ for name in json.load(sys.stdin):
 
 
 def imported_at_once(source: Source, names: AbstractSet[str]) -> set[str]:
-    """Which of the project's modules are imported as soon as this one is."""
+    """Return the project modules that this module imports at import time."""
     found = set()
     for node in source.tree.body:
         if isinstance(node, ast.Import):
@@ -93,7 +93,7 @@ def imported_at_once(source: Source, names: AbstractSet[str]) -> set[str]:
 
 @pytest.mark.slow
 def test_every_module_can_be_imported_first() -> None:
-    """Modules that import each other in a circle work only if the right one comes first; there is no circle."""
+    """There is no cycle of top-level imports, which would work only if the right module were imported first."""
     names = {source.module for source in shipped()}
     graph = {source.module: imported_at_once(source, names) for source in shipped()}
     assert "meshkit_chaos.errors" in graph["meshkit_chaos.cli.app"]
@@ -101,7 +101,7 @@ def test_every_module_can_be_imported_first() -> None:
 
 
 def test_every_module_is_imported_without_a_warning() -> None:
-    """Nothing that ships fails or warns on import."""
+    """No shipped module fails or warns on import."""
     modules = [source.module for source in shipped() if not source.module.endswith("__main__")]
     result = subprocess.run(
         [sys.executable, "-W", "error", "-c", IMPORT_ALL],
@@ -118,11 +118,11 @@ def test_every_module_is_imported_without_a_warning() -> None:
 
 CHANNELS = "meshkit_chaos.notify.channels"
 RECEIVERS = {"src/meshkit_chaos/cli/notify_listen.py"}
-"""What takes the part of one channel's server."""
+"""The modules that act as the server of one specific channel."""
 
 
 def test_nobody_asks_of_which_kind_a_channel_is() -> None:
-    """What one kind of channel needs stands in its folder: others import what all kinds share, so a new one changes none."""
+    """Code outside the channels package imports no specific channel, so adding a channel changes none of it."""
     kinds = {path.parent.name for path in (PACKAGE / "notify" / "channels").glob("*/settings.py")}
     others = [one for one in shipped() if not one.module.startswith(f"{CHANNELS}.") and one.name not in RECEIVERS]
     asked = [

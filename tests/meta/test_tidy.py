@@ -1,4 +1,4 @@
-"""House rules as checks. Each says what the rule is for, and a failure names the place and what to do."""
+"""Checks of the code conventions. Each test states its reason, and a failure names the location and the fix."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from project_sources import AnyFunction, Source, checks, documents, shipped
 
 LONGEST_FUNCTION = 70
 LONG_FUNCTIONS: dict[str, int] = {}
-"""``path::function`` → lines, for what is longer all the same. Numbers here only go down; nothing is added."""
+"""Allowed exceptions, as ``path::function`` → lines. The numbers may only decrease, and no entry may be added."""
 
 VAGUE = {"utils", "util", "helpers", "helper", "common", "manager", "base", "core", "models", "misc"}
 MOCKS = {"unittest.mock", "mock", "pytest_mock"}
@@ -150,7 +150,7 @@ PURE_MODULES = {
     "run/state_machine.py",
 }
 PURE_PATTERN = "notify/channels/*/settings.py"
-"""What a channel's keys mean is told without reaching it."""
+"""The channel settings modules, which interpret keys without contacting the channel."""
 IMPURE_MODULES = {
     "dashboard/cache/background_gate.py",
     "dashboard/cache/history_versions.py",
@@ -167,7 +167,7 @@ IMPURE_MODULES = {
     "pipelines/setup/secrets.py",
     "report/live_view.py",
 }
-"""Modules of pure rooms that need threads, files or a terminal."""
+"""The modules in pure packages that need threads, files or a terminal."""
 SHELL_IMPORTS = {
     "asyncio",
     "http",
@@ -188,7 +188,7 @@ SHELL_IMPORTS = {
     "urllib",
 }
 LONGEST_OBVIOUS = 15
-"""A public function or class up to so many lines may speak for itself; a longer one says what it takes, gives and refuses."""
+"""The longest public function or class, in lines, that needs no docstring."""
 
 
 def listed(offenders: Iterable[str]) -> str:
@@ -210,7 +210,7 @@ def long_functions() -> dict[str, int]:
 
 
 def test_functions_only_get_shorter() -> None:
-    """What is too long is known, is no longer than it was, and leaves the list once it is short enough."""
+    """An overlong function must be listed, must not grow, and must leave the list once it is short enough."""
     now, known = long_functions(), LONG_FUNCTIONS
     grown = [
         f"{name}: {lines} lines, {known.get(name, 'new here')}" for name, lines in now.items() if lines > known.get(name, 0)
@@ -220,13 +220,13 @@ def test_functions_only_get_shorter() -> None:
 
 
 def test_names_say_what_is_inside() -> None:
-    """No module or folder has a name that says nothing; such a place attracts everything."""
+    """No module or directory has a vague name, because such places attract unrelated code."""
     vague = [source.name for source in (*shipped(), *checks()) if VAGUE & set(source.name.removesuffix(".py").split("/"))]
     assert not vague, f"name it for what it does:\n{listed(vague)}"
 
 
 def test_nothing_is_mocked() -> None:
-    """A fake is written beside its protocol and is as real as the rest; a mock agrees with whatever the test believes."""
+    """Tests use fakes that implement a protocol, because a mock agrees with whatever the test assumes."""
     mocked = [
         f"{source.name}:{line}: {name}"
         for source in (*shipped(), *checks())
@@ -237,7 +237,7 @@ def test_nothing_is_mocked() -> None:
 
 
 def clock_readings(source: Source) -> Iterator[str]:
-    """Where a clock is read, by attribute (``time.time``) or by import (``from time import time``)."""
+    """Yield the places that read a clock, by attribute (``time.time``) or by import (``from time import time``)."""
     for node in source.nodes:
         if isinstance(node, ast.Attribute):
             owner = node.value
@@ -251,13 +251,13 @@ def clock_readings(source: Source) -> Iterator[str]:
 
 
 def test_time_enters_at_one_place() -> None:
-    """Only ``clock`` reads clocks; whoever needs an instant is handed one, and can be run in virtual time."""
+    """Only ``clock`` reads clocks. All other code is given one, so that it can run in virtual time."""
     read = [place for source in shipped() if source.name != "src/meshkit_chaos/clock.py" for place in clock_readings(source)]
     assert not read, f"take a Clock from meshkit_chaos.clock:\n{listed(read)}"
 
 
 def sleeps(source: Source) -> Iterator[int]:
-    """Lines of a test that let real time go by, other than between two looks at something."""
+    """Yield the lines of a test that sleep outside a polling loop."""
     if "time.sleep" not in source.text:
         return
     looking = {
@@ -269,7 +269,7 @@ def sleeps(source: Source) -> Iterator[int]:
 
 
 def test_nothing_sleeps_for_luck() -> None:
-    """A test waits for what it needs by looking again and again; where it lets time go by all the same, it says why."""
+    """A test polls for what it needs. Any other sleep must have a comment that gives the reason."""
     lucky = [
         f"{source.name}:{line}"
         for source in checks()
@@ -280,13 +280,13 @@ def test_nothing_sleeps_for_luck() -> None:
 
 
 def test_every_module_says_what_it_is_for() -> None:
-    """The first paragraph of a module says what it takes, gives and refuses."""
+    """Every module has a docstring."""
     silent = [source.name for source in (*shipped(), *checks()) if source.text.strip() and not ast.get_docstring(source.tree)]
     assert not silent, f"a module docstring is missing:\n{listed(silent)}"
 
 
 def test_every_test_says_what_it_expects() -> None:
-    """A test's docstring is one sentence of expected behaviour."""
+    """Every test has a docstring that states the expected behaviour."""
     silent = [
         f"{source.name}:{function.lineno}: {function.name}"
         for source in checks()
@@ -297,14 +297,14 @@ def test_every_test_says_what_it_expects() -> None:
 
 
 def public(source: Source) -> Iterator[AnyFunction | ast.ClassDef]:
-    """Public functions and classes. A method is described by its class or the protocol it fulfils."""
+    """Yield the public functions and classes. Methods are described by their class or protocol."""
     for node in source.tree.body:
         if isinstance(node, AnyFunction | ast.ClassDef) and not node.name.startswith("_"):
             yield node
 
 
 def test_what_is_public_and_not_obvious_is_described() -> None:
-    """Whatever others call and cannot take in at a glance has a docstring."""
+    """Every public function or class that is too long to read at a glance has a docstring."""
     silent = [
         f"{source.name}:{node.lineno}: {node.name} ({lines_of(node)} lines)"
         for source in shipped()
@@ -315,7 +315,7 @@ def test_what_is_public_and_not_obvious_is_described() -> None:
 
 
 def test_nothing_is_left_for_later_in_a_comment() -> None:
-    """What is to be done is an issue; a comment that promises it is forgotten."""
+    """Open work belongs in an issue, because a comment about it gets forgotten."""
     promise = re.compile(r"\b(TODO|FIXME|XXX|HACK)\b")
     left = [
         f"{source.name}:{line}: {comment}"
@@ -333,7 +333,7 @@ REASONED = re.compile(rf"#\s*(?:{CODED})\s*(?:#|-|—)\s*\w.{{7,}}")
 
 
 def test_every_exemption_has_its_code_and_reason() -> None:
-    """A rule is set aside only for a named code, with the reason beside it."""
+    """Every lint or type suppression names a code and gives a reason."""
     bare = [
         f"{source.name}:{line}: {comment}"
         for source in (*shipped(), *checks())
@@ -348,7 +348,7 @@ MACHINE_PATH = re.compile(r"(?<![\w.$}])/(?:work|root|home/[a-z]\w*|Users/[A-Za-
 
 
 def test_nothing_names_somebodys_machine() -> None:
-    """No file of the project holds a path that exists on one machine only."""
+    """No project file contains a path that exists on only one machine."""
     texts = {source.name: source.text for source in (*shipped(), *checks())}
     for path in documents():
         try:
@@ -370,19 +370,19 @@ def is_pure(source: Source) -> bool:
 
 
 def test_pure_rooms_touch_nothing() -> None:
-    """Pure modules import nothing that reaches a disk, a network, a clock, a process or chance."""
+    """Pure modules import nothing that uses a disk, a network, a clock, a process or randomness."""
     reached = [
         f"{source.name}:{line}: {name}"
         for source in shipped()
         if is_pure(source)
         for line, name in source.imports()
-        if name.split(".")[0] in SHELL_IMPORTS and not name.startswith("urllib.parse.")  # which only reads a text
+        if name.split(".")[0] in SHELL_IMPORTS and not name.startswith("urllib.parse.")  # only parses text
     ]
     assert not reached, f"hand the value in from a room that may touch it:\n{listed(reached)}"
 
 
 def test_the_list_of_pure_places_is_true() -> None:
-    """Every pure room and module that is listed exists: a renamed one does not escape its rule."""
+    """Every listed pure package and module exists, so that a rename cannot escape the rule."""
     present = {source.name.removeprefix("src/meshkit_chaos/") for source in shipped()}
     assert not PURE_ROOMS - {name.split("/")[0] for name in present}
     assert not (PURE_MODULES | IMPURE_MODULES) - present
@@ -403,13 +403,13 @@ def test_the_list_of_pure_places_is_true() -> None:
     ],
 )
 def test_the_exemption_rule_sees_what_it_should(comment: str, reasoned: bool) -> None:
-    """The rule about exemptions is itself tried on good and bad ones."""
+    """The suppression rule accepts good comments and rejects bad ones."""
     assert EXEMPTION.match(comment)
     assert bool(REASONED.match(comment)) is reasoned
 
 
 def test_the_machine_path_rule_sees_what_it_should() -> None:
-    """The rule about paths is itself tried on good and bad ones."""
+    """The path rule matches machine-specific paths and no others."""
     bad = ["/".join(("", *parts)) for parts in (("home", "jo", "x"), ("root", "src"), ("work", "x"), ("Users", "Jo", "x"))]
     assert all(MACHINE_PATH.search(f"open({path!r})") for path in bad)
     good = ["/control/peers", "/proc/self/stat", "docs/work/x", "${OUT}/work/x", "https://example.org/work/x"]

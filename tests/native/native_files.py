@@ -1,4 +1,4 @@
-"""Executables made by hand, byte by byte: small, valid, and with whatever section, library or mark a test asks for."""
+"""Builders for small, valid executables with whichever sections, libraries or signatures a test needs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def elf(
     body: bytes = b"",
     behind: bytes = b"",
 ) -> bytes:
-    """A 64-bit ELF file: one executable segment over everything, then its sections. It runs, where it needs no library."""
+    """Return a 64-bit ELF file with one executable segment and the given sections. It runs if it needs no library."""
     segments: list[tuple[int, int, int, int]] = []
     count = 1 + bool(linked) + bool(loader)
     at = 64 + 56 * count
@@ -78,7 +78,7 @@ def macho(
     linked: tuple[str, ...] = ("/usr/lib/libSystem.B.dylib",),
     body: bytes = b"",
 ) -> bytes:
-    """A 64-bit Mach-O file with one segment over everything."""
+    """Return a 64-bit Mach-O file with one segment that covers the whole file."""
     commands = []
     rows = b"".join(struct.pack("<16s16sQQIIIIIIII", name.encode(), b"__TEXT", *([0] * 10)) for name in sections)
     segment_size = 72 + len(rows)
@@ -97,7 +97,7 @@ def macho(
 
 
 def universal(*parts: bytes) -> bytes:
-    """Several Mach-O files in one."""
+    """Return a universal binary that contains the given Mach-O files."""
     at = 8 + 20 * len(parts)
     head = struct.pack(">II", 0xCAFEBABE, len(parts))
     content = b""
@@ -116,7 +116,7 @@ def pe(
     sections: tuple[str, ...] = (".text",),
     body: bytes = b"",
 ) -> bytes:
-    """A 64-bit PE file with its sections, the first of which holds everything."""
+    """Return a 64-bit PE file whose first section holds all the content."""
     start = 0x80
     optional = 112 + 16 * 8
     data_at = start + 24 + optional + 40 * len(sections)

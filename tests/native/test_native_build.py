@@ -1,4 +1,4 @@
-"""Builds: what a command leaves is verified, and everything that can go wrong with it turns the pipeline red."""
+"""Tests for ``native build`` and ``native compare``: build output is verified, and any problem fails the pipeline."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ GOOD = "import shutil; shutil.copy('made', 'mesh')"
 
 
 class Project:
-    """A folder with an environment document, and what its build makes."""
+    """A directory with an environment file and the executable that its build produces."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -67,7 +67,7 @@ def project(tmp_path: Path) -> Project:
 
 
 def test_a_build_is_run_verified_and_recorded(project: Project) -> None:
-    """A good build: exit 0, a result with the facts of what was made, its log, and a passing JUnit case."""
+    """A good build exits with code 0 and writes the binary's facts, its log and a passing JUnit case."""
     code, result = project.build("print('compiling'); " + GOOD)
     assert code == 0
     (binary,) = result["binaries"]
@@ -99,7 +99,7 @@ def test_a_build_is_run_verified_and_recorded(project: Project) -> None:
     ],
 )
 def test_whatever_is_wrong_with_a_build_is_red(project: Project, script: str, more: str, problem: str) -> None:
-    """Exit 1, a result that says which binary and why, and a failing JUnit case with the same words."""
+    """The build exits with code 1, and both the result and the JUnit case give the reason."""
     code, result = project.build(script, more)
     (binary,) = result["binaries"]
     assert (code, result["ok"], binary["ok"]) == (1, False, False)
@@ -110,7 +110,7 @@ def test_whatever_is_wrong_with_a_build_is_red(project: Project, script: str, mo
 
 
 def test_one_binary_is_told_as_one(project: Project, capsys: pytest.CaptureFixture[str]) -> None:
-    """What a person reads of a build: the platform, and one binary in the singular."""
+    """The summary shows the platform, and uses the singular for one binary or one command."""
     assert project.build(GOOD)[0] == 0
     told = capsys.readouterr().out
     assert re.search(r"^  native, linux-x64, \d+ bytes, SHA-256 [0-9a-f]{64}$", told, re.MULTILINE), told
@@ -120,7 +120,7 @@ def test_one_binary_is_told_as_one(project: Project, capsys: pytest.CaptureFixtu
 
 
 def test_a_build_runs_only_where_commands_are_allowed(project: Project, capsys: pytest.CaptureFixture[str]) -> None:
-    """Without leave the command is shown and nothing is run or written."""
+    """Without permission, the build command is shown and nothing is run or written."""
     code, result = project.build(GOOD, allow=False)
     assert (code, result) == (2, {})
     assert not (project.folder / "mesh").exists()
@@ -128,14 +128,14 @@ def test_a_build_runs_only_where_commands_are_allowed(project: Project, capsys: 
 
 
 def test_an_old_result_is_not_taken_for_a_new_one(project: Project) -> None:
-    """The result of an earlier build is gone before the next begins; bytes that the build left as they were are told."""
+    """Each build replaces the earlier result, and reports whether it left the binary unchanged."""
     project.build(GOOD)
     assert project.build(GOOD)[1]["binaries"][0]["unchanged"] is True
     assert project.build("raise SystemExit(1)")[1]["ok"] is False
 
 
 def test_nothing_of_a_build_goes_on_behind_it(project: Project) -> None:
-    """A child that the build leaves running is ended with it."""
+    """A child process that the build leaves running is killed when the build ends."""
     script = (
         "import subprocess, sys; print(subprocess.Popen([sys.executable, '-c', 'import time; time.sleep(60)']).pid); " + GOOD
     )
@@ -144,7 +144,7 @@ def test_nothing_of_a_build_goes_on_behind_it(project: Project) -> None:
 
 
 def test_a_signal_ends_the_build_and_leaves_no_result(project: Project) -> None:
-    """SIGTERM in the middle of a build: the build is killed, the exit code is 2, and no result can be mistaken for one."""
+    """SIGTERM kills the build, the exit code is 2, and no result file is left."""
     file = project.write("import os, time; print(os.getpid(), flush=True); time.sleep(60)")
     log = project.folder / "built" / "mesh.log"
     words = ["native", "build", "--env", str(file), "--out", str(log.parent), "--allow-commands"]
@@ -160,7 +160,7 @@ def test_a_signal_ends_the_build_and_leaves_no_result(project: Project) -> None:
 
 
 def is_gone(pid: int) -> bool:
-    """Whether a process has ended, within two seconds."""
+    """Return whether the process exits within two seconds."""
     for _ in range(200):
         stat = Path(f"/proc/{pid}/stat")
         if not stat.exists() or stat.read_text().rpartition(")")[2].split()[0] in "ZX":
@@ -170,7 +170,7 @@ def is_gone(pid: int) -> bool:
 
 
 def test_a_build_sees_what_compilers_need_and_no_tokens() -> None:
-    """The operator's tokens reach a build only where the document names them."""
+    """A build inherits compiler variables, but gets a token only if the environment file names it."""
     seen = {"PATH": "/bin", "CARGO_HOME": "/c", "GITHUB_TOKEN": "t", "NUGET_TOKEN": "n"}
     assert build_variables(seen, ("NUGET_TOKEN",)) == {"PATH": "/bin", "CARGO_HOME": "/c", "NUGET_TOKEN": "n"}
     assert build_variables({}, ()) == {"PATH": os.defpath}
@@ -182,7 +182,7 @@ def test_a_build_sees_what_compilers_need_and_no_tokens() -> None:
     ids=["empty", "cut", "contradicting"],
 )
 def test_a_damaged_result_is_no_pass(project: Project, damage: Any) -> None:
-    """A result that is empty, cut, or says ok of what it lists as failed is refused as a document."""
+    """A result file that is empty, truncated or marked ok despite listing problems is rejected as invalid."""
     project.build(GOOD)
     file = project.folder / "built" / "native-build.json"
     file.write_text(damage(file.read_text()))
@@ -190,7 +190,7 @@ def test_a_damaged_result_is_no_pass(project: Project, damage: Any) -> None:
 
 
 def test_compare_tells_growth_and_what_is_needed_now(project: Project, capsys: pytest.CaptureFixture[str], golden) -> None:
-    """A binary that grew, and needs another library, is told with both; over the limit, the exit code is 1."""
+    """Both size growth and new libraries are reported, and growth over the limit gives exit code 1."""
     then, now = project.folder / "then", project.folder / "now"
     then.write_bytes(elf())
     now.write_bytes(elf(linked=("libssl.so.3",), loader="/lib64/ld-linux-x86-64.so.2", body=bytes(1000)))
@@ -203,7 +203,7 @@ def test_compare_tells_growth_and_what_is_needed_now(project: Project, capsys: p
 
 
 def test_compare_is_red_where_native_code_is_lost(project: Project) -> None:
-    """A program that was native and now brings an interpreter is worse, whatever its size."""
+    """A native program that now embeds an interpreter fails the comparison, whatever its size."""
     then, now = project.folder / "then", project.folder / "now"
     then.write_bytes(elf())
     now.write_bytes(elf(sections={".PyRuntime": b"\0"}))
@@ -211,14 +211,14 @@ def test_compare_is_red_where_native_code_is_lost(project: Project) -> None:
 
 
 def test_an_environment_without_binaries_has_nothing_to_build(tmp_path: Path) -> None:
-    """Nothing to build is a mistake in the command line, never a green build."""
+    """Having nothing to build is a usage error, never a successful build."""
     file = tmp_path / "mesh.yaml"
     file.write_text('version: 1\nname: mesh\nkind: process\nmembers: {count: 1, name: "m-${index}"}\ncommand: [sleep, "9"]\n')
     assert run(["native", "build", "--env", str(file), "--allow-commands"]) == 4
 
 
 def test_a_report_is_ok_only_with_something_in_it() -> None:
-    """A result without any binary that says ok is refused."""
+    """A build result that is marked ok but lists no binary is rejected."""
     with pytest.raises(Exception, match="failed"):
         read_report(
             b'{"document":"native-build","schema":1,"environment":"e","environment_digest":"","platform":"linux-x64","tool":"0",'

@@ -1,4 +1,4 @@
-"""What a file is said to be, on what evidence, and why it is refused: over executables made by hand."""
+"""Tests on synthetic executables for how a file is classified, on what evidence, and why it is rejected."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def facts_of(data: bytes) -> BinaryFacts:
     ids=["dotnet", "go", "go-without-sections", "rust", "rust-paths", "c", "nobody-says", "dotnet-macos", "dotnet-windows"],
 )
 def test_native_code_is_known_by_who_made_it(data: bytes, toolchain: str, evidence: str) -> None:
-    """A program compiled ahead of time is native, with the evidence for its toolchain named."""
+    """A program compiled ahead of time is native, and the evidence names its toolchain."""
     facts = facts_of(data)
     assert (facts.binary_class, facts.toolchain, facts.refusals) == ("native", toolchain, ())
     assert any(evidence in told for told in facts.evidence), facts.evidence
@@ -71,7 +71,7 @@ def test_native_code_is_known_by_who_made_it(data: bytes, toolchain: str, eviden
             "76 bytes are appended to the program: a zip",
         ),
         (elf(loader="/usr/bin/lua"), "unknown", "started by /usr/bin/lua, which is not a known dynamic linker"),
-        (elf(loader="ld-linux-x86-64.so.2"), "unknown", "started by ld-linux-x86-64.so.2"),  # of wherever it is started from
+        (elf(loader="ld-linux-x86-64.so.2"), "unknown", "started by ld-linux-x86-64.so.2"),  # relative to the working directory
         (elf(entry=False), "unknown", "no machine code at its entry point"),
         (b"#!/usr/bin/env python3\nprint()\n", "script", "a script, run by /usr/bin/env python3"),
         (b"#!/usr/bin/env python3\nPK\3\4" + b"PK\5\6" + bytes(18), "script", "a zip app, run by /usr/bin/env python3"),
@@ -89,7 +89,7 @@ def test_native_code_is_known_by_who_made_it(data: bytes, toolchain: str, eviden
     ],
 )
 def test_what_is_not_native_is_refused_with_the_reason(data: bytes, binary_class: str, reason: str) -> None:
-    """Everything else has a class of its own and a reason that names what was found."""
+    """Every other kind of file gets its own class and a reason that names what was found."""
     facts = facts_of(data)
     assert facts.binary_class == binary_class
     assert any(reason in told for told in facts.refusals), facts.refusals
@@ -97,18 +97,18 @@ def test_what_is_not_native_is_refused_with_the_reason(data: bytes, binary_class
 
 
 def test_a_mark_is_stronger_than_a_toolchain() -> None:
-    """Code compiled ahead of time with IL metadata inside is refused all the same."""
+    """Code compiled ahead of time is still rejected if it contains IL metadata."""
     facts = facts_of(elf(sections=DOTNET, body=toolchain_signatures.METADATA))
     assert (facts.binary_class, facts.toolchain) == ("jit", "dotnet")
 
 
 def test_four_letters_by_chance_are_no_metadata() -> None:
-    """Machine code that happens to hold the letters BSJB is not taken for an assembly."""
+    """Machine code that happens to contain the letters BSJB is not mistaken for an assembly."""
     assert facts_of(elf(body=b"BSJBcode")).binary_class == "native"
 
 
 def test_a_mark_across_two_chunks_is_found() -> None:
-    """Where a file is read in pieces, a mark on the border is seen, at its true place."""
+    """A signature that spans two read chunks is found at its correct offset."""
     place = CHUNK - 5
     data = bytes(place) + toolchain_signatures.METADATA + bytes(100)
     assert scan_bytes(MemorySource(data), toolchain_signatures.SIGNATURES).marks == {"metadata": place}
@@ -129,18 +129,18 @@ def test_a_mark_across_two_chunks_is_found() -> None:
     ],
 )
 def test_the_platform_is_read_from_the_headers(data: bytes, platforms: tuple[str, ...]) -> None:
-    """A runtime identifier is told for each architecture that is inside."""
+    """A runtime identifier is reported for each architecture in the file."""
     assert facts_of(data).platforms == platforms
 
 
 def test_another_platform_is_refused(golden) -> None:
-    """A native program for another platform is no program here, and the reason names both."""
+    """A native program for another platform is rejected, and the reason names both platforms."""
     told = find_violations(facts_of(elf(machine=183)), requirement="required", runtime="linux-x64")
     assert told == golden
 
 
 def test_a_static_program_fits_both_kinds_of_linux() -> None:
-    """What needs no C library runs with either; what needs musl does not run on glibc."""
+    """A static program is accepted for either C library, but a musl program is rejected for glibc."""
     static, musl = elf(), elf(loader="/lib/ld-musl-x86_64.so.1", linked=("libc.so",))
     assert find_violations(facts_of(static), requirement="required", runtime="linux-musl-x64") == ()
     assert find_violations(facts_of(musl), requirement="required", runtime="linux-x64")
@@ -161,19 +161,19 @@ def test_a_static_program_fits_both_kinds_of_linux() -> None:
     ],
 )
 def test_dynamic_linkers_are_known_by_their_names(loader: str) -> None:
-    """Those of the systems that programs are built for, wherever they lie."""
+    """The dynamic linkers of common systems are recognised, in whichever directory they are."""
     assert facts_of(elf(loader=loader)).binary_class == "native"
 
 
 def test_a_shared_library_is_native_and_no_program(golden) -> None:
-    """A library is recognised and not accepted as something to execute."""
+    """A shared library is classified as native but is not accepted as a program."""
     facts = facts_of(elf(kind=3, linked=("libc.so.6",), sections=DOTNET))
     assert (facts.binary_class, facts.executable) == ("native", False)
     assert find_violations(facts, requirement="required") == golden
 
 
 def test_an_interpreter_inside_is_accepted_only_where_it_is_said() -> None:
-    """The class embeds-interpreter passes the demand of that name, and not the stricter one; a script passes neither."""
+    """An embedded interpreter meets the ``embeds-interpreter`` requirement but not ``required``. A script fails it too."""
     frozen, script = facts_of(elf(sections={".PyRuntime": b"\0"})), facts_of(b"#!/bin/sh\n")
     assert find_violations(frozen, requirement="embeds-interpreter") == ()
     assert find_violations(frozen, requirement="required")
@@ -181,20 +181,20 @@ def test_an_interpreter_inside_is_accepted_only_where_it_is_said() -> None:
 
 
 def test_a_digest_is_demanded_whatever_else_is() -> None:
-    """Another digest is refused, also of a binary that may be anything."""
+    """A wrong digest is rejected even if any class of binary is allowed."""
     facts = facts_of(elf())
     assert find_violations(facts, requirement="any", digest=facts.digest) == ()
     assert find_violations(facts, requirement="any", digest="0" * 64)
 
 
 def test_what_could_not_be_read_to_its_end_is_never_accepted(golden) -> None:
-    """Without a digest there is nothing to run exactly as it was verified, also where any class will do."""
+    """A file without a digest cannot be run exactly as verified, so it is rejected even if any class is allowed."""
     unread = BinaryFacts(path="x", digest="", size=1, format="other", binary_class="damaged", refusals=("it changed",))
     assert find_violations(unread, requirement="any") == golden
 
 
 def test_linked_libraries_and_identity_are_told() -> None:
-    """Needed libraries, and that a file names none, are read from the headers."""
+    """The needed libraries, static linking and the build id are read from the headers."""
     facts = facts_of(elf(linked=("libc.so.6", "libm.so.6"), loader="/lib64/ld-linux-x86-64.so.2"))
     assert facts.linked == ("libc.so.6", "libm.so.6")
     assert not facts.static
@@ -205,7 +205,7 @@ def test_linked_libraries_and_identity_are_told() -> None:
 
 
 def test_hostile_names_are_shown_as_text() -> None:
-    """Control characters of a hostile file never reach a terminal."""
+    """Control characters in a hostile file are escaped, so that they never reach a terminal."""
     facts = facts_of(b"#!/bin/sh \x1b[31m\n")
     assert "\x1b" not in "".join((*facts.evidence, *facts.refusals))
     linked = facts_of(elf(linked=("lib\x1b]0;x.so",))).linked

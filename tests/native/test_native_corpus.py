@@ -1,4 +1,4 @@
-"""Real programs of many makers: each is what it is, on the right evidence, or is refused for the right reason."""
+"""Tests that real programs from many toolchains are classified or rejected for the right reason."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ GO = 'package main\n\nfunc main() { println("hello") }\n'
 
 
 def tool(name: str) -> str:
-    """A program of this virtual environment, or of the machine."""
+    """Return the path of a program in this virtual environment or on the machine, or skip the test."""
     found = shutil.which(name, path=str(Path(sys.executable).parent)) or shutil.which(name)
     if found is None:
         pytest.skip(f"needs {name}: .ci/run installs it")
@@ -85,7 +85,7 @@ NATIVE: dict[str, tuple[Callable[[Path], Path], str, str]] = {
 
 @pytest.mark.parametrize("name", NATIVE)
 def test_a_native_program_is_known(name: str, tmp_path: Path) -> None:
-    """Programs of C, Rust and Go are native for this machine, and the evidence names who compiled them."""
+    """C, Rust and Go programs are native for this machine, and the evidence names their compiler."""
     make, toolchain, evidence = NATIVE[name]
     facts = verify(make(tmp_path))
     assert (facts.binary_class, facts.toolchain) == ("native", toolchain), facts
@@ -94,7 +94,7 @@ def test_a_native_program_is_known(name: str, tmp_path: Path) -> None:
 
 
 def test_a_small_go_program_is_known_stripped_or_not(tmp_path: Path) -> None:
-    """Go is told by its build information, with and without symbols, and the version is read from it."""
+    """Go is recognised by its build information, with or without symbols, and the version is read from it."""
     for flags in ((), ("-ldflags=-s -w",)):
         facts = verify(go_program(tmp_path, *flags))
         assert (facts.binary_class, facts.toolchain, facts.static) == ("native", "go", True)
@@ -103,7 +103,7 @@ def test_a_small_go_program_is_known_stripped_or_not(tmp_path: Path) -> None:
 
 
 def test_a_real_program_for_macos_is_known_and_not_for_here(tmp_path: Path) -> None:
-    """A Mach-O file by Go: native, for its own platform, and refused for this one."""
+    """A Mach-O file built by Go is native and accepted for its own platform, but rejected for Linux."""
     facts = verify(go_program(tmp_path, GOOS="darwin", GOARCH="arm64"))
     assert (facts.format, facts.binary_class, facts.toolchain, facts.platforms) == ("mach-o", "native", "go", ("osx-arm64",))
     assert "/usr/lib/libSystem.B.dylib" in facts.linked
@@ -113,7 +113,7 @@ def test_a_real_program_for_macos_is_known_and_not_for_here(tmp_path: Path) -> N
 
 @pytest.mark.parametrize(("name", "platform"), [("w64.exe", "win-x64"), ("w32.exe", "win-x86"), ("w64-arm.exe", "win-arm64")])
 def test_real_programs_for_windows_are_known(name: str, platform: str) -> None:
-    """The launchers that pip brings along are native programs of their platforms."""
+    """The launchers that ship with pip are native programs for their platforms."""
     facts = verify(one(package("pip"), name))
     assert (facts.format, facts.binary_class, facts.platforms) == ("pe", "native", (platform,))
     assert "KERNEL32.dll" in facts.linked
@@ -122,7 +122,7 @@ def test_real_programs_for_windows_are_known(name: str, platform: str) -> None:
 
 @pytest.mark.parametrize("name", ["fixedwidth", "pyaniparser"])
 def test_dotnet_native_aot_is_known(name: str) -> None:
-    """Real output of .NET Native AOT is native; these two are shared libraries, and that is what speaks against them."""
+    """Real .NET Native AOT output is native. These two files are rejected only because they are shared libraries."""
     facts = verify(one(package(name), "*.so"))
     assert (facts.binary_class, facts.toolchain) == ("native", "dotnet")
     assert any("__managedcode" in told for told in facts.evidence)
@@ -141,7 +141,7 @@ def test_dotnet_native_aot_is_known(name: str) -> None:
     ],
 )
 def test_what_compiles_as_it_runs_is_refused(pattern: str, reason: str, tmp_path: Path) -> None:
-    """The runtime of .NET, its compiler, its hosts and its assemblies are refused by what is in them, wherever they lie."""
+    """The .NET runtime, its compiler, its hosts and its assemblies are rejected by their content, wherever they are."""
     alone = tmp_path / "alone"
     shutil.copy(one(package("dotnetcore2"), pattern), alone)
     facts = verify(alone)
@@ -150,7 +150,7 @@ def test_what_compiles_as_it_runs_is_refused(pattern: str, reason: str, tmp_path
 
 
 def test_native_code_beside_a_framework_dependent_application_is_native(tmp_path: Path) -> None:
-    """A program without any mark of a runtime is native, with an assembly and its list beside it, which are named."""
+    """A program without a runtime signature is native, and the assembly and manifest next to it are only mentioned."""
     shutil.copy(one(package("dotnetcore2"), "createdump"), tmp_path / "mesh")
     assert verify(tmp_path / "mesh").binary_class == "native"
     shutil.copy(one(package("dotnetcore2"), "System.Linq.dll"), tmp_path / "mesh.dll")
@@ -184,7 +184,7 @@ def nuitka(folder: Path) -> Path:
 def test_a_program_with_its_interpreter_inside_is_a_class_of_its_own(
     make: Callable[[Path], Path], reason: str, tmp_path: Path
 ) -> None:
-    """PyInstaller, Nuitka and Python itself are refused as native code, and accepted where that is said."""
+    """PyInstaller, Nuitka and Python itself are rejected as native code, but accepted if an interpreter is allowed."""
     facts = verify(make(tmp_path))
     assert facts.binary_class == "embeds-interpreter"
     assert any(reason in told for told in facts.refusals), facts.refusals
@@ -193,7 +193,7 @@ def test_a_program_with_its_interpreter_inside_is_a_class_of_its_own(
 
 
 def test_scripts_and_zip_apps_are_refused(tmp_path: Path) -> None:
-    """The console script that a wheel installed, a Python zip app and a shell script are no programs."""
+    """A wheel's console script, a Python zip app and a shell script are not native programs."""
     (tmp_path / "app").mkdir()
     (tmp_path / "app" / "__main__.py").write_text(SCRIPT)
     zipapp.create_archive(tmp_path / "app", tmp_path / "app.pyz", interpreter="/usr/bin/env python3")
@@ -205,7 +205,7 @@ def test_scripts_and_zip_apps_are_refused(tmp_path: Path) -> None:
 
 
 def test_a_real_program_that_is_cut_off_is_damaged(tmp_path: Path) -> None:
-    """Wherever a real program ends too early, it is damaged, never native."""
+    """A real program that is truncated at any length is damaged or unknown, and never native."""
     data = rust_program(tmp_path, "-C", "strip=symbols").read_bytes()
 
     def cut(length: int) -> BinaryFacts:

@@ -1,4 +1,4 @@
-"""Real processes whose program is a binary of the environment: what is deployed, recorded, refused, and started again."""
+"""Tests for deploying members from an environment's binaries: what is run, recorded, rejected and restarted."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ clients:
 
 @pytest.fixture
 def described(tmp_path: Path) -> EnvironmentDescription:
-    """Two members and a client that sleep, each as a copy of the machine's own program."""
+    """An environment of two members and a client, each running a copy of the machine's ``sleep``."""
     (tmp_path / "out").mkdir()
     shutil.copy(SLEEP, tmp_path / "out" / "sleeper")
     loaded = load_environment(DOCUMENT.encode(), path=str(tmp_path / "mesh.yaml"))
@@ -78,7 +78,7 @@ async def gone(environment: ProcessEnvironment) -> None:
 def test_members_are_the_verified_copy_and_the_record_says_what_it_is(
     described: EnvironmentDescription, tmp_path: Path
 ) -> None:
-    """Every member runs the bytes that were verified; the deployment's event holds the facts and reads back the same."""
+    """Every member runs the verified bytes, and the deployment event holds the facts and round-trips."""
 
     async def go() -> tuple[MemberUp, ...]:
         environment = planned(described, tmp_path)
@@ -97,7 +97,7 @@ def test_members_are_the_verified_copy_and_the_record_says_what_it_is(
 
 
 def test_a_client_is_no_member(described: EnvironmentDescription, tmp_path: Path) -> None:
-    """It runs, is scraped and is watched; it can be no target and does not count."""
+    """A client runs and is scraped and observed, but it cannot be a target and does not count as a member."""
 
     async def go() -> None:
         environment = planned(described, tmp_path)
@@ -111,7 +111,7 @@ def test_a_client_is_no_member(described: EnvironmentDescription, tmp_path: Path
 
 
 def test_a_member_that_comes_back_is_the_same_binary(described: EnvironmentDescription, tmp_path: Path) -> None:
-    """After a kill, what is started is the copy, although what was built has changed; other bytes in its place are refused."""
+    """A restart uses the copy even if the build output has changed, and a modified copy is rejected."""
 
     async def go() -> None:
         environment = planned(described, tmp_path)
@@ -135,7 +135,7 @@ def test_a_member_that_comes_back_is_the_same_binary(described: EnvironmentDescr
 
 
 def test_another_process_knows_the_binary_too(described: EnvironmentDescription, tmp_path: Path) -> None:
-    """Whoever opens the environment later (watchdog, recover) starts members by the same verified copy."""
+    """A process that opens the environment later, such as the watchdog or ``recover``, starts the same verified copy."""
 
     async def go() -> None:
         environment = planned(described, tmp_path)
@@ -152,7 +152,7 @@ def test_another_process_knows_the_binary_too(described: EnvironmentDescription,
 
 
 def test_what_is_not_native_is_not_deployed(described: EnvironmentDescription, tmp_path: Path, golden) -> None:
-    """Where native code is demanded, a script is refused before anything is started, and nothing is left."""
+    """If native code is required, a script is rejected before anything starts, and nothing is left."""
     (tmp_path / "out" / "sleeper").write_bytes(b"#!/bin/sh\nexec sleep 600\n")
     environment = planned(described, tmp_path)
     with pytest.raises(EnvironmentProblem) as raised:
@@ -162,7 +162,7 @@ def test_what_is_not_native_is_not_deployed(described: EnvironmentDescription, t
 
 
 def test_a_script_is_deployed_where_anything_is_allowed(described: EnvironmentDescription, tmp_path: Path) -> None:
-    """That its process is the interpreter does not count against it."""
+    """With ``native: any``, a script is deployed even though its process is the interpreter."""
     (tmp_path / "out" / "sleeper").write_bytes(b"#!/bin/sh\nexec sleep 600\n")
     anything = {"sleeper": structs.replace(described.binaries["sleeper"], native="any")}
 
@@ -176,11 +176,11 @@ def test_a_script_is_deployed_where_anything_is_allowed(described: EnvironmentDe
 
 
 def report_of(described: EnvironmentDescription, folder: Path, **changed: object) -> Path:
-    """A build's result, as `native build` writes it."""
+    """Write a build result as ``native build`` would, and return its path."""
     facts = verify(folder / "out" / "sleeper")
     binary = BuiltBinary(
         name="sleeper", ok=bool(changed.get("ok", True)), problems=tuple(changed.get("problems", ())), facts=facts
-    )  # type: ignore[arg-type]  # the tests' own texts
+    )  # type: ignore[arg-type]  # untyped test input
     report = BuildReport(
         environment=described.name,
         environment_digest=described.digest,
@@ -195,7 +195,7 @@ def report_of(described: EnvironmentDescription, folder: Path, **changed: object
 
 
 def test_what_was_swapped_after_the_build_is_not_deployed(described: EnvironmentDescription, tmp_path: Path) -> None:
-    """With a build's result, another file than the one that was built is refused, native as it may be."""
+    """Given a build result, any other file than the one that was built is rejected, even if it is native."""
     built = report_of(described, tmp_path)
     shutil.copy(shutil.which("tail") or "", tmp_path / "out" / "sleeper")
     environment = planned(pin_built_binaries(described, built), tmp_path)
@@ -204,7 +204,7 @@ def test_what_was_swapped_after_the_build_is_not_deployed(described: Environment
 
 
 def test_nothing_is_deployed_from_a_build_that_failed(described: EnvironmentDescription, tmp_path: Path, golden) -> None:
-    """A failed build's result stops the run before it begins, and says which binary failed and why."""
+    """A failed build stops the run before it starts, and the error says which binary failed and why."""
     built = report_of(described, tmp_path, ok=False, problems=("the build exited with code 1",))
     with pytest.raises(CannotRun) as raised:
         pin_built_binaries(described, built)

@@ -1,4 +1,4 @@
-"""Hostile executables: whatever the headers claim, there is an answer, in bounded time, and never a traceback."""
+"""Fuzz tests for hostile executables: whatever the headers claim, classification ends quickly and never crashes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ NASTY = st.sampled_from((0, 1, 0x7F, 0xFF, 0xFFFF, 0x7FFFFFFF, 0xFFFFFFFF, 2**63
 
 @st.composite
 def mangled(draw: st.DrawFn) -> bytes:
-    """A valid executable with some numbers in its headers replaced, or cut off somewhere."""
+    """Draw a valid executable with some header numbers replaced, and possibly truncated."""
     data = bytearray(draw(st.sampled_from(SEEDS)))
     for _ in range(draw(st.integers(1, 8))):
         form = draw(st.sampled_from(("<H", "<I", "<Q", ">I")))
@@ -40,7 +40,7 @@ def mangled(draw: st.DrawFn) -> bytes:
 @given(mangled())
 @settings(max_examples=examples(400), deadline=None)
 def test_mangled_headers_have_an_answer(data: bytes) -> None:
-    """Sizes, offsets and counts out of range give a class and a reason; native is said only with evidence."""
+    """Out-of-range sizes, offsets and counts give a class and a reason. A file is native only with evidence."""
     facts = classify(MemorySource(data), path="x")
     assert (facts.binary_class == "native") is not bool(facts.refusals)
     assert len(facts.linked) < 5000
@@ -54,7 +54,7 @@ def test_mangled_headers_have_an_answer(data: bytes) -> None:
 )
 @settings(max_examples=examples(300), deadline=None)
 def test_noise_behind_a_magic_number_has_an_answer(noise: bytes, magic: bytes) -> None:
-    """Random bytes behind the first ones of a format are never native."""
+    """Random bytes after a format's magic number are never classified as native."""
     facts = classify(MemorySource(magic + noise), path="x")
     assert facts.binary_class != "native"
     assert facts.refusals
@@ -62,7 +62,7 @@ def test_noise_behind_a_magic_number_has_an_answer(noise: bytes, magic: bytes) -
 
 @pytest.mark.parametrize("claimed", [2**16 - 1, 2**15])
 def test_a_header_that_counts_too_much_is_refused(claimed: int) -> None:
-    """A count that no program has is refused before anything of it is read."""
+    """An implausible segment count is rejected before any segment is read."""
     data = bytearray(elf())
     struct.pack_into("<H", data, 56, claimed)
     facts = classify(MemorySource(bytes(data)), path="x")
@@ -70,7 +70,7 @@ def test_a_header_that_counts_too_much_is_refused(claimed: int) -> None:
 
 
 def overlapping(*, sections: int = 0, libraries: int = 0) -> bytes:
-    """A program in which thousands of sections, or of needed libraries, have names that overlap in one long table."""
+    """Return a program with thousands of sections or libraries whose names overlap in one long string table."""
     names = b"\1" * 80_000
     table = 64 + 2 * 56
     strings = table + 64 * sections
@@ -91,7 +91,7 @@ def overlapping(*, sections: int = 0, libraries: int = 0) -> bytes:
 
 @pytest.mark.parametrize("data", some([overlapping(sections=65_000), overlapping(sections=4000), overlapping(libraries=4000)]))
 def test_names_that_overlap_stay_small(data: bytes) -> None:
-    """Names that share their bytes, thousands of times: never more text than a few times the file, nor the time to make it."""
+    """Thousands of names that share their bytes do not expand into excessive text or memory."""
     with bounded_memory(64):
         facts = classify(MemorySource(data), path="x")
     assert sum(map(len, facts.linked)) < 5_000_000
@@ -99,7 +99,7 @@ def test_names_that_overlap_stay_small(data: bytes) -> None:
 
 @contextlib.contextmanager
 def bounded_memory(most_mib: int) -> Iterator[None]:
-    """Fail where more was in use at any moment."""
+    """Fail if the peak memory use inside the context reaches ``most_mib`` MiB."""
     tracemalloc.start()
     try:
         yield
@@ -110,7 +110,7 @@ def bounded_memory(most_mib: int) -> Iterator[None]:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_cut_has_an_answer(seed: bytes) -> None:
-    """A file cut off at any byte is answered, and never native without its whole program."""
+    """A file that is truncated at any point is rejected with a reason."""
     for length in range(0, len(seed), 7):
         facts = classify(MemorySource(seed[:length]), path="x")
         assert facts.refusals, length

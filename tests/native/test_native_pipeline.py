@@ -1,4 +1,4 @@
-"""A pipeline with a native build, run by a real local runner of workflows: a build that fails is red, and the gate names it."""
+"""Tests for a pipeline with a native build, run by ``act``: a failed build fails the job, and the gate names it."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ requirements:
 
 
 def pipeline(folder: Path, source: str) -> tuple[int, str, Path]:
-    """Commit a project and push it to the local runner: its exit code, what it said, and the folder of results."""
+    """Commit a project and run its workflow with ``act``. Return the exit code, the output and the results directory."""
     act = shutil.which("act", path=str(BIN))
     if act is None or shutil.which("rustc") is None:
         pytest.skip(f"needs {'act: make .venv/.ci' if act is None else 'rustc: .ci/run installs it'}")
@@ -90,11 +90,11 @@ def pipeline(folder: Path, source: str) -> tuple[int, str, Path]:
 
 
 def test_a_pipeline_goes_on_behind_a_good_build(tmp_path: Path) -> None:
-    """A build that is what was demanded: the next step runs, and the gate says of the program what the run found out."""
+    """After a valid build, the next step runs and the gate's decision is about the run rather than the build."""
     _, said, out = pipeline(tmp_path, GOOD)
     assert (out / "went-on").exists(), said
     decision = (out / "gate.txt").read_text()
-    assert decision.startswith("BLOCKED: killed")  # it only says hello: no mesh, but what was built is what was run
+    assert decision.startswith("BLOCKED: killed")  # the program only prints hello, so the scenario itself cannot pass
     assert "the native build failed" not in decision
 
 
@@ -102,7 +102,7 @@ def test_a_pipeline_goes_on_behind_a_good_build(tmp_path: Path) -> None:
     "source", [BROKEN, GOOD.replace("fn main() {", "fn main() { let unused = 1;")], ids=["error", "warning"]
 )
 def test_a_broken_build_turns_the_pipeline_red(source: str, tmp_path: Path) -> None:
-    """A compiler's error, or a forbidden warning: a failed job, nothing deployed, JUnit says why, the gate names the build."""
+    """A compiler error or forbidden warning fails the job and deploys nothing. JUnit and the gate both name the build."""
     code, said, out = pipeline(tmp_path, source)
     assert code != 0
     assert "Job 'chaos' failed" in said

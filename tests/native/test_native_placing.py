@@ -1,4 +1,4 @@
-"""A binary is run exactly as it was verified: whatever is put in its place, before or after, is not."""
+"""Tests that a binary runs exactly as it was verified, and that no replacement is ever run."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def placed(built: Path, data: Path, *, digest: str = "") -> tuple[Path, BinaryFa
 
 
 def executed(copy: Path, facts: BinaryFacts, *, meanwhile: Callable[[], None] = lambda: None) -> int:
-    """Run it as a member is run; ``meanwhile`` happens between the look and the execution."""
+    """Run the copy as a member is run. ``meanwhile`` is called between the final check and the execution."""
     descriptor = open_verified_copy(copy, facts, name="mesh")
     try:
         meanwhile()
@@ -46,7 +46,7 @@ def executed(copy: Path, facts: BinaryFacts, *, meanwhile: Callable[[], None] = 
 
 
 def test_the_copy_is_what_is_verified_and_run(built: Path, tmp_path: Path) -> None:
-    """The facts are of the copy, which only its owner can read and execute, and which runs."""
+    """The facts describe the copy, which runs and which only its owner can read and execute."""
     copy, facts = placed(built, tmp_path / "data")
     assert facts.digest == hashlib.sha256(built.read_bytes()).hexdigest()
     assert stat.S_IMODE(copy.stat().st_mode) == 0o500
@@ -55,7 +55,7 @@ def test_the_copy_is_what_is_verified_and_run(built: Path, tmp_path: Path) -> No
 
 
 def test_a_binary_swapped_before_deployment_is_not_run(built: Path, tmp_path: Path) -> None:
-    """Other bytes than those that were built are refused, and no copy of them is left."""
+    """Bytes other than those that were built are rejected, and no copy of them is left."""
     asked = hashlib.sha256(built.read_bytes()).hexdigest()
     built.write_bytes(elf(body=b"another"))
     with pytest.raises(EnvironmentProblem, match="expected " + asked):
@@ -64,7 +64,7 @@ def test_a_binary_swapped_before_deployment_is_not_run(built: Path, tmp_path: Pa
 
 
 def test_what_is_swapped_during_the_copy_is_refused_by_what_was_copied(built: Path, tmp_path: Path) -> None:
-    """The original may change after the copy: what runs is the copy, with the digest that was recorded."""
+    """If the original changes after copying, the copy still runs and still has the recorded digest."""
     copy, facts = placed(built, tmp_path / "data")
     built.write_bytes(b"#!/bin/sh\nexit 7\n")
     assert executed(copy, facts) == 0
@@ -72,7 +72,7 @@ def test_what_is_swapped_during_the_copy_is_refused_by_what_was_copied(built: Pa
 
 
 def test_a_copy_that_was_replaced_is_not_run(built: Path, tmp_path: Path, golden) -> None:
-    """Between verification and start, another file in the copy's place is refused with both digests."""
+    """A file that replaces the copy between verification and start is rejected with both digests."""
     copy, facts = placed(built, tmp_path / "data")
     other = copy.with_name("other")
     other.write_bytes(b"#!/bin/sh\nexit 7\n")
@@ -84,7 +84,7 @@ def test_a_copy_that_was_replaced_is_not_run(built: Path, tmp_path: Path, golden
 
 
 def test_a_copy_that_was_changed_in_place_is_not_run(built: Path, tmp_path: Path, golden) -> None:
-    """A byte written into the copy itself is noticed as well."""
+    """A byte appended to the copy itself is also detected."""
     copy, facts = placed(built, tmp_path / "data")
     copy.chmod(0o700)
     with copy.open("ab") as file:
@@ -95,7 +95,7 @@ def test_a_copy_that_was_changed_in_place_is_not_run(built: Path, tmp_path: Path
 
 
 def test_a_link_in_the_copys_place_is_not_followed(built: Path, tmp_path: Path, golden) -> None:
-    """A symbolic link is no copy of ours, wherever it leads."""
+    """A symlink in place of the copy is rejected, wherever it points."""
     copy, facts = placed(built, tmp_path / "data")
     copy.unlink()
     copy.symlink_to(built)
@@ -105,7 +105,7 @@ def test_a_link_in_the_copys_place_is_not_followed(built: Path, tmp_path: Path, 
 
 
 def test_a_file_put_in_place_in_the_last_moment_is_not_run(built: Path, tmp_path: Path) -> None:
-    """After the last look, the name no longer matters: what was looked at is executed through its descriptor."""
+    """The checked file is executed through its descriptor, so replacing it by name afterwards has no effect."""
     copy, facts = placed(built, tmp_path / "data")
 
     def swap() -> None:
@@ -119,7 +119,7 @@ def test_a_file_put_in_place_in_the_last_moment_is_not_run(built: Path, tmp_path
 
 
 def test_what_is_there_already_is_never_overwritten(built: Path, tmp_path: Path, golden) -> None:
-    """A file that lies where the copy goes is an error, not a copy."""
+    """An existing file at the copy's path is an error, and is not treated as the copy."""
     copy, _ = placed(built, tmp_path / "data")
     with pytest.raises(EnvironmentProblem) as raised:
         placed(built, tmp_path / "data")
@@ -128,13 +128,13 @@ def test_what_is_there_already_is_never_overwritten(built: Path, tmp_path: Path,
 
 
 def test_what_lies_beside_the_original_does_not_count_for_the_copy(built: Path, tmp_path: Path) -> None:
-    """The copy is what runs, alone in its folder: files of a runtime beside the original say nothing of it."""
+    """The copy runs alone in its directory, so runtime files next to the original do not affect its class."""
     (built.parent / "mesh.runtimeconfig.json").write_bytes(b"{}")
     assert placed(built, tmp_path / "data")[1].binary_class == "native"
 
 
 def test_the_bill_of_materials_is_part_of_the_facts(built: Path, tmp_path: Path, golden) -> None:
-    """The digest of the SBOM that came with it is recorded; one that is asked for and missing stops the deployment."""
+    """The SBOM's digest is recorded, and a configured SBOM that is missing stops the deployment."""
     bill = tmp_path / "mesh.cdx.json"
     bill.write_bytes(b"{}")
     copy = binary_copy_path(str(tmp_path), "mesh")

@@ -1,4 +1,4 @@
-"""Real files: what lies beside them, what is no file, and the command that verifies them."""
+"""Tests for verifying real files: neighbouring files, paths that are not regular files, and ``native verify``."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def program(tmp_path: Path) -> Path:
 def test_what_an_earlier_build_left_is_named_and_speaks_against_nothing(
     program: Path, name: str, data: bytes, told: str
 ) -> None:
-    """Native code is native, also where an application that is compiled as it runs left its files in the same folder."""
+    """Native code stays native even if a JIT-compiled application left its files in the same directory."""
     (program.parent / name).write_bytes(data)
     facts = verify(program)
     assert (facts.binary_class, facts.refusals) == ("native", ())
@@ -50,7 +50,7 @@ def test_what_an_earlier_build_left_is_named_and_speaks_against_nothing(
 
 
 def test_what_is_no_part_of_a_runtime_may_lie_beside(program: Path) -> None:
-    """A native library for Windows, another program's list and a readme are not even named."""
+    """A native Windows library, another program's manifest and a README are not even mentioned."""
     alone = verify(program)
     (program.parent / "native.dll").write_bytes(pe())
     (program.parent / "other.deps.json").write_bytes(b"{}")
@@ -59,7 +59,7 @@ def test_what_is_no_part_of_a_runtime_may_lie_beside(program: Path) -> None:
 
 
 def test_an_apphost_is_refused_with_and_without_its_libraries(program: Path) -> None:
-    """A host of .NET is refused for what its own bytes are, and what lies beside it is named."""
+    """A .NET host is rejected for its own content, and the files next to it are only mentioned."""
     program.write_bytes(elf(body=bytes(8) + toolchain_signatures.BUNDLE + b"hostfxr_main"))
     alone = verify(program)
     assert alone.binary_class == "jit"
@@ -70,7 +70,7 @@ def test_an_apphost_is_refused_with_and_without_its_libraries(program: Path) -> 
 
 
 def test_a_link_is_followed_to_what_lies_beside_the_file_itself(program: Path, tmp_path: Path, golden) -> None:
-    """What is named lies in the folder of the file, not of a symbolic link to it."""
+    """Neighbouring files are looked up in the file's own directory, not in that of a symlink to it."""
     (program.parent / "mesh.dll").write_bytes(pe(assembly=True))
     link = tmp_path / "mesh"
     link.symlink_to(program)
@@ -78,7 +78,7 @@ def test_a_link_is_followed_to_what_lies_beside_the_file_itself(program: Path, t
 
 
 def test_a_pipe_a_folder_and_a_terabyte_are_no_programs(tmp_path: Path) -> None:
-    """What is no regular file, or claims an absurd size, is refused at once; a pipe is not waited for."""
+    """A path that is not a regular file or is absurdly large is rejected immediately, without blocking on a pipe."""
     os.mkfifo(tmp_path / "pipe")
     with (tmp_path / "sparse").open("wb") as file:
         file.truncate(2**40)
@@ -88,7 +88,7 @@ def test_a_pipe_a_folder_and_a_terabyte_are_no_programs(tmp_path: Path) -> None:
 
 
 def test_verify_says_what_it_is_and_ends_with_0(program: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """An accepted file: exit 0, and its class, digest and evidence as data."""
+    """An accepted file gives exit code 0, and its class and digest in the JSON output."""
     assert run(["native", "verify", str(program), "--format", "json"]) == 0
     (told,) = json.loads(capsys.readouterr().out)
     assert told["accepted"] is True
@@ -99,7 +99,7 @@ def test_verify_says_what_it_is_and_ends_with_0(program: Path, capsys: pytest.Ca
 def test_verify_ends_with_1_where_one_is_refused(
     program: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """One refused file among accepted ones: exit 1, with its reason."""
+    """One rejected file among accepted ones gives exit code 1, and its reason is printed."""
     script = tmp_path / "mesh.sh"
     script.write_bytes(b"#!/bin/sh\n")
     assert run(["native", "verify", str(program), str(script)]) == 1
@@ -110,7 +110,7 @@ def test_verify_ends_with_1_where_one_is_refused(
 
 
 def test_hostile_paths_and_texts_reach_no_terminal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Control characters in a file's name or in its first line are shown as text, on lines of their own."""
+    """Control characters in a file's name or first line are escaped, and add no extra output lines."""
     file = tmp_path / "a\x1b[31m\nb"
     file.write_bytes(b"#!/bin/sh \x1b[2J\n")
     assert run(["native", "verify", str(file)]) == 1
@@ -125,11 +125,11 @@ def test_hostile_paths_and_texts_reach_no_terminal(tmp_path: Path, capsys: pytes
     ids=["platform", "digest"],
 )
 def test_verify_holds_a_file_against_what_is_asked(program: Path, more: list[str]) -> None:
-    """Another platform or digest than the one asked for: exit 1."""
+    """A platform or digest other than the requested one gives exit code 1."""
     assert run(["native", "verify", str(program), *more]) == 1
 
 
 def test_verify_ends_with_4_where_there_is_no_file(tmp_path: Path) -> None:
-    """What cannot be read is a mistake of whoever asked, not an answer about a binary."""
+    """An unreadable path is a usage error, not a verdict on a binary."""
     assert run(["native", "verify", str(tmp_path / "missing")]) == 4
     assert run(["native", "verify"]) == 4

@@ -29,7 +29,7 @@ WithLab = Callable[[Callable[[Lab], Awaitable[T]]], T]
 
 @pytest.fixture(scope="session")
 def possible() -> None:
-    """Skip, and say what is missing, where no network can be made."""
+    """Skip the test, with the reason, if this machine cannot create an isolated network."""
     try:
         refuse_where_impossible(Network())
     except CannotRun as error:
@@ -38,7 +38,7 @@ def possible() -> None:
 
 @contextmanager
 def lab_in(folder: Path) -> Iterator[Lab]:
-    """A lab of three places, under a marker of its own; nothing of it is left."""
+    """Start an isolated network of three members with its own marker, and check afterwards that nothing is left."""
     lab = Lab(folder, addresses(str(folder), NAMES))
     process, _ = asyncio.run(lab.start(Network(), variables=marks(str(folder), SWITCH)))
     traces = Traces.of(str(folder))
@@ -52,7 +52,7 @@ def lab_in(folder: Path) -> Iterator[Lab]:
 
 @pytest.fixture
 def with_new_lab(possible: None, tmp_path_factory: pytest.TempPathFactory) -> WithLab[T]:
-    """Do something with a lab that is made for it."""
+    """Return a function that runs ``work`` on a new isolated network."""
 
     def execute(work: Callable[[Lab], Awaitable[T]]) -> T:
         with lab_in(tmp_path_factory.mktemp("lab")) as lab:
@@ -69,7 +69,10 @@ def shared_lab(possible: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
 
 @pytest.fixture
 def with_lab(shared_lab: Lab) -> WithLab[T]:
-    """Do something with a lab without layers. A test that may leave packets under way takes a new one."""
+    """Return a function that runs ``work`` on the shared network, cleared of layers.
+
+    A test that may leave packets in flight must use ``with_new_lab`` instead.
+    """
 
     async def unshaped(work: Callable[[Lab], Awaitable[T]]) -> T:
         for member, layers in (await shared_lab.active_layers()).items():

@@ -1,6 +1,6 @@
-"""The lab with the kernel's netem. Not collected by itself: `.ci/guest` runs it in a guest whose kernel has it.
+"""Integration tests for the netem backend. Not collected by default: `.ci/guest` runs them on a kernel with netem.
 
-Bounds are wide, for an emulated processor is slow; what is shown is that each policy acts on its link alone, and is lifted.
+The bounds are wide because the emulated CPU is slow. The tests show that each policy affects only its link and can be removed.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.timeout(900)
 
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An emulated processor that reads Python's modules over 9p takes a minute to start a process, and seconds to answer."""
+    """Raise the timeouts: an emulated CPU that loads Python over 9p needs a minute to start and seconds to respond."""
     monkeypatch.setattr("meshkit_chaos.network.isolated_network._START_TIMEOUT_S", 400)
     monkeypatch.setattr("meshkit_chaos.network.isolated_network._REPLY_TIMEOUT_S", 30)
 
@@ -47,7 +47,7 @@ async def netem(folder: Path) -> AsyncIterator[IsolatedNetwork]:
 
 
 async def middle(lab: IsolatedNetwork, **way: Any) -> float:
-    """The median lateness in milliseconds."""
+    """Return the median packet delay in milliseconds."""
     return statistics.median(late for _, late in await sent(lab, 50, every_s=0.005, **way)) * 1000
 
 
@@ -56,7 +56,7 @@ async def arriving(lab: IsolatedNetwork, count: int) -> int:
 
 
 def test_every_policy_acts_and_is_lifted(tmp_path: Path) -> None:
-    """Delay, cut, loss, duplicates, corruption, rate and protocols, one after the other on the same link."""
+    """Delay, cut, loss, duplication, corruption, rate and protocol filters each work in turn on the same link."""
 
     async def work() -> None:
         async with netem(tmp_path) as lab:
@@ -90,7 +90,7 @@ def test_every_policy_acts_and_is_lifted(tmp_path: Path) -> None:
 
 
 def test_what_netem_is_not_asked_for_is_refused(tmp_path: Path) -> None:
-    """Loss in bursts is an error that names the other backend, and changes nothing."""
+    """Burst loss is an error that names the other backend, and it changes nothing."""
 
     async def work() -> None:
         async with netem(tmp_path) as lab:

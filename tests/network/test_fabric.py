@@ -1,4 +1,4 @@
-"""All links together: layers add up, end, and are lifted; nothing arrives that should not. In virtual time."""
+"""Virtual-time tests for all links together: layers add up, expire and are removed, and no packet leaks through."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def slow(ms: int) -> LinkPolicy:
 
 
 def test_only_the_named_direction_suffers() -> None:
-    """What others send, and what is sent to others, arrives at once."""
+    """Packets from other senders, or to other receivers, arrive immediately."""
     fabric = Fabric(drawing)
     fabric.change(shape(LinkPolicy(cut=True)), 0)
     assert fabric.send(("a", "b"), ONE, 1) == []
@@ -40,7 +40,7 @@ def test_only_the_named_direction_suffers() -> None:
 
 
 def test_layers_add_up() -> None:
-    """Two delays are one after the other, and each is counted under its own name."""
+    """Two delays are applied in sequence, and each is counted under its own name."""
     fabric = Fabric(drawing)
     fabric.change(shape(slow(10), layer="x"), 0)
     fabric.change(shape(slow(5), layer="y"), 0)
@@ -53,7 +53,7 @@ def test_layers_add_up() -> None:
 
 
 def test_the_same_layer_again_is_no_other_layer() -> None:
-    """A repeated call changes nothing but when it ends; another policy under the name takes its place and counts anew."""
+    """Repeating a call only extends the layer. A new policy under the same name replaces it and resets the counts."""
     fabric = Fabric(drawing)
     fabric.change(shape(slow(10), lasting=S), 0)
     fabric.send(("a", "b"), ONE, 0)
@@ -68,7 +68,7 @@ def test_the_same_layer_again_is_no_other_layer() -> None:
 
 
 def test_a_layer_ends_by_itself() -> None:
-    """When its time is over nobody needs to lift it, and whoever serves the fabric is told when that is."""
+    """A layer expires without being removed, and the fabric reports its expiry as the next event."""
     fabric = Fabric(drawing)
     fabric.change(shape(LinkPolicy(cut=True), lasting=S), 0)
     assert fabric.next_event_at() == S
@@ -80,7 +80,7 @@ def test_a_layer_ends_by_itself() -> None:
 
 
 def test_lifting_is_idempotent_and_delivers_what_was_held() -> None:
-    """What a lifted layer held back arrives at once; lifting it again, or one that never was, does nothing."""
+    """Packets held by a removed layer arrive immediately. Removing it again, or removing an unknown layer, does nothing."""
     fabric = Fabric(drawing)
     fabric.change(shape(slow(1000)), 0)
     fabric.send(("a", "b"), ONE, 0)
@@ -92,7 +92,7 @@ def test_lifting_is_idempotent_and_delivers_what_was_held() -> None:
 
 
 def test_lifting_one_layer_lets_go_nothing_that_another_holds() -> None:
-    """A packet that two layers made late is spared what the lifted one added, and no more."""
+    """A packet delayed by two layers loses only the delay of the layer that was removed."""
     for lifted, due in (("x", 50 * MS), ("y", 800 * MS)):
         fabric = Fabric(drawing)
         fabric.change(shape(slow(800), layer="x"), 0)
@@ -103,7 +103,7 @@ def test_lifting_one_layer_lets_go_nothing_that_another_holds() -> None:
 
 
 def test_a_layer_that_changes_lets_go_nothing() -> None:
-    """A ramp changes what comes next. What is on its way arrives when it would have, or when the last step is lifted."""
+    """A ramp affects only later packets. Packets in flight arrive on schedule, or when the layer is removed."""
     fabric = Fabric(drawing)
     fabric.change(shape(slow(500)), 0)
     fabric.send(("a", "b"), ONE, 0)
@@ -116,7 +116,7 @@ def test_a_layer_that_changes_lets_go_nothing() -> None:
 
 
 def test_the_links_of_a_sender_share_its_rate() -> None:
-    """A member that may send 8 kbit in a second sends no more of it to two others than to one."""
+    """A member limited to 8 kbit per second can send no more to two receivers than to one."""
     fabric = Fabric(drawing)
     fabric.change(shape(LinkPolicy(rate=8_000), towards=("b", "c")), 0)
     big = packet(size=500)
@@ -126,7 +126,7 @@ def test_the_links_of_a_sender_share_its_rate() -> None:
 
 
 def test_what_is_under_way_when_a_link_is_cut_never_arrives() -> None:
-    """After a cut has taken effect not one packet gets through, not even one that was held back before."""
+    """Once a cut has taken effect, no packet gets through, not even one that was already delayed."""
     fabric = Fabric(drawing)
     fabric.change(shape(slow(50), layer="slow"), 0)
     fabric.send(("a", "b"), ONE, 0)
@@ -136,7 +136,7 @@ def test_what_is_under_way_when_a_link_is_cut_never_arrives() -> None:
 
 
 def test_what_is_held_is_bounded(monkeypatch: object) -> None:
-    """A long delay on a fast link cannot eat the machine's memory: what is too much is dropped, and counted."""
+    """A long delay on a fast link cannot exhaust memory, because excess packets are dropped and counted."""
     fabric = Fabric(drawing)
     fabric.change(shape(slow(60_000)), 0)
     big = packet(size=60_000)
@@ -148,7 +148,7 @@ def test_what_is_held_is_bounded(monkeypatch: object) -> None:
 
 @pytest.mark.parametrize("in_order", [True, False])
 def test_a_jitter_may_keep_the_order(in_order: bool) -> None:
-    """No packet overtakes another one then, not even one that was sent before a ramp made the delay shorter."""
+    """With ``in_order``, no packet overtakes another, not even after a ramp has shortened the delay."""
     fabric = Fabric(drawing)
     late = LinkPolicy(delay=Duration(20 * MS), jitter=Duration(20 * MS), in_order=in_order)
     packets = [packet(ports=(4000, number)) for number in range(1, 101)]
@@ -164,7 +164,7 @@ def test_a_jitter_may_keep_the_order(in_order: bool) -> None:
 
 
 def test_a_port_is_told_by_whose_it_is(golden) -> None:
-    """Of a member's port, what is sent there and what it answers suffers; the same number on the other side does not."""
+    """Traffic to and from the member's port is affected, but not the same port number on the other side."""
     fabric = Fabric(drawing, {"a": {"client": 4000}, "b": {"client": 4001}})
     cut = LinkPolicy(cut=True, only="port", port="client", port_of=("a",))
     fabric.change(shape(cut), 0)
@@ -213,7 +213,7 @@ SENDS = st.tuples(st.sampled_from(NAMES), st.sampled_from(NAMES))
 @settings(max_examples=examples(200), deadline=None)
 @given(st.lists(st.one_of(CALLS, SENDS), max_size=40))
 def test_whatever_is_done_all_ends_well(acts: list[Shape | Unshape | tuple[str, str]]) -> None:
-    """Left alone, every fabric becomes clear: no layer stays, nothing stays held, and a packet passes each link at once."""
+    """After any sequence of changes, all layers expire, no packet stays held, and every link delivers immediately."""
     fabric = Fabric(drawing)
     now = 0
     for act in acts:

@@ -1,4 +1,4 @@
-"""A lab that is really there: namespaces, devices, packets of this machine's kernel, and the switch between them."""
+"""Tests for a real isolated network: namespaces, devices, kernel packets and the switch between members."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def shape(member: str = "a", *towards: str, layer: str = "x", lasting: str = "60
 
 @dataclass
 class Wire:
-    """A socket that sends and one that receives, each inside its member's namespace."""
+    """A sending and a receiving socket, each inside its member's namespace."""
 
     sender: socket.socket
     receiver: socket.socket
@@ -60,9 +60,9 @@ class Wire:
     async def send(
         self, count: int, *, every_s: float = 0.0, size: int = 64, to_come: ToCome | None = None
     ) -> list[tuple[int, float]]:
-        """Send numbered packets; give the number and the lateness (s) of each that arrives, in the order of arrival.
+        """Send numbered packets, and return the number and delay in seconds of each that arrives, in arrival order.
 
-        Where nobody says how many are ``to_come``, the last one has come when nothing came for a while.
+        ``to_come`` returns how many packets to wait for. Without it, the wait ends when nothing has arrived for a while.
         """
         arrived: list[tuple[int, float]] = []
         loop = asyncio.get_running_loop()
@@ -103,7 +103,10 @@ async def sent(
     port: int = PORT,
     **how: Any,
 ) -> list[tuple[int, float]]:
-    """``all_come``: wait for all. ``counted``: wait for as many as the layer x says that it let through."""
+    """Send ``count`` packets and return the number and delay of each that arrives.
+
+    ``all_come`` waits for all packets. ``counted`` waits for as many as layer x reports having let through.
+    """
 
     async def everyone() -> int:
         return count
@@ -122,7 +125,7 @@ async def sent(
 
 
 async def soonest(lab: IsolatedNetwork) -> float:
-    """How late the least late of some packets is: the machine may be busy, and is not all the time."""
+    """Return the smallest delay of several packets, which filters out moments when the machine is busy."""
     return min(late for _, late in await sent(lab, 30, every_s=0.002, all_come=True))
 
 
@@ -131,7 +134,7 @@ async def counts(lab: IsolatedNetwork, layer: str = "x", member: str = "a") -> P
 
 
 def test_packets_pass_in_order_and_soon(with_lab: WithLab) -> None:
-    """A link without a layer delivers everything, in order, and in less than a millisecond where the machine is free."""
+    """A link without a layer delivers every packet in order, in under a millisecond when the machine is idle."""
 
     async def work(lab: IsolatedNetwork) -> list[tuple[int, float]]:
         return await sent(lab, 300, every_s=0.0005, all_come=True)
@@ -142,7 +145,7 @@ def test_packets_pass_in_order_and_soon(with_lab: WithLab) -> None:
 
 
 def test_a_cut_lets_no_packet_through_and_ends_by_itself(with_lab: WithLab) -> None:
-    """From the call's return on not one packet arrives, until the layer's time is over; then traffic flows again by itself."""
+    """No packet arrives from the moment the call returns until the layer expires, and then traffic resumes by itself."""
 
     async def work(lab: IsolatedNetwork) -> tuple[int, int, PacketCounts, dict[str, Any], int]:
         await lab.change(shape(cut=True, lasting="1500ms"))
@@ -160,7 +163,7 @@ def test_a_cut_lets_no_packet_through_and_ends_by_itself(with_lab: WithLab) -> N
 
 
 def test_a_delay_is_as_long_as_was_asked_for(with_lab: WithLab) -> None:
-    """No packet comes early, and those that found the machine free come within a millisecond of their time."""
+    """No packet arrives early, and the fastest arrives within a millisecond of the configured delay."""
 
     async def work(lab: IsolatedNetwork) -> list[tuple[int, float]]:
         await lab.change(shape(delay=Duration.parse("25ms")))
@@ -172,7 +175,7 @@ def test_a_delay_is_as_long_as_was_asked_for(with_lab: WithLab) -> None:
 
 
 def test_the_same_seed_loses_the_same_packets(with_lab: WithLab) -> None:
-    """Two labs whose packets are the same lose the same of them; another seed loses others."""
+    """The same seed drops the same packets, and another seed drops different ones."""
 
     async def lost(lab: IsolatedNetwork, seed: int) -> set[int]:
         await lab.change(shape(loss=Ratio(0.3), loss_burst=3, seed=seed, only="udp"))
@@ -185,7 +188,7 @@ def test_the_same_seed_loses_the_same_packets(with_lab: WithLab) -> None:
 
 
 def test_spoilt_packets_are_thrown_away_by_the_receiver(with_lab: WithLab) -> None:
-    """A flipped bit is found by the checksums: what is corrupted does not arrive, and is counted as corrupted, not dropped."""
+    """Checksums catch the flipped bit, so corrupted packets never arrive. They count as corrupted, not as dropped."""
 
     async def work(lab: IsolatedNetwork) -> tuple[int, PacketCounts]:
         await lab.change(shape(corrupt=Ratio(0.5), seed=1))
@@ -199,7 +202,7 @@ def test_spoilt_packets_are_thrown_away_by_the_receiver(with_lab: WithLab) -> No
 
 
 def test_packets_come_twice_or_overtake(with_lab: WithLab) -> None:
-    """Duplicates arrive twice, and what is reordered arrives before what was sent earlier."""
+    """Duplicated packets arrive twice, and reordered packets arrive before packets that were sent earlier."""
 
     async def work(lab: IsolatedNetwork) -> tuple[list[tuple[int, float]], list[tuple[int, float]], PacketCounts]:
         await lab.change(shape(duplicate=Ratio(0.2), seed=1))
@@ -215,11 +218,11 @@ def test_packets_come_twice_or_overtake(with_lab: WithLab) -> None:
     order = [number for number, _ in mixed]
     assert order != sorted(order)
     assert counted.reordered is not None
-    assert counted.reordered >= sum(late < 0.02 for _, late in mixed) > 0  # a busy machine makes some late all the same
+    assert counted.reordered >= sum(late < 0.02 for _, late in mixed) > 0  # a busy machine delays some of them anyway
 
 
 def test_a_jitter_can_keep_the_order(with_lab: WithLab) -> None:
-    """As in one queue: packets are late by different times, and the receiver gets them as they were sent."""
+    """As in a single queue, packets get different delays but still arrive in the order sent."""
 
     async def work(lab: IsolatedNetwork) -> list[list[tuple[int, float]]]:
         arrived = []
@@ -234,7 +237,7 @@ def test_a_jitter_can_keep_the_order(with_lab: WithLab) -> None:
 
 
 def test_a_rate_limits_what_passes(with_new_lab: WithLab) -> None:
-    """No more bits pass in a second than were asked for, and what would queue for too long is dropped."""
+    """Throughput stays within the rate, and packets that would queue for too long are dropped."""
 
     async def work(lab: IsolatedNetwork) -> tuple[list[tuple[int, float]], PacketCounts]:
         await lab.change(shape(rate=4_000_000))
@@ -243,11 +246,11 @@ def test_a_rate_limits_what_passes(with_new_lab: WithLab) -> None:
     arrived, counted = with_new_lab(work)
     assert len(arrived) == 300 - counted.dropped >= 90
     assert counted.dropped > 0
-    assert max(late for _, late in arrived) >= 0.15  # nearly as long as the queue may be
+    assert max(late for _, late in arrived) >= 0.15  # close to the maximum queueing time
 
 
 def test_layers_add_up_and_are_lifted_one_by_one(with_lab: WithLab) -> None:
-    """Each has its own name; with one lifted, the other goes on."""
+    """Each layer has its own name, and removing one leaves the other active."""
 
     async def work(lab: IsolatedNetwork) -> list[float]:
         await lab.change(shape(delay=Duration.parse("20ms"), layer="x"))
@@ -284,7 +287,7 @@ def test_only_some_packets_can_be_meant(with_new_lab: WithLab) -> None:
 
 
 def test_dns_alone_can_be_lost(with_lab: WithLab) -> None:
-    """What goes to port 53 is lost, other datagrams pass. Any user may listen there: it is the members' own network."""
+    """Datagrams to port 53 are dropped and others pass. Any user may bind that port in the members' own network."""
 
     async def work(lab: IsolatedNetwork) -> tuple[int, int, int]:
         before = len(await sent(lab, 10, port=53, all_come=True))
@@ -295,7 +298,7 @@ def test_dns_alone_can_be_lost(with_lab: WithLab) -> None:
 
 
 def test_what_observes_does_not_pass_the_switch(with_new_lab: WithLab) -> None:
-    """A member that is cut off in both directions from everybody is still reached, by its address and by its name."""
+    """A member that is fully partitioned can still be reached by the tool, by address and by name."""
 
     async def work(lab: IsolatedNetwork) -> bytes:
         for one in ("a", "b", "c"):
@@ -318,7 +321,7 @@ def test_what_observes_does_not_pass_the_switch(with_new_lab: WithLab) -> None:
 
 
 def test_a_program_inside_knows_members_by_name_and_nothing_else(with_lab: WithLab) -> None:
-    """It has its own network and the members' names; there is no way from it to the machine or to anywhere."""
+    """A program in the network has its own namespace and resolves member names, but cannot reach the host or beyond."""
     script = (
         "import os, socket; print(socket.gethostbyname('c'), sorted(n for _, n in socket.if_nameindex()), "
         "os.readlink('/proc/self/ns/net'))\n"
@@ -348,7 +351,7 @@ def test_a_program_inside_knows_members_by_name_and_nothing_else(with_lab: WithL
 
 
 def test_a_program_that_cannot_be_started_is_told(with_lab: WithLab) -> None:
-    """Whoever starts something inside hears why it was not started."""
+    """If a program cannot be started inside the network, the caller gets the reason."""
 
     async def work(lab: IsolatedNetwork) -> None:
         with pytest.raises(EnvironmentProblem, match=r"cannot start a program in the network of a: .*No such file"):
@@ -360,7 +363,7 @@ def test_a_program_that_cannot_be_started_is_told(with_lab: WithLab) -> None:
 
 
 def test_nonsense_is_refused_and_harms_nobody(with_lab: WithLab) -> None:
-    """Unknown members, torn messages and callers that hang up change nothing, and others are answered as before."""
+    """Unknown members, malformed messages and callers that hang up change nothing, and other callers are still served."""
 
     async def work(lab: IsolatedNetwork) -> None:
         with pytest.raises(EnvironmentProblem, match="there is no member 'z'"):
@@ -378,7 +381,7 @@ def test_nonsense_is_refused_and_harms_nobody(with_lab: WithLab) -> None:
 
 
 def test_a_caller_who_says_nothing_holds_nothing_up(with_lab: WithLab) -> None:
-    """Others are answered and packets pass while somebody calls and hangs; the longest silent of too many is hung up on."""
+    """Requests and packets are served while callers stay silent. If there are too many, the oldest is disconnected."""
 
     async def work(lab: IsolatedNetwork) -> tuple[int, bytes]:
         silent = [socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(300)]
@@ -396,7 +399,7 @@ def test_a_caller_who_says_nothing_holds_nothing_up(with_lab: WithLab) -> None:
 
 
 def test_labs_do_not_meet(with_new_lab: WithLab) -> None:
-    """Two labs at once have segments of their own, and nothing passes from one to the other."""
+    """Two concurrent networks have separate subnets, and no traffic passes between them."""
 
     async def inner(first: IsolatedNetwork) -> None:
         loop = asyncio.get_running_loop()
@@ -404,7 +407,7 @@ def test_labs_do_not_meet(with_new_lab: WithLab) -> None:
         async def work(second: IsolatedNetwork) -> tuple[int, int]:
             assert first.addresses["a"] != second.addresses["a"]
             stranger = await first.open_socket("a")
-            with pytest.raises(OSError):  # unreachable, by whatever name
+            with pytest.raises(OSError):  # unreachable, with whichever errno
                 await asyncio.wait_for(loop.sock_connect(stranger, (second.addresses["b"], PORT)), 1)
             stranger.close()
             return len(await sent(first, 10, all_come=True)), len(await sent(second, 10, all_come=True))
@@ -431,7 +434,7 @@ asyncio.run(main())
 
 
 def test_a_trial_ends_with_whoever_asked_for_it(tmp_path: Path) -> None:
-    """A runner that is killed while it tries whether a network can be made leaves neither a process nor a folder."""
+    """A runner that is killed while checking for network support leaves neither a process nor a directory."""
     folder = tmp_path / "trial"
     folder.mkdir()
     with subprocess.Popen([sys.executable, "-P", "-c", ASKS, str(folder)], stdout=subprocess.PIPE, text=True) as asker:

@@ -1,4 +1,4 @@
-"""Members of a process environment in a network of their own: shaped, observed, and gone with it when it is torn down."""
+"""Tests for process members in an isolated network: shaping, observation, and removal on teardown."""
 
 from __future__ import annotations
 
@@ -48,20 +48,20 @@ LIFT = Unshape(member="node-1", layer="cut")
 
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, possible: None) -> Path:
-    """Where the environment keeps its state; members' data lie below the test's folder."""
+    """The environment's state directory. Member data goes under the test's directory."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     return tmp_path / "environment"
 
 
 @pytest.fixture
 def in_network(folder: Path) -> InNetwork:
-    """Deploy, do something, and take down, whatever happens; nothing is left."""
+    """Return a function that deploys, runs ``work``, always tears down, and checks that nothing is left."""
 
     return lambda work: deployed(folder, work)
 
 
 def deployed(folder: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
-    """As the fixture does it, with another document."""
+    """Deploy the environment file ``text``, run ``work``, always tear down, and check that nothing is left."""
     environment = ProcessEnvironment.prepare(
         folder, described(text), environment_id="servers", marker=ulid(SystemClock()), overrides={}
     )
@@ -87,13 +87,13 @@ def layers(seen: dict[str, MemberState]) -> dict[str, tuple[str, ...]]:
 
 
 def test_an_environment_with_a_network_has_two_more_levers() -> None:
-    """Links can be shaped where there is a network, and only there."""
+    """The ``shape`` and ``unshape`` actions exist only in an environment with an isolated network."""
     with_network, without = described(SERVERS), described(SERVERS.replace("network: isolated\n", ""))
     assert set(capabilities_of(with_network).levers) - set(capabilities_of(without).levers) == {"shape", "unshape"}
 
 
 def test_without_a_network_links_cannot_be_shaped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """On loopback the lever is an error that says what to write."""
+    """On loopback, shaping a link is an error that says that an isolated network is needed."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     text = "version: 1\nname: s\nkind: process\nmembers: {count: 2, name: 'node-${index}'}\ncommand: [sleep, '60']\n"
 
@@ -113,7 +113,7 @@ def test_without_a_network_links_cannot_be_shaped(tmp_path: Path, monkeypatch: p
 
 
 def test_layers_are_seen_and_lifted(in_network: InNetwork) -> None:
-    """What was asked for twice is there once; lifted twice, it is gone; the switch is seen among the members."""
+    """Applying and removing a layer are both idempotent, and the switch is observed alongside the members."""
 
     async def work(environment: ProcessEnvironment) -> None:
         before = await environment.observe()
@@ -131,7 +131,7 @@ def test_layers_are_seen_and_lifted(in_network: InNetwork) -> None:
 
 
 def test_a_layer_outlives_a_restart_of_its_member(in_network: InNetwork) -> None:
-    """A member that is killed and started again comes back behind the same links; while it is dead they are seen."""
+    """A member's layers stay visible while it is dead, and still apply after it is restarted."""
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(CUT)
@@ -147,20 +147,20 @@ def test_a_layer_outlives_a_restart_of_its_member(in_network: InNetwork) -> None
 
 @pytest.mark.skipif(bool(user_switch_unavailable_reason()), reason="only root starts others")
 def test_who_is_in_a_network_may_run_as_another_user(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The way there needs root, and the program at its end is the user's."""
+    """Entering the network needs root, but the program itself then runs as the configured user."""
     text = SERVERS.replace('command: [sleep, "300"]', 'command: [sleep, "300"], user: daemon')
 
-    monkeypatch.setattr("tempfile.tempdir", None)  # the test's own folder is closed to others
+    monkeypatch.setattr("tempfile.tempdir", None)  # other users cannot enter the test's directory
 
     async def work(environment: ProcessEnvironment) -> dict[str, str]:
-        return {one.member: Path(f"/proc/{one.pid}").owner() for one in marked_processes.find_marked(environment.marker)}  # noqa: ASYNC240  # it takes moments
+        return {one.member: Path(f"/proc/{one.pid}").owner() for one in marked_processes.find_marked(environment.marker)}  # noqa: ASYNC240  # a quick stat call
 
     users = deployed(folder, work, text)
     assert (users["load"], users["node-1"]) == ("daemon", "root")
 
 
 def test_a_member_is_the_program_and_not_what_led_to_it(in_network: InNetwork) -> None:
-    """From the first look on, its binary and its arguments are its own."""
+    """From the first observation on, a member's binary and arguments are its own and not the launcher's."""
 
     async def work(environment: ProcessEnvironment) -> None:
         (first,) = [state for name, state in (await environment.observe()).items() if name == "load"]
@@ -174,7 +174,7 @@ def test_a_member_is_the_program_and_not_what_led_to_it(in_network: InNetwork) -
 
 
 def test_checks_reach_a_member_that_is_cut_off(in_network: InNetwork) -> None:
-    """HTTP, TCP and commands ask from inside the member's own network; what they see is the member, not its links."""
+    """HTTP, TCP and command checks run inside the member's own namespace, so they see the member and not its links."""
 
     async def work(environment: ProcessEnvironment) -> None:
         everyone = ("node-1", *OTHERS)
@@ -219,7 +219,7 @@ asyncio.run(work())
 
 
 def test_a_layer_is_lifted_by_another_process(in_network: InNetwork, folder: Path) -> None:
-    """Whoever knows the environment's folder can undo: nothing of it is in the process that did it."""
+    """Any process that knows the state directory can remove a layer, because no state lives in the one that added it."""
 
     async def work(environment: ProcessEnvironment) -> str:
         await environment.pull(CUT)
@@ -239,14 +239,14 @@ async def _switch(environment: ProcessEnvironment, number: signal.Signals) -> No
 
 
 def test_a_dead_switch_is_seen_and_has_no_policies(in_network: InNetwork) -> None:
-    """Its death shows; nothing can be shaped any more, what is to be lifted is gone with it, and all is taken down."""
+    """A dead switch is observed as down with no layers. Shaping fails, unshaping succeeds, and teardown still works."""
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(CUT)
         await _switch(environment, signal.SIGKILL)
         seen: dict[str, MemberState] = {}
         for _ in range(500):
-            with contextlib.suppress(EnvironmentProblem):  # while it is dying it is there, and silent
+            with contextlib.suppress(EnvironmentProblem):  # while dying, it still exists but does not respond
                 seen = await environment.observe()
                 if not seen[SWITCH].up:
                     break
@@ -261,7 +261,7 @@ def test_a_dead_switch_is_seen_and_has_no_policies(in_network: InNetwork) -> Non
 
 
 def test_a_switch_that_hangs_is_a_problem_not_a_state(in_network: InNetwork) -> None:
-    """What is in force cannot be told while it hangs, so nothing is told."""
+    """The active layers are unknown while the switch hangs, so observation raises an error instead of guessing."""
 
     async def work(environment: ProcessEnvironment) -> None:
         await _switch(environment, signal.SIGSTOP)
@@ -272,7 +272,7 @@ def test_a_switch_that_hangs_is_a_problem_not_a_state(in_network: InNetwork) -> 
 
 
 def test_a_network_that_cannot_be_made_is_told_and_leaves_nothing(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Deployment fails with what the switch's process said."""
+    """If the switch process cannot start, deployment fails with an error and teardown leaves nothing."""
     monkeypatch.setenv("PYTHONPATH", "/nowhere")
     monkeypatch.setattr(sys, "executable", "/bin/false")
     environment = ProcessEnvironment.prepare(

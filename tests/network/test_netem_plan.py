@@ -1,4 +1,4 @@
-"""Link policies in the words of the kernel's netem."""
+"""Tests for translating link policies into netem settings."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ def test_layers_become_one_setting() -> None:
 
 
 def test_a_cut_is_a_loss_of_everything() -> None:
-    """Whatever else is in force, nothing gets through."""
+    """A cut drops every packet, whatever other policies are active."""
     assert settings_by_class([LinkPolicy(cut=True), LinkPolicy(loss=Ratio(0.5))])["all"].loss == 1
 
 
 def test_packets_are_told_apart_where_a_policy_does() -> None:
-    """Each class of packets suffers the policies that are for it, and no other."""
+    """Each class of packets gets the policies that apply to it, and no others."""
     found = settings_by_class([LinkPolicy(cut=True, only="udp"), LinkPolicy(delay=ms(7)), LinkPolicy(delay=ms(1), only="dns")])
     assert {name: (one.loss, one.delay_us) for name, one in found.items()} == {
         "udp-dns": (1, 8000),
@@ -55,13 +55,13 @@ def test_packets_are_told_apart_where_a_policy_does() -> None:
     ],
 )
 def test_what_it_is_not_asked_for_is_told(policy: LinkPolicy, said: str) -> None:
-    """Nothing is approximated in silence: what the kernel would do otherwise is refused."""
+    """A policy that netem cannot implement exactly is rejected instead of being silently approximated."""
     assert said in beyond_netem(policy)
     assert bool(beyond_netem(policy)) is bool(said)
 
 
 def test_filters_compare_sender_protocol_and_port() -> None:
-    """DNS is told by either port; a class without a protocol by the sender alone."""
+    """DNS is matched by source or destination port, and a class without a protocol is matched by sender alone."""
     sender = "0x0a010203/0xffffffff+12"
     source = bytes([10, 1, 2, 3])
     assert filter_keys("all", source) == filter_keys("rest", source) == [[sender]]
@@ -73,7 +73,7 @@ def test_filters_compare_sender_protocol_and_port() -> None:
 
 
 def test_a_rate_bounds_the_queue_in_time() -> None:
-    """As on the switch: two hundred milliseconds of usual packets and what the delay holds, never fewer than ten packets."""
+    """As on the switch, the queue holds 200 ms of typical packets plus those in the delay, and at least ten packets."""
     assert queue_limit(Netem()) == 100_000
     assert queue_limit(Netem(rate=12_000_000)) == 200
     assert queue_limit(Netem(rate=12_000_000, delay_us=100_000)) == 300

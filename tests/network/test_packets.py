@@ -1,4 +1,4 @@
-"""Packets and addresses as bytes."""
+"""Tests for parsing packets and assigning addresses."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from meshkit_chaos.network.packets import destination, is_multicast_or_broadcast
 
 @given(st.binary(max_size=80), st.sampled_from(["all", "udp", "tcp", "dns"]))
 def test_no_bytes_confuse_the_reader(data: bytes, only: str) -> None:
-    """Whatever comes out of a device is a packet of some kind, or of none."""
+    """Any bytes from a device are classified as some kind of packet or as none, and never raise."""
     assert len(destination(data)) in {0, 4}
-    assert isinstance(matches_selector(only, data), bool)  # type: ignore[arg-type]  # one of the four that there are
+    assert isinstance(matches_selector(only, data), bool)  # type: ignore[arg-type]  # one of the four valid selectors
 
 
 def test_a_destination_is_read() -> None:
-    """The address that a packet goes to, and none for what is not IPv4."""
+    """The destination address of an IPv4 packet is returned, and anything else gives empty bytes."""
     assert destination(packet(to="10.1.2.9")) == pack_address("10.1.2.9")
     assert destination(b"\x60" + packet()[1:]) == b""
     assert destination(packet()[:19]) == b""
@@ -31,12 +31,12 @@ def test_a_destination_is_read() -> None:
     ("address", "many"), [("10.1.2.3", False), ("10.1.2.255", True), ("224.0.0.5", True), ("239.1.1.1", True)]
 )
 def test_who_is_meant_by_many(address: str, many: bool) -> None:
-    """Multicast and the segment's broadcast go to everybody else."""
+    """Multicast addresses and the subnet's broadcast address are recognised as going to all other members."""
     assert is_multicast_or_broadcast(pack_address(address)) is many
 
 
 def test_a_later_fragment_is_no_dns() -> None:
-    """The ports stand in the first fragment only: bytes of a later one are never taken for them."""
+    """Only the first fragment contains ports, so the bytes of a later fragment are never read as ports."""
     first, later = packet(ports=(53, 4000), fragment=0x2000), packet(ports=(53, 4000), fragment=0x2001)
     assert matches_selector("dns", first)
     assert not matches_selector("dns", later)
@@ -51,7 +51,7 @@ def test_a_bit_flipped_twice_is_as_before(data: bytes, draw: st.DataObject) -> N
 
 @given(st.text(min_size=1, max_size=30))
 def test_a_lab_has_a_private_segment(marker: str) -> None:
-    """Addresses are private, different and of one segment, and the same for the same marker."""
+    """Addresses are private, distinct, in one subnet, and the same for the same marker."""
     names = [f"m-{number}" for number in range(MAX_MEMBERS)]
     found = assign_addresses(marker, names)
     assert found == assign_addresses(marker, names)
@@ -62,12 +62,12 @@ def test_a_lab_has_a_private_segment(marker: str) -> None:
 
 
 def test_too_many_members_are_refused(golden) -> None:
-    """A segment holds so many and no more."""
+    """Assigning more addresses than the subnet holds is an error."""
     with pytest.raises(ValueError) as raised:
         assign_addresses("m", [str(number) for number in range(251)])
     assert str(raised.value) == golden
 
 
 def test_every_member_knows_all_by_name() -> None:
-    """Names are in the file that resolvers read first."""
+    """All member names are in the hosts file, which resolvers read first."""
     assert hosts_file({"a": "10.0.0.1", "b": "10.0.0.2"}) == "127.0.0.1 localhost\n10.0.0.1 a\n10.0.0.2 b\n"

@@ -1,4 +1,4 @@
-"""Who may make a network: a user without privileges in a user namespace, and nobody without the device, who is told so."""
+"""Tests that an unprivileged user can create a network in a user namespace, and that a missing TUN device is reported."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def run(*words: str, without: tuple[str, ...] = ()) -> subprocess.CompletedProce
 
 @pytest.mark.slow
 def test_without_privileges_a_user_namespace_does(possible: None, tmp_path: Path) -> None:
-    """Members are reached, cut off and still this user's, as where root makes the network."""
+    """Members can be reached and partitioned just as under root, and they keep the caller's user id."""
     if os.geteuid() == 0 and shutil.which("setpriv") is None:
         pytest.skip("needs setpriv (util-linux), to do without root's privileges")
     done = run("-c", LAB, str(tmp_path), without=WITHOUT_PRIVILEGES if os.geteuid() == 0 else ())
@@ -68,7 +68,7 @@ def test_without_privileges_a_user_namespace_does(possible: None, tmp_path: Path
 
 @pytest.mark.slow
 def test_doctor_says_whether_members_can_have_a_network(possible: None) -> None:
-    """Where it is possible, in which way; where it is not, what is missing. It is never a failure of the machine."""
+    """``doctor`` names the backend, or what is missing, and never counts missing network support as a failure."""
     assert "network faults are supported (userspace)" in told_by_doctor()
     if os.geteuid() == 0:
         told = told_by_doctor(without=WITHOUT_DEVICE)

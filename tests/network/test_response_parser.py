@@ -1,4 +1,4 @@
-"""The response parser, for any way in which the bytes are split on arrival."""
+"""Tests for the HTTP response parser, however the bytes are split on arrival."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_a_response_is_complete_with_its_last_byte(chunks: list[bytes], framing:
     ],
 )
 def test_anything_else_is_rejected(data: bytes, error: type[Exception]) -> None:
-    """An unusual head is left to the general client; a body that breaks its framing or the limit is an error."""
+    """An unusual head is left to the general client, and a body that breaks its framing or the size limit is an error."""
     with pytest.raises(error):
         ResponseParser(largest=10).feed(data)
 
@@ -68,7 +68,7 @@ def test_anything_else_is_rejected(data: bytes, error: type[Exception]) -> None:
     ],
 )
 def test_a_connection_in_doubt_is_not_reused(data: bytes) -> None:
-    """The server will close it, or has sent more than the response."""
+    """A connection is not reused if the server will close it or has sent more than the response."""
     parser = ResponseParser(largest=10)
     assert parser.feed(data)
     assert not parser.reusable

@@ -1,4 +1,4 @@
-"""What one layer does to packets: as much as was asked for, and the same again with the same seed. In virtual time."""
+"""Virtual-time tests that one layer impairs packets by the configured amount, reproducibly for a given seed."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshkit_chaos.network.link_impairment import LONGEST_QUEUE_NS, LinkImpairme
 from meshkit_chaos.slo import Duration, Ratio
 
 SIGMAS = 5
-"""How far from its expectation a share may be drawn. The seeds are fixed: what passes once passes always."""
+"""The allowed deviation of a share from its expectation. The seeds are fixed, so results are deterministic."""
 
 
 def near(seen: int, of: int, share: float) -> bool:
@@ -21,7 +21,7 @@ def near(seen: int, of: int, share: float) -> bool:
 
 
 def test_a_link_without_a_policy_does_nothing() -> None:
-    """Whatever comes in arrives at once, as it was."""
+    """Every packet arrives immediately and unchanged."""
     one = packet()
     assert LinkImpairment(LinkPolicy(), drawing(1), PacketCounter()).process(one, 7) == [(7, one)]
 
@@ -35,7 +35,7 @@ def test_a_cut_lets_nothing_through() -> None:
 
 @pytest.mark.parametrize("share", [0.001, 0.01, 0.1, 0.5, 0.9, 1.0])
 def test_independent_loss_is_as_much_as_was_asked_for(share: float) -> None:
-    """The share of lost packets is the one that was asked for, within what chance explains."""
+    """The share of lost packets matches the policy, within statistical error."""
     late, tally = treated(LinkPolicy(loss=Ratio(share), seed=3))
     assert near(tally.dropped, 10_000, share)
     assert len(late) == 10_000 - tally.dropped
@@ -43,7 +43,7 @@ def test_independent_loss_is_as_much_as_was_asked_for(share: float) -> None:
 
 @pytest.mark.parametrize(("share", "burst"), [(0.01, 5), (0.1, 3), (0.3, 10), (0.5, 2)])
 def test_loss_in_bursts_has_both_the_share_and_the_length(share: float, burst: float) -> None:
-    """Gilbert's model keeps the share of loss, and a burst is as long in the mean as was asked for."""
+    """The Gilbert model keeps the configured loss share and the configured mean burst length."""
     treatment = LinkImpairment(LinkPolicy(loss=Ratio(share), loss_burst=burst), drawing("bursts"), PacketCounter())
     lost = [not treatment.process(packet(), number) for number in range(200_000)]
     bursts = runs_of(lost)
@@ -52,7 +52,7 @@ def test_loss_in_bursts_has_both_the_share_and_the_length(share: float, burst: f
 
 
 def test_a_delay_is_exact() -> None:
-    """Every packet arrives as much later as was asked for, to the nanosecond."""
+    """Every packet is delayed by the configured time, to the nanosecond."""
     late, tally = treated(LinkPolicy(delay=Duration(40 * MS)))
     assert set(late) == {40 * MS}
     assert tally.delayed == 10_000
@@ -62,8 +62,8 @@ def test_a_delay_is_exact() -> None:
     ("distribution", "deviation"), [("uniform", 5 / math.sqrt(3)), ("normal", 5.0), ("pareto", 5.0)], ids=str
 )
 def test_jitter_has_its_mean_and_its_spread(distribution: str, deviation: float) -> None:
-    """The mean stays the delay; the spread is the jitter, as the distribution means it."""
-    policy = LinkPolicy(delay=Duration(50 * MS), jitter=Duration(5 * MS), distribution=distribution, seed=2)  # type: ignore[arg-type]  # one of the three that there are
+    """The mean equals the delay, and the spread equals the jitter as the distribution defines it."""
+    policy = LinkPolicy(delay=Duration(50 * MS), jitter=Duration(5 * MS), distribution=distribution, seed=2)  # type: ignore[arg-type]  # one of the three valid distributions
     late, _ = treated(policy, count=40_000)
     in_ms = [one / MS for one in late]
     assert statistics.mean(in_ms) == pytest.approx(50, abs=0.2)
@@ -80,14 +80,14 @@ def test_jitter_never_makes_a_packet_early() -> None:
 
 
 def test_duplicates_arrive_twice() -> None:
-    """The share that was asked for arrives a second time."""
+    """The configured share of packets arrives a second time."""
     late, tally = treated(LinkPolicy(duplicate=Ratio(0.1)))
     assert near(tally.duplicated, 10_000, 0.1)
     assert len(late) == 10_000 + tally.duplicated
 
 
 def test_reordered_packets_overtake_the_delayed() -> None:
-    """The share that was asked for is not delayed, so that it arrives before what was sent earlier."""
+    """The configured share of packets skips the delay, and so arrives before packets that were sent earlier."""
     late, tally = treated(LinkPolicy(delay=Duration(10 * MS), reorder=Ratio(0.25)))
     assert near(tally.reordered, 10_000, 0.25)
     assert late.count(0) == tally.reordered
@@ -109,14 +109,14 @@ def test_corruption_flips_one_bit() -> None:
 
 
 def test_a_rate_spaces_packets_out() -> None:
-    """Packets leave one after another, each for as long as its bits take, and wait for those before."""
+    """Packets leave one after another, each taking its transmission time and waiting for the earlier ones."""
     late, tally = treated(LinkPolicy(rate=1_000_000), every=0, count=5, size=125)
     assert late == [MS, 2 * MS, 3 * MS, 4 * MS, 5 * MS]
-    assert tally.delayed == 4  # the first one waits for nobody
+    assert tally.delayed == 4  # the first packet does not queue
 
 
 def test_a_rate_that_is_not_used_up_costs_only_the_packet_itself() -> None:
-    """A link that is free again delays nothing."""
+    """On an idle link, a packet is delayed only by its own transmission time."""
     late, _ = treated(LinkPolicy(rate=1_000_000), every=10 * MS, count=5, size=125)
     assert set(late) == {MS}
 
@@ -129,7 +129,7 @@ def test_what_would_queue_for_too_long_is_dropped() -> None:
 
 
 def test_even_a_very_slow_link_holds_a_few_packets() -> None:
-    """Where one packet takes longer than the queue may be, ten can wait all the same."""
+    """Ten packets can queue even if a single packet takes longer than the maximum queueing time."""
     late, _ = treated(LinkPolicy(rate=8_000), every=0, count=50, size=1000)
     assert len(late) >= 10
     assert late[0] == S
@@ -139,7 +139,7 @@ def test_even_a_very_slow_link_holds_a_few_packets() -> None:
     ("only", "hit"), [("all", "udp tcp icmp dns dns-tcp"), ("udp", "udp dns"), ("tcp", "tcp dns-tcp"), ("dns", "dns dns-tcp")]
 )
 def test_a_policy_is_only_for_the_packets_it_names(only: str, hit: str) -> None:
-    """What it is not for passes untouched and uncounted."""
+    """Packets that the policy does not select pass unchanged and are not counted."""
     kinds = {
         "udp": packet(),
         "tcp": packet(protocol=6),
@@ -149,13 +149,13 @@ def test_a_policy_is_only_for_the_packets_it_names(only: str, hit: str) -> None:
     }
     for kind, one in kinds.items():
         tally = PacketCounter()
-        arrived = LinkImpairment(LinkPolicy(cut=True, only=only), drawing(0), tally).process(one, 0)  # type: ignore[arg-type]  # one of the four that there are
+        arrived = LinkImpairment(LinkPolicy(cut=True, only=only), drawing(0), tally).process(one, 0)  # type: ignore[arg-type]  # one of the four valid selectors
         assert bool(arrived) is (kind not in hit.split()), kind
         assert tally.seen == (0 if arrived else 1)
 
 
 def test_the_same_seed_gives_the_same_fate() -> None:
-    """Two links of one seed treat the same packets alike; another seed does not."""
+    """Two links with the same seed treat the same packets alike, and another seed treats them differently."""
     policy = LinkPolicy(loss=Ratio(0.2), delay=Duration(9 * MS), jitter=Duration(3 * MS), duplicate=Ratio(0.1), seed=4)
     assert treated(policy, count=500)[0] == treated(policy, count=500)[0]
     other = LinkPolicy(loss=Ratio(0.2), delay=Duration(9 * MS), jitter=Duration(3 * MS), duplicate=Ratio(0.1), seed=5)

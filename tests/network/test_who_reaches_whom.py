@@ -1,4 +1,4 @@
-"""Who still reaches whom while links are cut: asked by connecting from inside the networks of members and clients."""
+"""Tests for reachability under partitions, checked by connecting from inside the members' and clients' networks."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ LISTENING = (
     "  caller.sendall(b'HTTP/1.1 204 No Content\\r\\nConnection: close\\r\\n\\r\\n')\n"
     "  caller.close()\n"
 )
-"""Whoever connects is answered at once, in the words of HTTP."""
+"""A server that immediately sends an HTTP response on every connection."""
 URL = "http://${member.host}:${member.port.client}/"
 MESH = f"""
 version: 1
@@ -51,9 +51,9 @@ clients:
 MEMBERS = ("node-1", "node-2", "node-3")
 EVERYONE = (*MEMBERS, "load")
 CONNECT = "import _socket, sys; way = _socket.socket(); way.settimeout(1); way.connect((sys.argv[1], int(sys.argv[2])))"
-"""Started for every pair: importing ``socket`` itself would take longer than the interpreter does."""
+"""A program that is started for every pair. It avoids importing ``socket``, which takes longer than Python's startup."""
 Way = tuple[str, str, str]
-"""Who connects to whom, and at which port."""
+"""A caller, a destination member and a port name."""
 
 
 def aimed(fault: Fault, target: str, parameters: dict[str, ParameterValue]) -> Aim:
@@ -68,7 +68,7 @@ def aimed(fault: Fault, target: str, parameters: dict[str, ParameterValue]) -> A
 
 
 def cut_off(folder: Path, kind: str, target: str, parameters: dict[str, ParameterValue]) -> set[Way]:
-    """Inject the fault, and give who no longer gets through to whom."""
+    """Inject the fault and return the routes that no longer connect."""
     environment = ProcessEnvironment.prepare(
         folder, described(MESH), environment_id="listeners", marker=ulid(SystemClock()), overrides={}
     )
@@ -113,30 +113,30 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, possible: None) -> P
 
 
 def test_one_port_is_blocked_and_the_others_are_not(folder: Path) -> None:
-    """Nobody gets in at the client port of node-1. Members still reach its peer port, and it reaches all of theirs."""
+    """Nothing reaches node-1's client port. Members still reach its peer port, and it reaches all of their ports."""
     found = cut_off(folder, "port-blocked", "node-1", {"port": "client"})
     assert found == {(one, "node-1", "client") for one in ("node-2", "node-3", "load")}
 
 
 def test_a_port_is_blocked_for_clients_alone(folder: Path) -> None:
-    """Members go on talking to the very port that clients no longer reach."""
+    """Members can still connect to the port that clients no longer reach."""
     assert cut_off(folder, "port-blocked", "node-1", {"port": "client", "links": "clients"}) == {("load", "node-1", "client")}
 
 
 def test_a_link_between_two_is_cut_alone(folder: Path) -> None:
-    """Two members no longer reach each other, and both reach everybody else."""
+    """Two members no longer reach each other, and both still reach all others."""
     found = cut_off(folder, "partition", "node-1", {"peers": "node-3"})
     assert found == {(*way, port) for way in (("node-1", "node-3"), ("node-3", "node-1")) for port in ("client", "peer")}
 
 
 def test_the_bridge_is_who_was_named(folder: Path) -> None:
-    """Of all others, only the bridge still reaches the target."""
+    """The bridge is the only member or client that still reaches the target."""
     found = cut_off(folder, "partition", "node-1", {"bridge": "node-2", "links": "everyone"})
     assert {way[:2] for way in found} == {("node-1", "node-3"), ("node-3", "node-1"), ("load", "node-1")}
 
 
 def test_a_probe_from_a_clients_place_sees_what_clients_see(folder: Path) -> None:
-    """With the links to clients cut, HTTP, TCP and commands find the member from inside, and not from where the client is."""
+    """With client links cut, HTTP, TCP and command checks succeed from inside the member but fail from the client."""
     environment = ProcessEnvironment.prepare(
         folder, described(MESH), environment_id="listeners", marker=ulid(SystemClock()), overrides={}
     )

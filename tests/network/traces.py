@@ -1,4 +1,4 @@
-"""What a lab could leave on a machine. Others on it may have labs too, so only what is of this one is looked for."""
+"""Detection of what an isolated network could leave on the machine, ignoring other networks that run there."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ _LOOK_EVERY_S = 0.02
 
 @dataclass(frozen=True)
 class Traces:
-    """The namespaces that the processes of one marker are in, or hold; and the machine's own links and mounts meanwhile."""
+    """The namespaces that one marker's processes use or hold, plus the machine's links and mounts at that time."""
 
     marker: str
     namespaces: frozenset[str]
     newest: int
-    """When the last of its processes was started: who came later and is in a namespace of the same number is of another lab."""
+    """The start time of its newest process. A later process in a namespace with the same number belongs to another network."""
     links: frozenset[str]
     mounts: tuple[str, ...]
     settings: tuple[str, ...]
 
     @classmethod
     def of(cls, marker: str) -> Traces:
-        """To be taken while the lab is up: it must have at least a namespace to be gone afterwards."""
+        """Take a snapshot while the network is up. It must have at least one namespace, whose removal can be checked."""
         own = {name for process in find_marked(marker) for name in _namespaces(process.pid)} - {
             str(Path("/proc/self/ns/net").readlink())
         }
@@ -36,7 +36,7 @@ class Traces:
         return cls(marker, frozenset(own), max(process.started for process in find_marked(marker)), *_machine())
 
     def assert_gone(self) -> None:
-        """No process bears the marker, none is in a namespace of the lab or holds one; the machine is as it was meanwhile."""
+        """Assert that no process has the marker or uses the network's namespaces, and that the machine is unchanged."""
         until = time.monotonic() + WITHIN_S
         while (left := self._left()) and time.monotonic() < until:
             time.sleep(_LOOK_EVERY_S)
@@ -59,22 +59,22 @@ def _settings() -> tuple[str, ...]:
 
 
 SETTINGS = _settings()
-"""As they were before any lab of this session."""
+"""The machine's network settings before this session created any network."""
 
 
 def _machine() -> tuple[frozenset[str], tuple[str, ...], tuple[str, ...]]:
-    """Its links, the mounts that a lab could make by mistake, and its settings."""
+    """Return the machine's links, the mounts that a network could create by mistake, and its settings."""
     links = frozenset(link.name for link in Path("/sys/class/net").iterdir())
     return links, tuple(point for point in _mounts() if point == "/etc/hosts"), _settings()
 
 
 def _mounts() -> list[str]:
-    """Where something is mounted. Members of other labs may have disks of their own meanwhile."""
+    """Return all mount points. Members of other tests may have their own disks mounted at the same time."""
     return [line.split()[4] for line in Path("/proc/self/mountinfo").read_text(encoding="utf-8").splitlines()]
 
 
 def _namespaces(pid: int) -> Iterator[str]:
-    """Those that a process is in, and those that it holds open."""
+    """Yield the network namespaces that a process is in or holds open."""
     links = [Path(f"/proc/{pid}/ns/net")]
     try:
         links += Path(f"/proc/{pid}/fd").iterdir()

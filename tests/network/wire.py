@@ -1,4 +1,4 @@
-"""Packets made by hand, and chance that is known: what the tests of links send."""
+"""Synthetic packets and seeded randomness for the link tests."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TCP, UDP, ICMP = 6, 17, 1
 def packet(
     *, size: int = 100, protocol: int = UDP, ports: tuple[int, int] = (4000, 5000), to: str = "10.1.2.3", fragment: int = 0
 ) -> bytes:
-    """An IPv4 packet of ``size`` bytes, its ports where UDP and TCP have them."""
+    """Return an IPv4 packet of ``size`` bytes, with ports at the offset that UDP and TCP use."""
     address = bytes(map(int, to.split(".")))
     head = struct.pack("!BBHHHBBH4s4s", 0x45, 0, size, 1, fragment, 64, protocol, 0, b"\x0a\x01\x02\x02", address)
     return (head + struct.pack("!HH", *ports)).ljust(size, b"\0")[:size]
@@ -30,7 +30,7 @@ def drawing(seed: object) -> Callable[[], float]:
 
 
 def treated(policy: LinkPolicy, *, every: int = MS, count: int = 10_000, size: int = 100) -> tuple[list[int], PacketCounter]:
-    """Send so many packets at equal distances; give by how much each that arrives was late, and the tally."""
+    """Send evenly spaced packets through ``policy``, and return the delay of each arrival and the counters."""
     tally = PacketCounter()
     treatment = LinkImpairment(policy, drawing(policy.seed), tally)
     one = packet(size=size)
@@ -39,7 +39,7 @@ def treated(policy: LinkPolicy, *, every: int = MS, count: int = 10_000, size: i
 
 
 def runs_of(lost: Iterable[bool]) -> list[int]:
-    """How long each run of losses was."""
+    """Return the length of each run of consecutive losses."""
     out, length = [], 0
     for gone in (*lost, False):
         if gone:

@@ -1,4 +1,4 @@
-"""Actions for each occasion, and each chat channel's sender with its fake: what the tests of channels share."""
+"""Shared setup for channel tests: a sample message for each occasion, and each sender connected to its fake service."""
 
 from __future__ import annotations
 
@@ -161,7 +161,7 @@ LOUD: frozenset[Occasion] = frozenset({"first-failure", "nightly-missing", "envi
 
 
 def action(occasion: Occasion, number: int = 1, *, message: Message | None = None, **more: object) -> NotifyAction:
-    """The number-th action of its thread; equal numbers are the same action."""
+    """Build the ``number``-th notification of its thread. The same occasion and number give the same key."""
     thread = {"summary": NIGHT, "gate-blocked": "gate:1", "gate-opened": "gate:1", "test": "test:1"}.get(occasion, CAUSE)
     told: dict[str, object] = {
         "key": f"{thread}/{occasion}/{number}",
@@ -175,12 +175,12 @@ def action(occasion: Occasion, number: int = 1, *, message: Message | None = Non
         "loud": occasion in LOUD,
         "invocations": ("01KG",),
     }
-    return NotifyAction(**{**told, **more})  # type: ignore[arg-type]  # a test names the fields
+    return NotifyAction(**{**told, **more})  # type: ignore[arg-type]  # tests pass arbitrary fields
 
 
 @dataclass(slots=True)
 class World:
-    """A sender before its fake, which may misbehave; ``told`` is what was delivered in the thread so far."""
+    """A sender connected to a fake service that can inject faults. ``told`` holds the thread's deliveries so far."""
 
     sender: Sender
     faulty: Faulty
@@ -196,7 +196,7 @@ class World:
 
 @dataclass(slots=True, kw_only=True)
 class FakeAlertmanager:
-    """Takes alerts as the API v2 wants them; the real one is asked in the slow tests."""
+    """A fake of the Alertmanager API v2 that records alerts. The slow tests use a real Alertmanager."""
 
     alerts: list[dict[str, object]] = field(default_factory=list)
 
@@ -208,7 +208,7 @@ class FakeAlertmanager:
 
 
 def settings(kind: Kind, url: str, *, timeout: str = "2s") -> tuple[Channel, dict[str, str]]:
-    """The channel's settings for a server there, and the variables that its secrets are in."""
+    """Return the settings of a channel whose server is at ``url``, and the environment variables with its secrets."""
     reach = ServerReach(timeout=Duration.parse(timeout))
     address = SecretRef(env="ADDRESS")
     match kind:
@@ -242,6 +242,7 @@ def fake(kind: Kind) -> Handler:
 
 
 def opened(channel: Channel, variables: dict[str, str], folder: Path) -> Sender:
+    """Open the channel's sender with a manual clock, the sample owners and the given environment variables."""
     around = SenderContext(
         secrets=SourceSecrets(folder=folder, variables=variables),
         clock=ManualClock(),
@@ -254,7 +255,7 @@ def opened(channel: Channel, variables: dict[str, str], folder: Path) -> Sender:
 
 @contextmanager
 def world(kind: Kind, folder: Path, *faults: Fault, timeout: str = "2s", handler: Handler | None = None) -> Iterator[World]:
-    """A sender whose next requests meet these faults."""
+    """Yield a sender connected to a fake service that applies ``faults`` to the next requests."""
     behind = handler or fake(kind)
     faulty = Faulty(behind, list(faults))
     with served(faulty) as url:
@@ -263,7 +264,7 @@ def world(kind: Kind, folder: Path, *faults: Fault, timeout: str = "2s", handler
 
 
 def arrived(fake: Handler) -> list[object]:
-    """What the fake has taken in, whatever it is."""
+    """Return the messages, cards or alerts that a fake service has accepted."""
     match fake:
         case FakeSlack():
             return list(fake.messages)
@@ -277,7 +278,7 @@ def arrived(fake: Handler) -> list[object]:
 
 
 def complaints(fake: Handler) -> Sequence[str]:
-    """What the fake found wrong with what it was sent."""
+    """Return the problems that a fake service found in the requests it received."""
     match fake:
         case FakeSlack():
             return fake.wrong
@@ -295,4 +296,4 @@ def mail_settings(port: int, *, timeout: str = "3s", **more: object) -> Email:
         "port": port,
         "reach": ServerReach(timeout=Duration.parse(timeout)),
     }
-    return Email(**{**told, **more})  # type: ignore[arg-type]  # a test names the fields
+    return Email(**{**told, **more})  # type: ignore[arg-type]  # tests pass arbitrary fields

@@ -1,7 +1,10 @@
-"""The jobs of a night in many simulated clusters: each runs under its cluster's lease, then reports to the shared history.
+"""A script that runs one nightly job per simulated cluster.
 
-``python cluster_jobs.py CLUSTERS``, in a folder with the documents; variables say where history is. Each job is a process that
-keeps nothing but its results folder. They are forked from one that has imported the program, which saves most of their time.
+Each job holds its cluster's lease and reports to a shared history.
+
+Run ``python cluster_jobs.py CLUSTERS`` in a directory with the YAML files. Environment variables give the location of the
+history. Each job is a process that keeps nothing but its results directory. Jobs are forked after the imports, which saves most
+of their run time.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ COMMIT = "4f1c9e2" + "0" * 33
 
 @dataclass(frozen=True)
 class Job:
-    """``slow``: its cluster elects too slowly. ``repeated``: it reports twice, as a job does that is run again."""
+    """One nightly job. ``slow``: its cluster elects a leader too slowly. ``repeated``: it reports twice, like a rerun job."""
 
     cluster: str
     out: str
@@ -27,7 +30,7 @@ class Job:
 
 
 def jobs(clusters: int) -> list[Job]:
-    """In every tenth cluster two jobs start at once."""
+    """Return one job per cluster, and two competing jobs for every tenth cluster."""
     return [
         Job(f"site-{number}", f"results/{number}{rival}", slow=number % 4 == 3, repeated=number % 7 == 0)
         for number in range(clusters)
@@ -44,7 +47,7 @@ def work(job: Job) -> None:
 
 
 def main(clusters: int) -> None:
-    import psycopg  # noqa: F401, PLC0415  # once, for all jobs
+    import psycopg  # noqa: F401, PLC0415  # import once, before forking
     import sqlalchemy.dialects.postgresql  # noqa: F401, PLC0415  # as above
 
     reduce_gc_frequency()

@@ -1,7 +1,7 @@
-"""Runs command lines in processes of their own, quickly: one process imports everything once, and forks for each line.
+"""A fork server that runs each CLI command in its own process, but pays for the imports only once.
 
-Read from standard input: a JSON list of arguments a line. Written: ``{"pid": …}`` when it has begun, ``{"status": …}`` when
-it ended.
+It reads one JSON list of arguments per line from stdin. It writes ``{"pid": …}`` when a command starts and ``{"status": …}``
+when the command exits.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""What a service publishes about its API, as checks of the requests and answers that a fake sees.
+"""Validation of a fake service's requests and responses against the real service's OpenAPI description.
 
-``extracted`` takes a whole OpenAPI 3.0 description and the operations that we use, and gives the part that is kept beside the
-tests; ``Contract`` checks against it, or against the whole. Beside what JSON Schema says, a property of a request that the
-description does not name is a problem: services leave it out silently, and so hide a misspelt one.
+``extract_operations`` reduces a full OpenAPI 3.0 description to the operations that we use, and that extract is checked in.
+``Contract`` validates against either one. It is stricter than JSON Schema: an undescribed request property is an error, because
+services ignore it silently and so hide typos.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from jsonschema import Draft4Validator, Draft202012Validator, validators
 
 HERE = Path(__file__).parent / "contracts"
 Operation = tuple[str, str]
-"""A method in small letters, and a path as the description writes it."""
+"""A lower-case HTTP method and a path template from the OpenAPI description."""
 
 GITHUB_ISSUES: tuple[Operation, ...] = (
     ("get", "/repos/{owner}/{repo}/issues"),
@@ -41,7 +41,7 @@ JIRA_ISSUES: tuple[Operation, ...] = (
 
 
 def extracted(whole: Mapping[str, Any], operations: Sequence[Operation], *, source: str) -> dict[str, Any]:
-    """The parameters and request bodies of these operations, with every reference put in its place."""
+    """Extract the parameters and request bodies of the given operations, with all references inlined."""
     paths: dict[str, Any] = {}
     for method, path in operations:
         found = whole["paths"][path][method]
@@ -73,11 +73,11 @@ ADF_USED = (
     "strong_mark",
     "link_mark",
 )
-"""The kinds of nodes and marks that our documents may hold."""
+"""The Atlassian Document Format (ADF) node and mark types that our tickets may contain."""
 
 
 def adf_extracted(whole: Mapping[str, Any], *, source: str) -> dict[str, Any]:
-    """Of the schema of Atlassian's documents, what allows the nodes that we use and no other."""
+    """Reduce Atlassian's ADF schema so that it allows only the nodes that we use."""
     kept = {f"#/definitions/{name}" for name in ADF_USED}
 
     def bare(node: Any) -> Any:
@@ -105,7 +105,7 @@ def _inlined(node: Any, whole: Mapping[str, Any], depth: int = 0) -> Any:
 
 
 def _bare(node: Any) -> Any:
-    """Without what is only for readers."""
+    """Remove descriptions, examples and other keys that do not affect validation."""
     if isinstance(node, list):
         return [_bare(one) for one in node]
     if not isinstance(node, dict):
@@ -119,7 +119,7 @@ def _bare(node: Any) -> Any:
 
 
 def _plain(schema: Any) -> Any:
-    """OpenAPI 3.0's ``nullable`` as JSON Schema says it."""
+    """Translate OpenAPI 3.0's ``nullable`` to JSON Schema."""
     if isinstance(schema, list):
         return [_plain(one) for one in schema]
     if not isinstance(schema, dict):
@@ -131,7 +131,7 @@ def _plain(schema: Any) -> Any:
 
 
 def remembering(kind: Any, file: str) -> Any:
-    """A validator of a schema beside the tests. A part that met a definition once is not checked against it again."""
+    """Load a validator for a checked-in schema. It skips values that have already passed the same definition."""
     met: set[tuple[str, str]] = set()
 
     def reference(validator: Any, name: str, part: object, schema: object) -> Iterator[Any]:
@@ -142,7 +142,7 @@ def remembering(kind: Any, file: str) -> Any:
             yield from errors
 
     schema = json.loads((HERE / file).read_text(encoding="utf-8"))
-    del schema["$schema"]  # it would choose the plain validator again
+    del schema["$schema"]  # it would select the non-caching validator
     return validators.extend(kind, {"$ref": reference})(schema)
 
 
@@ -151,7 +151,7 @@ ADF = remembering(Draft4Validator, "adf.json")
 
 @dataclass(frozen=True)
 class Contract:
-    """``document``: the extract, or the whole description."""
+    """A validator for one API. ``document`` is the full OpenAPI description or an extract of it."""
 
     document: Mapping[str, Any]
     _validators: dict[str, Draft202012Validator] = field(default_factory=dict)
@@ -159,7 +159,7 @@ class Contract:
     @classmethod
     @cache
     def kept(cls, name: str) -> Contract:
-        """The extract that is kept beside the tests."""
+        """Load the checked-in extract with this name."""
         return cls(json.loads((HERE / f"{name}.json").read_text(encoding="utf-8")))
 
     @cached_property
@@ -169,12 +169,12 @@ class Contract:
         )
 
     def path_of(self, path: str) -> str:
-        """The description's path for an asked one, or nothing."""
+        """Return the path template that matches a request path, or an empty string."""
         exact = [known for known, pattern in self._routes if pattern.fullmatch(path)]
         return min(exact, key=lambda known: known.count("{"), default="")
 
     def problems(self, method: str, path: str, *, query: Mapping[str, str], body: bytes) -> list[str]:
-        """What is wrong with a request; nothing where it is as described."""
+        """Return the ways in which a request violates the description."""
         operation = self.document["paths"].get(self.path_of(path), {}).get(method.lower())
         if operation is None:
             return [f"{method} {path} is not described"]
@@ -217,7 +217,7 @@ class Contract:
         )
 
     def schema_problems(self, schema: Any, document: object, *, name: str) -> list[str]:
-        """Against one schema of the description; ``name`` is what the compiled schema is kept under."""
+        """Validate a value against one schema of the description. ``name`` is the cache key of the compiled schema."""
         if name not in self._validators:
             whole = {**_plain(schema), "components": _plain(self.document.get("components", {}))}
             Draft202012Validator.check_schema(whole)
@@ -228,7 +228,7 @@ class Contract:
         ]
 
     def answer_problems(self, method: str, path: str, *, status: int, document: object) -> list[str]:
-        """What is wrong with an answer; only the whole description knows answers' schemas."""
+        """Return the ways in which a response violates the description. Only the full description has response schemas."""
         operation = self.document["paths"][self.path_of(path)][method.lower()]
         described = operation["responses"].get(str(status))
         if described is None:
@@ -242,7 +242,7 @@ class Contract:
 
 
 def _unknown(schema: Any, document: object, *, inside: str = "") -> Iterator[str]:
-    """Properties of a request that the description does not name."""
+    """Yield a problem for each request property that the description does not list."""
     if not isinstance(document, dict) or "properties" not in schema or schema.get("additionalProperties"):
         return
     for name, value in document.items():

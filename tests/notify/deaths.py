@@ -1,7 +1,7 @@
-"""Senders that die of ``kill -9``: by what they do, so at the same points of their work on a machine that is busy.
+"""Helpers that kill a sender with SIGKILL at a chosen point of its work, so tests are repeatable on a busy machine.
 
-``forging`` starts command lines of ``meshkit-chaos`` and knows their process; a ``Reaper`` stands before a server and kills the
-one that runs in the middle of a request.
+``start_fork_server`` runs ``meshkit-chaos`` commands and tracks their process ids. ``KillingHandler`` wraps a server's handler
+and kills the running command in the middle of a request.
 """
 
 from __future__ import annotations
@@ -26,15 +26,18 @@ from tracker_world import TOKEN
 from meshkit_chaos.measure.loopback_http_server import Handler, HttpResponse, Request
 
 When = Literal["begun", "arrived", "processed", "answered"]
-"""After the process began; when a request arrived, and nothing is done; when it was processed, and nothing is answered; after
-it was answered."""
+"""When to kill: after the process starts, when a request arrives, after it is processed, or after it is answered."""
 _SETTLING_S = 0.02
-"""About as long as a sender takes from an answer to its end."""
+"""Roughly how long a sender takes to exit after it receives a response."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Death:
-    """``request``: at which one, counted from 0; of those that write, where ``writing``. ``later``: so many seconds after."""
+    """The point at which to kill a sender.
+
+    ``request`` is the zero-based index of the request, counting only writes if ``writing`` is set. ``later`` is an extra delay
+    in seconds.
+    """
 
     when: When
     request: int = 0
@@ -44,14 +47,14 @@ class Death:
 
 @dataclass
 class Forge:
-    """Starts ``meshkit-chaos`` command lines. ``pid``: of the one that runs, once ``begun`` is set."""
+    """A runner of ``meshkit-chaos`` commands. Once ``begun`` is set, ``pid`` is the id of the running command."""
 
     process: subprocess.Popen[str]
     pid: int = 0
     begun: threading.Event = field(default_factory=threading.Event)
 
     def run(self, *arguments: object, kill_after: float | None = None) -> int:
-        """How it ended. ``kill_after``: so many seconds after it began."""
+        """Run a command and return its exit code. If ``kill_after`` is given, kill it after that many seconds."""
         assert self.process.stdin is not None
         assert self.process.stdout is not None
         self.begun.clear()
@@ -60,7 +63,7 @@ class Forge:
         self.pid = json.loads(self.process.stdout.readline())["pid"]
         self.begun.set()
         if kill_after is not None:
-            time.sleep(kill_after)  # the moment of its death is what is drawn
+            time.sleep(kill_after)  # the delay is the randomly chosen kill time
             kill(self.pid)
         return int(json.loads(self.process.stdout.readline())["status"])
 
@@ -90,8 +93,10 @@ def kill(pid: int) -> None:
 
 @dataclass
 class Reaper:
-    """Before a server. ``asked``: how many requests the last sender made; ``first_s``: how long it took to the first one.
-    ``forge``: to be set when the server's address is known.
+    """An HTTP handler wrapper that kills the running sender at a ``KillPoint``.
+
+    ``asked`` counts the last sender's requests, and ``first_s`` is the time until its first request. Set ``forge`` once the
+    server's address is known.
     """
 
     handler: Handler
@@ -102,7 +107,7 @@ class Reaper:
     _begun: float = 0.0
 
     def run(self, *arguments: object, death: Death | None = None) -> int:
-        """One command line, which dies like this unless it ends before."""
+        """Run one command, kill it at ``death`` unless it exits earlier, and return its exit code."""
         self._death, self.asked, self._begun = death, 0, time.monotonic()
         early = death is not None and death.when == "begun"
         return self.forge.run(*arguments, kill_after=death.later if death is not None and early else None)
@@ -116,7 +121,7 @@ class Reaper:
         self.asked += 1
         if death is None or death.when == "begun" or self.asked != death.request + 1:
             return await self.handler(request)
-        await asyncio.to_thread(self.forge.begun.wait)  # a request may come before it is known who asks
+        await asyncio.to_thread(self.forge.begun.wait)  # a request can arrive before the pid is known
         if death.when == "arrived":
             kill(self.forge.pid)
             raise ConnectionResetError
@@ -129,7 +134,7 @@ class Reaper:
 
 
 def drawn(chance: random.Random, *, requests: int, first_s: float) -> Death:
-    """One of the moments of a sender that makes so many requests, the first one after so many seconds."""
+    """Choose a kill point for a sender that makes ``requests`` requests, the first after ``first_s`` seconds."""
     when: When = chance.choice(("begun", "arrived", "processed", "answered"))
     longest = {"begun": first_s, "answered": _SETTLING_S}.get(when, 0.0)
     return Death(when=when, request=chance.randrange(requests), later=chance.uniform(0.0, longest))

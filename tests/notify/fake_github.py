@@ -1,12 +1,13 @@
-"""The issues of one GitHub repository, as far as tickets need them: a real HTTP server that checks every request.
+"""A fake of the GitHub issues API for one repository, served over real HTTP, that validates every request.
 
-Requests are checked against GitHub's own OpenAPI description (``contracts/github.json``: npm @octokit/openapi), and stricter:
-an undescribed property is refused too. What is wrong is answered as GitHub does and remembered in ``wrong``. An issue is listed
-``lag_s`` seconds after it was created, and found by its number at once; limits, archived repositories, disabled issues and
-people's hands are there to be used. Answers have the fields of GitHub's schema. Never compared with the live service.
+Requests are checked against GitHub's OpenAPI description (``contracts/github.json``, from npm @octokit/openapi), and
+undescribed properties are rejected too. Invalid requests get GitHub's error response and are recorded in ``wrong``. A new issue
+can be fetched by number at once, but is listed only after ``lag_s`` seconds. The fake can also simulate rate limits, archived
+repositories, disabled issues and manual edits. Responses have the fields of GitHub's schema. It has never been compared with
+the live service.
 
-As a process of its own: ``python fake_github.py --token T [--lag 2]`` prints its address; ``GET /_fake/state`` shows
-everything, ``POST /_fake/close`` with ``{"number": 1, "reason": "not_planned"}`` is a person.
+To run it standalone, use ``python fake_github.py --token T [--lag 2]``, which prints its address. ``GET /_fake/state`` returns
+its whole state. ``POST /_fake/close`` with ``{"number": 1, "reason": "not_planned"}`` closes an issue as a person would.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ class Comment:
 
 @dataclass(slots=True, kw_only=True)
 class Issue:
-    """Instants are wall-clock ns."""
+    """A GitHub issue. Timestamps are wall-clock nanoseconds."""
 
     number: int
     title: str
@@ -66,8 +67,11 @@ class Issue:
 
 @dataclass(slots=True, kw_only=True)
 class FakeGitHub:
-    """``may_label`` False: the token has no push access, and GitHub drops labels and assignees silently. ``secondary_after``:
-    so many creations, and the secondary limit answers. ``knows_reasons`` False: an older Enterprise Server.
+    """The request handler and state of the fake GitHub.
+
+    ``may_label=False`` simulates a token without push access, for which GitHub silently drops labels and assignees.
+    ``secondary_after`` is the number of creations after which the secondary rate limit applies. ``knows_reasons=False``
+    simulates an older Enterprise Server.
     """
 
     token: str
@@ -101,7 +105,7 @@ class FakeGitHub:
             return HttpResponse(status=200, body=answer.body, headers={**answer.headers, "ETag": etag})
         return answer
 
-    # what people do
+    # Manual actions by users
 
     def close_by_hand(self, number: int, *, reason: str = "completed", by: str = "mona") -> None:
         self._close(self.issues[number], reason=reason, by=by)
@@ -119,7 +123,7 @@ class FakeGitHub:
     def open_ones(self) -> list[Issue]:
         return [issue for issue in self.issues.values() if issue.state == "open"]
 
-    # what the API does
+    # Request handling
 
     def _is_ours(self, path: str) -> bool:
         return path.startswith(f"/repos/{self.repository}/")
@@ -145,7 +149,7 @@ class FakeGitHub:
         return _failed(404, "Not Found")
 
     def _refused(self, request: Request) -> HttpResponse | None:
-        """What stands before any look at the request's content."""
+        """Return the error response, if any, of the checks that come before the request's content is validated."""
         if request.headers.get("authorization") != f"Bearer {self.token}":
             return _failed(401, "Bad credentials")
         if not request.headers.get("user-agent"):
@@ -255,7 +259,7 @@ class FakeGitHub:
         self.created += 1
         return _json(self._told_comment(issue, issue.comments[-1]), status=201)
 
-    # how it is told
+    # Response bodies
 
     def _told(self, issue: Issue) -> dict[str, object]:
         url = f"https://api.github.test/repos/{self.repository}/issues/{issue.number}"
@@ -384,7 +388,7 @@ _ACCOUNT = {
     "created_at": "2026-01-01T00:00:00Z",
     "updated_at": "2026-01-01T00:00:00Z",
 }
-"""What GitHub tells of an account beside what it tells of every user."""
+"""The extra fields that GitHub returns for the authenticated user."""
 
 
 async def _main() -> None:

@@ -1,12 +1,14 @@
-"""One project of Jira Cloud, as far as tickets need it: a real HTTP server that checks every request.
+"""A fake of one Jira Cloud project, served over real HTTP, that validates every request.
 
-Requests are checked against Atlassian's OpenAPI description (``contracts/jira.json``) and its schema of documents
-(``contracts/adf.json``). That description leaves fields open and is older than ``/search/jql``, so both are checked here by
-Atlassian's reference (developer.atlassian.com, "Issues" and "Issue search", and "Search and reconcile" for what may be late):
-a search must be bounded, names its fields and goes on by ``nextPageToken``; ``/search`` is gone. Items are searched
-``lag_s`` seconds after they were created, and read by their key at once. Never compared with the live service.
+Requests are checked against Atlassian's OpenAPI description (``contracts/jira.json``) and its ADF schema
+(``contracts/adf.json``). That description does not constrain issue fields and predates ``/search/jql``, so the fake checks both
+according to Atlassian's reference (developer.atlassian.com: "Issues", "Issue search", and "Search and reconcile" for delays). A
+search must be bounded, must list its fields, and is paginated with ``nextPageToken``. ``/search`` has been removed. A new issue
+can be fetched by key at once, but appears in searches only after ``lag_s`` seconds. The fake has never been compared with the
+live service.
 
-As a process of its own: ``python fake_jira.py --user U --token T [--lag 2]`` prints its address; ``GET /_fake/state`` shows it.
+To run it standalone, use ``python fake_jira.py --user U --token T [--lag 2]``, which prints its address. ``GET /_fake/state``
+returns its state.
 """
 
 from __future__ import annotations
@@ -48,12 +50,12 @@ WORKFLOW = {
     "31": Status(name="Won't Do", category="done", resolution="Won't Do"),
     "41": Status(name="Done", category="done", resolution="Done"),
 }
-"""Transitions by id, each from everywhere to a status; the first one to "done" is a trap."""
+"""Transitions by id, each available from every status. The first "done" transition is deliberately the wrong one."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Item:
-    """Instants are wall-clock ns."""
+    """A Jira issue. Timestamps are wall-clock nanoseconds."""
 
     number: int
     key: str
@@ -69,9 +71,11 @@ class Item:
 
 @dataclass(slots=True, kw_only=True)
 class FakeJira:
-    """``screen``: the fields that the project's create screen takes. ``workflow``: transitions by id. ``gateway``: the path
-    before the API where tokens with scopes are taken; where it is given, the site refuses the token. ``anonymous``: the
-    headers that mark a failed login; if set, Jira answers as it does to a user who cannot see the project.
+    """The request handler and state of the fake Jira.
+
+    ``screen`` lists the fields on the project's create screen, and ``workflow`` maps transition ids to statuses. ``gateway`` is
+    the path prefix for scoped tokens; if it is set, the token is rejected on other paths. ``anonymous`` holds the headers that
+    mark a failed login; if it is set, Jira responds as it does to a user who cannot see the project.
     """
 
     user: str
@@ -102,7 +106,7 @@ class FakeJira:
             self.wrong.append(f"{request.method} {request.path}: {answer.status} {answer.body.decode()}")
         return answer
 
-    # what people do
+    # Manual actions by users
 
     def moved_by_hand(self, key: str, transition: str) -> None:
         self._move(self.issues[key], self.workflow[transition])
@@ -110,7 +114,7 @@ class FakeJira:
     def opened_by_hand(self, fields: dict[str, Any], *, properties: dict[str, Any] | None = None, by: str = "acc-mona") -> Item:
         return self._created(fields, properties or {}, by)
 
-    # what the API does
+    # Request handling
 
     def _answer(self, request: Request) -> HttpResponse:
         pair = base64.b64encode(f"{self.user}:{self.token}".encode()).decode()

@@ -1,8 +1,8 @@
-"""A Slack that checks: chat.postMessage, chat.update, conversations.history and .replies, and an incoming webhook.
+"""A validating fake of Slack: chat.postMessage, chat.update, conversations.history and .replies, and an incoming webhook.
 
-Written from Slack's reference of these methods, never compared with a live Slack. It answers as Slack does: status 200 with
-``"ok": false`` and a word. Arguments that a method does not know are refused (the real one ignores them), blocks are checked
-with ``chat_contract``, and what a message would ping is kept in ``pinged``.
+It is written from Slack's API reference and has never been compared with the live service. Like Slack, it reports errors as
+status 200 with ``"ok": false`` and an error code. Unlike Slack, it rejects unknown arguments. Blocks are validated with
+``chat_contract``, and mentions are recorded in ``pinged``.
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ _PAGE = 2
 
 @dataclass(slots=True, kw_only=True)
 class FakeSlack:
-    """``hidden``: how many of the newest messages are not shown yet. ``refuse``: words that the next calls are refused with."""
+    """The request handler and state of the fake Slack.
+
+    ``hidden`` is the number of newest messages that reads do not return yet. ``refuse`` holds error codes for the next calls.
+    """
 
     token: str = "xoxb-1-secret"
     path: str = "/services/T0/B0/hook-secret"
@@ -100,7 +103,7 @@ class FakeSlack:
         return f"invalid_blocks: {problems}" if problems else ""
 
     def _ping(self, message: dict[str, Any]) -> None:
-        """Who is notified: elements made for it, and the marks ``<!…>``, ``<@…>`` where text is markup."""
+        """Record whom a message would notify, through mention elements or ``<!…>`` and ``<@…>`` in markup text."""
         for one in walk(message["blocks"]):
             if one.get("type") in {"user", "usergroup", "broadcast"}:
                 self.pinged.append(str(one.get("user_id") or one.get("usergroup_id") or one.get("range")))

@@ -1,7 +1,8 @@
-"""A workflow of Microsoft Teams that checks the card it is sent, and answers as the real one does: 202 whatever it makes of it.
+"""A fake Microsoft Teams workflow that validates cards and, like the real one, responds with 202 even to invalid ones.
 
-Written from Microsoft's documentation of Workflows' webhooks, never compared with a live one. What would not be shown (a bare
-card, an unknown element, a message that is too large once it is widened) goes to ``not_shown``, with the same answer.
+It is written from Microsoft's documentation of Workflows webhooks and has never been compared with the live service. Problems
+that would keep a card from being displayed are recorded in ``not_shown``: a missing envelope, an unknown element, or a message
+that is too large after expansion.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 
 @dataclass(slots=True, kw_only=True)
 class FakeTeams:
-    """``pinged``: ids of those whom the shown cards mention."""
+    """The request handler and state of the fake Teams. ``pinged`` holds the ids that displayed cards mention."""
 
     path: str = "/workflows/0123456789abcdef/triggers/manual/paths/invoke"
     sig: str = "teams-signature-secret"

@@ -15,7 +15,7 @@ SCOPE = "https://outlook.office365.com/.default"
 
 @dataclass(slots=True, kw_only=True)
 class FakeTokenEndpoint:
-    """Adds each token that it issues to ``valid``. ``grant``: the only grant that it supports."""
+    """A token endpoint that supports only ``grant``, and adds each token that it issues to ``valid``."""
 
     valid: set[str]
     grant: str = "client_credentials"

@@ -1,7 +1,7 @@
-"""A forward proxy on loopback, as companies have them: it passes plain requests on, and opens tunnels for TLS.
+"""A corporate-style forward proxy on loopback that relays plain HTTP requests and opens tunnels for TLS.
 
-``asked``: what it was asked for, such as ``POST http://host/x`` and ``CONNECT host:443``. ``refuses``: the status line with
-which it answers instead. With a password, it wants one.
+``asked`` records requests, such as ``POST http://host/x`` and ``CONNECT host:443``. If ``refuses`` is set, the proxy responds
+with that status line instead of forwarding. If ``password`` is set, it requires authentication.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class ForwardProxy:
     asked: list[str] = field(default_factory=list)
 
     def refusal(self, head: bytes) -> str:
-        """Its status line for a request that it does not let through; empty: it does."""
+        """Return the status line with which the proxy rejects a request, or an empty string if it allows the request."""
         wanted = base64.b64encode(self.password.encode())
         if self.password and b"proxy-authorization: basic " + wanted.lower() not in head.lower():
             return "407 Proxy Authentication Required"
@@ -63,7 +63,7 @@ class _Handler(socketserver.BaseRequestHandler):
                 self._relay(there)
 
     def _relay(self, there: socket.socket) -> None:
-        """Both ways, until one end hangs up."""
+        """Copy data in both directions until one side closes the connection."""
         others = {self.request: there, there: self.request}
         while ready := select.select([self.request, there], [], [], 10)[0]:
             for end in ready:
@@ -74,7 +74,7 @@ class _Handler(socketserver.BaseRequestHandler):
 
 @contextmanager
 def forward_proxy(proxy: ForwardProxy) -> Iterator[str]:
-    """Its address, without a scheme."""
+    """Run the proxy and yield its address as ``host:port``."""
     with _Server(("127.0.0.1", 0), _Handler) as server:
         server.proxy = proxy
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.02}, daemon=True).start()

@@ -1,4 +1,4 @@
-"""A real SMTP server on loopback (aiosmtpd) with TLS and a password, that misbehaves where it is told to; and a raw one."""
+"""SMTP servers on loopback: a real one (aiosmtpd) with TLS, authentication and scripted failures, and a raw socket server."""
 
 from __future__ import annotations
 
@@ -24,9 +24,11 @@ from served import certificates
 USER, PASSWORD = "chaos", "a-mail-password"
 
 
-@dataclass  # no slots: Python 3.11.2 cannot list the members then, which aiosmtpd does
+@dataclass  # no slots: aiosmtpd lists the members, which fails with slots on Python 3.11.2
 class Mailbox:
-    """``mails``: what was taken in, with who it is for. ``replies``: given instead, by SMTP command, first come first."""
+    """An SMTP handler. ``mails`` holds accepted mails with their recipients; ``replies`` queues scripted
+    replies per command.
+    """
 
     mails: list[tuple[list[str], EmailMessage]] = field(default_factory=list)
     raw: list[bytes] = field(default_factory=list)
@@ -42,7 +44,7 @@ class Mailbox:
         waiting = self.replies.get(command, [])
         return waiting.pop(0) if waiting else ""
 
-    async def handle_MAIL(  # noqa: N802  # the library names it so
+    async def handle_MAIL(  # noqa: N802  # name required by aiosmtpd
         self, server: SMTP, session: Session, envelope: Envelope, address: str, options: list[str]
     ) -> str:
         if reply := self._reply("MAIL"):
@@ -50,7 +52,7 @@ class Mailbox:
         envelope.mail_from = address
         return "250 OK"
 
-    async def handle_RCPT(  # noqa: N802  # the library names it so
+    async def handle_RCPT(  # noqa: N802  # name required by aiosmtpd
         self, server: SMTP, session: Session, envelope: Envelope, address: str, options: list[str]
     ) -> str:
         if reply := self._reply("RCPT"):
@@ -58,7 +60,7 @@ class Mailbox:
         envelope.rcpt_tos.append(address)
         return "250 OK"
 
-    async def handle_DATA(self, server: SMTP, session: Session, envelope: Envelope) -> str:  # noqa: N802  # the library names it so
+    async def handle_DATA(self, server: SMTP, session: Session, envelope: Envelope) -> str:  # noqa: N802  # name required by aiosmtpd
         reply = self._reply("DATA")
         if reply and not reply.startswith("drop"):
             return reply
@@ -75,13 +77,16 @@ class Mailbox:
 
 @dataclass
 class OauthMailbox(Mailbox):
-    """Also offers XOAUTH2. ``tokens``: the valid ones for ``account``. ``challenges``: reject as Gmail does, in two steps."""
+    """A mailbox that also offers XOAUTH2.
+
+    ``tokens`` holds the valid tokens for ``account``. With ``challenges``, it rejects a token in two steps, as Gmail does.
+    """
 
     account: str = "chaos@acme.example"
     tokens: set[str] = field(default_factory=set)
     challenges: bool = False
 
-    async def auth_XOAUTH2(self, server: SMTP, arguments: list[str]) -> AuthResult:  # noqa: N802  # the library names it so
+    async def auth_XOAUTH2(self, server: SMTP, arguments: list[str]) -> AuthResult:  # noqa: N802  # name required by aiosmtpd
         sent = base64.b64decode(arguments[1], validate=True) if arguments[1:] else await server.challenge_auth("")
         assert isinstance(sent, bytes)
         login = re.fullmatch(r"user=([^\x01]+)\x01auth=Bearer ([^\x01]+)\x01\x01", sent.decode())
@@ -102,14 +107,14 @@ class OauthMailbox(Mailbox):
 def mail_server(
     box: Mailbox, folder: Path, *, security: str = "starttls", auth: bool = True, tls: ssl.SSLContext | None = None
 ) -> Iterator[int]:
-    """The port of a server; its authority is ``ca.pem`` in the folder."""
+    """Run an SMTP server and yield its port. The CA certificate is written to ``ca.pem`` in ``folder``."""
     context = tls or (None if security == "none" else certificates(folder))
     options: dict[str, Any] = {"hostname": "127.0.0.1", "port": 0, "ready_timeout": 20}
     if security == "tls":
         options["ssl_context"] = context
     elif security == "starttls":
         options |= {"tls_context": context, "require_starttls": True}
-    if auth:  # behind TLS from the first byte, the library does not know of it
+    if auth:  # aiosmtpd does not detect implicit TLS
         starttls = security == "starttls"
         options |= {"authenticator": box.authenticate, "auth_required": starttls, "auth_require_tls": starttls}
     controller = _Free(box, **options)
@@ -128,7 +133,10 @@ class _LongLines(SMTP):
 
 
 class _Free(Controller):
-    """On any free port: the library's own would connect to port 0 to see whether it is up. It leaves no connection open."""
+    """A controller that listens on any free port and leaves no connection open.
+
+    aiosmtpd's own controller would connect to port 0 to check that the server is up.
+    """
 
     def __init__(self, box: Mailbox, **options: Any) -> None:
         super().__init__(box, **options)
@@ -144,9 +152,9 @@ class _Free(Controller):
         for session in self.sessions:
             for transport in (session.transport, session._original_transport):
                 if isinstance(transport, asyncio.WriteTransport):
-                    with suppress(AttributeError):  # Python 3.11.2 raises it for TLS that is closed already
+                    with suppress(AttributeError):  # Python 3.11.2 raises this if the TLS transport is already closed
                         transport.abort()
-        await asyncio.sleep(0.01)  # a transport that was aborted is gone some turns later
+        await asyncio.sleep(0.01)  # an aborted transport needs a few loop iterations to close
 
     def _trigger_server(self) -> None:
         port = self.server.sockets[0].getsockname()[1]
@@ -159,7 +167,7 @@ class _Free(Controller):
 
 @contextmanager
 def raw_server(behave: Callable[[socket.socket], None]) -> Iterator[int]:
-    """The port of a server that does just this with its first connection."""
+    """Run a TCP server that passes its first connection to ``behave``, and yield its port."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
 
         def serve() -> None:
@@ -177,7 +185,10 @@ def raw_server(behave: Callable[[socket.socket], None]) -> Iterator[int]:
 
 
 def scripted(*replies: bytes, then: str = "close") -> Callable[[socket.socket], None]:
-    """Greets, answers each line with the next reply, then closes, or says nothing more until it is hung up."""
+    """Return a connection handler that sends the first reply as a greeting and answers each line with the next one.
+
+    It then closes the connection or, with ``then="silent"``, waits for the client to close it.
+    """
 
     def behave(connection: socket.socket) -> None:
         connection.settimeout(10)

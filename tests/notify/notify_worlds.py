@@ -1,4 +1,4 @@
-"""Small worlds for deciding: nights with results, an outbox that delivers at once or never, and routes."""
+"""In-memory setup for testing which notifications are sent: nightly results, routes and a simulated outbox."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def routes(
     channels: str = CHANNELS,
     more: str = "",
 ) -> Routing:
-    """Routes without an error: by default everything goes to a chat and a tracker."""
+    """Load a valid routes file. By default, everything goes to one chat channel and one issue tracker."""
     text = f"version: 1\nproject: MeshKit\nchannels:{channels}\nroutes: {routes}\nrules: {rules}\n{more}"
     loaded = load_routing(text.encode(), path="chaos-notify.yaml")
     assert loaded.value is not None, loaded.problems
@@ -42,7 +42,7 @@ def routes(
 
 @dataclass(frozen=True)
 class Shown:
-    """One scenario as one night shows it: a verdict, and which of its objectives missed."""
+    """The result that a scenario should have in one simulated invocation: its verdict and the objectives it missed."""
 
     scenario: str
     verdict: VerdictName = "pass"
@@ -64,7 +64,7 @@ class Shown:
 
 
 def result(shown: Shown, *, invocation: str, at: int, subject: dict[str, str]) -> PastScenario:
-    """What history holds of it. Each scenario has the objectives ``converge`` and ``stay``."""
+    """Build the history record for a ``ScenarioSpec``. Each scenario has the objectives ``converge`` and ``stay``."""
     names = ("converge", "stay")
     verdicts: dict[str, VerdictName] = {
         name: ("fail" if name in shown.missed else "pass") if shown.verdict == "fail" else shown.verdict for name in names
@@ -124,7 +124,7 @@ def _run(shown: Shown, number: int, verdicts: dict[str, VerdictName], *, invocat
 
 @dataclass
 class World:
-    """Nights that come one after the other, decided as they come; ``told`` is the outbox. Deliveries succeed at once."""
+    """A sequence of invocations whose notifications are decided and delivered at once. ``told`` is the outbox."""
 
     routing: Routing = field(default_factory=routes)
     history: MemoryHistory = field(default_factory=MemoryHistory)
@@ -132,13 +132,13 @@ class World:
     count: int = 0
 
     def night(self, day: float, *shown: Shown, **changes: Any) -> tuple[NotifyAction, ...]:
-        """One invocation on a day, decided and delivered."""
+        """Add one invocation on the given day, then decide and deliver its notifications."""
         return self.decided(*self.came(day, *shown, **changes))
 
     def came(
         self, day: float, *shown: Shown, branch: str = "main", name: str = "", **subject: str
     ) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
-        """One invocation on a day, as history takes it in. Not decided."""
+        """Add one invocation on the given day to the history, without deciding on notifications."""
         self.count += 1
         at = START + int(day * DAY)
         named = name or f"I{self.count:05}"
@@ -163,7 +163,7 @@ class World:
     def decided(
         self, invocation: PastInvocation, results: Sequence[PastScenario], *, later: int = 1800 * SECOND
     ) -> tuple[NotifyAction, ...]:
-        """Decide it and take what comes of it into the outbox."""
+        """Decide on an invocation's notifications, add them to the outbox and deliver the ones that are due."""
         now = invocation.at + later
         self.deliver(now)
         actions = decide_notifications(
@@ -174,7 +174,9 @@ class World:
         return actions
 
     def take(self, actions: Iterable[NotifyAction]) -> None:
-        """As the outbox does: a key is written once, and what is replaced is superseded unless it was tried."""
+        """Enqueue actions as the outbox does: each key is written once, and replaced messages that are
+        pending are superseded.
+        """
         for action in actions:
             if any(one.action.key == action.key for one in self.told):
                 continue
@@ -188,7 +190,7 @@ class World:
     def deliver(
         self, now: int, *, state: DeliveryState = "delivered", only: Callable[[NotifyAction], bool] = lambda action: True
     ) -> None:
-        """Send what is due."""
+        """Move the pending messages that are due to ``state``."""
         self.told = [
             structs.replace(one, state=state, attempts=1, tried_at=now, settled_at=now, receipt=Receipt(did="sent"))
             if one.state == "pending" and one.action.not_before <= now and only(one.action)
@@ -197,7 +199,7 @@ class World:
         ]
 
     def sent(self, channel: str = "", occasion: str = "") -> list[NotifyAction]:
-        """What was delivered."""
+        """Return the delivered actions, optionally filtered by channel and occasion."""
         return [
             one.action
             for one in self.told

@@ -31,7 +31,7 @@ BACKS = {
 
 
 def first_failure() -> Message:
-    """The message that the product writes when a scenario fails after five passing nights, with a typical finding."""
+    """Return the message that is sent when a scenario fails after five passing nightly runs, with a typical finding."""
     world = World(routes(more="links: {compare: 'https://git.example/compare/{first}...{last}'}"))
     for day in range(5):
         world.night(day, Shown("leader-killed"), commit=f"0b1e77d{day}")
@@ -41,7 +41,7 @@ def first_failure() -> Message:
 
 
 def host(*, dark: bool) -> dict[str, Any]:
-    """How Teams shows a card: fonts, sizes and colours."""
+    """Return the Adaptive Cards host configuration that imitates the fonts, sizes and colours of Teams."""
     colours = DARK if dark else LIGHT
     text = {"default": colours["text"], "subtle": colours["soft"]}
     foreground = dict.fromkeys(("default", "accent", "good", "warning", "attention", "dark", "light"), text)
@@ -56,7 +56,7 @@ def host(*, dark: bool) -> dict[str, Any]:
 
 
 def card_page(renderer: str, *, dark: bool) -> str:
-    """A page that renders the card as Microsoft's library does."""
+    """Return an HTML page that renders the card with Microsoft's library."""
     card = teams_card(first_failure()).envelope["attachments"][0]["content"]
     colours = DARK if dark else LIGHT
     button = f"padding:6px 14px;border-radius:4px;border:1px solid {colours['soft']};background:none;color:{colours['text']}"
@@ -80,7 +80,7 @@ def photographed(page: str, path: Path, *, dark: bool, size: tuple[int, int]) ->
 
 
 def main(packages: Path, out: Path) -> None:
-    """Four pictures."""
+    """Write the four screenshots to ``out``."""
     renderer = (packages / RENDERER).read_text(encoding="utf-8")
     for dark in (False, True):
         ending = "-dark" if dark else ""

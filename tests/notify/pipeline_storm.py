@@ -1,7 +1,8 @@
-"""A storm: many pipelines at once report failures of a few causes, into one history, and all of them send.
+"""A load test in which many concurrent pipelines report a few failure causes to one history and send notifications.
 
-``python pipeline_storm.py LOCATION ARTIFACTS ROUTES THREADS OUT...`` is a process of pipelines: each is the whole command
-``notify send``, with a connection of its own. ``unleash`` starts such processes, and says what it all took.
+``python pipeline_storm.py LOCATION ARTIFACTS ROUTES THREADS OUT...`` runs several pipelines in one process. Each runs the full
+``notify send`` command with its own database connection. ``run_pipelines`` starts such processes and returns their
+measurements.
 """
 
 from __future__ import annotations
@@ -47,9 +48,11 @@ routes:
 
 @dataclass(frozen=True)
 class Storm:
-    """``ends``: after how many seconds each pipeline was done, in order; ``last_s``: the last first failure was delivered.
+    """The measurements and final outbox of a load test.
 
-    ``spent``: sums of ``statements``, and of the statements, seconds and processor seconds while the outbox was locked.
+    ``ends`` holds each pipeline's finish time in seconds, sorted. ``last_s`` is when the last first-failure message was
+    delivered. ``spent`` has the total of ``statements``, and the statements, seconds and CPU seconds spent while the outbox was
+    locked.
     """
 
     ends: list[float]
@@ -62,19 +65,19 @@ class Storm:
         return keys[channel, occasion, state]
 
     def most_waiting(self, channel: str) -> int:
-        """How many rows wait in the thread in which most do."""
+        """Return the largest number of pending rows in any one thread of the channel."""
         waiting = [one.delivery.action for one in self.entries if one.delivery.state == "pending"]
         return max(Counter(one.thread for one in waiting if one.channel == channel).values(), default=0)
 
 
 def prepare(folder: Path, count: int, *, ballast: int = 0) -> list[Path]:
-    """Results of so many pipelines: each ran one scenario, and it failed. ``ballast``: bytes of evidence more."""
-    from history_builder import evidence_of, variant, written  # noqa: PLC0415  # pipelines do not need it
+    """Write the results of ``count`` pipelines with one failed scenario each. ``ballast`` adds that many bytes of evidence."""
+    from history_builder import evidence_of, variant, written  # noqa: PLC0415  # not needed in pipeline processes
     from virtual_runs import document, scenario_text  # noqa: PLC0415  # as above
 
     text = scenario_text(objectives="[{converge: one-leader, within: 500ms}]")
     whole = [evidence_of(document(text.replace("id: leader-killed", f"id: {cause}"))) for cause in CAUSES]
-    if ballast:  # a block of samples that nobody judges; like real ones, it is compressed already
+    if ballast:  # a sample block that is never evaluated, and incompressible like real ones
         block = random.Random(0).randbytes(ballast)
         whole = [{**one, f"runs/{cause}/001/samples/{'0' * 32}": block} for one, cause in zip(whole, CAUSES, strict=True)]
     return [
@@ -84,7 +87,7 @@ def prepare(folder: Path, count: int, *, ballast: int = 0) -> list[Path]:
 
 
 def unleash(location: str, folder: Path, outs: list[Path], *, processes: int, threads: int, artifacts: str = "") -> Storm:
-    """Let all of them go at once, and wait for the last."""
+    """Start all pipelines at once, wait for them to finish and return the measurements."""
     artifacts = artifacts or str(folder / "artifacts")
     arguments = [sys.executable, __file__, location, artifacts, str(folder / "routes.yaml"), str(threads)]
     variables = {**os.environ, **TOKENS, "TMPDIR": str(folder)}
@@ -108,7 +111,7 @@ def unleash(location: str, folder: Path, outs: list[Path], *, processes: int, th
 
 @contextlib.contextmanager
 def digests_due(location: str, folder: Path) -> Iterator[None]:
-    """What waits for the end of the week is due now; afterwards, what is there is sent."""
+    """Make all pending weekly reminders due now and flush the outbox before entering the block."""
     with open_history_at(location, SystemClock(), artifacts=str(folder / "artifacts")) as history:
         with history.database.writing() as connection:
             due = database_ns(connection)
@@ -118,14 +121,14 @@ def digests_due(location: str, folder: Path) -> Iterator[None]:
 
 
 def notify(location: str, artifacts: str, routes: str, *words: str) -> int:
-    """One pipeline; gives when it ended."""
+    """Run one ``notify`` command and return the wall-clock time in nanoseconds at which it finished."""
     places = ["--history", location, "--artifacts", artifacts, "--routes", routes]
     assert cli.main(["notify", *words, *places], standalone_mode=False) == 0
     return time.time_ns()
 
 
 def metered() -> Counter[str]:
-    """What all connections of this process spend from now on."""
+    """Return a counter that accumulates the statements and outbox lock time of this process from now on."""
     spent: Counter[str] = Counter()
 
     @sa.event.listens_for(sa.Engine, "after_cursor_execute", named=True)
@@ -145,7 +148,7 @@ def metered() -> Counter[str]:
 def main(location: str, artifacts: str, routes: str, threads: str, *outs: str) -> None:
     reduce_gc_frequency()
     spent = metered()
-    first = notify(location, artifacts, routes, "send", outs[0])  # it imports what all need
+    first = notify(location, artifacts, routes, "send", outs[0])  # does the imports for all threads
     with ThreadPoolExecutor(int(threads)) as crowd:
         ends = list(crowd.map(lambda out: notify(location, artifacts, routes, "send", out), outs[1:]))
     json.dump({"ends": [first, *ends], "spent": spent}, sys.stdout)

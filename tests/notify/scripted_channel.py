@@ -1,9 +1,14 @@
-"""A channel in this process that does what a script says, in virtual time: for tests of the outbox.
+"""An in-process channel with scripted outcomes and virtual time, for tests of the outbox.
 
-``Service`` is the far side: what arrived there, when, and how late it shows it. ``ScriptedSender`` is our side. Its answers
-are named: ``ok``, ``again``, ``again after`` (it asks for a minute), ``everybody`` (for the whole channel), ``lost`` and
-``arrived`` (the connection broke before or after the service took it), ``refused``, ``bug before`` and ``bug after`` (an
-exception), ``killed before`` and ``killed after`` (the process dies: nothing after it runs).
+``Service`` is the remote side: it records what arrived and when, and shows it after a delay. ``ScriptedSender`` is the local
+side. A script returns one of these outcomes:
+
+* ``ok``: the message is delivered.
+* ``again``, ``again after``, ``everybody``: retry; retry after a minute; pause the whole channel for a minute.
+* ``lost``, ``arrived``: the connection broke before or after the service accepted the message.
+* ``refused``: the message is rejected.
+* ``bug before``, ``bug after``: the sender raises an exception.
+* ``killed before``, ``killed after``: the process dies, so no later code runs.
 """
 
 from __future__ import annotations
@@ -39,12 +44,12 @@ ARRIVES = ("ok", "arrived", "bug after", "killed after")
 
 
 class Killed(BaseException):
-    """The process is gone: nobody catches this."""
+    """The simulated death of the process. It is a ``BaseException`` so that the code under test does not catch it."""
 
 
 @dataclass
 class World:
-    """The instant it is, as the database sees it."""
+    """The current time, as the database sees it."""
 
     now: int = START
 
@@ -57,7 +62,11 @@ class World:
 
 @dataclass
 class Service:
-    """``arrivals``: key and instant of what it took. ``requests``: instants of everything that it was asked. ``delay``: ns."""
+    """The remote side of a scripted channel.
+
+    ``arrivals`` holds the key and time of each accepted message, and ``requests`` the time of every request. A message becomes
+    visible after ``delay`` nanoseconds.
+    """
 
     world: World
     delay: int = 0
@@ -80,7 +89,7 @@ def always_ok(action: NotifyAction, attempt: int) -> str:
 
 
 class Scripted:
-    """A script that answers in turn, then ``ok``."""
+    """A script that returns the given outcomes in order, and ``ok`` after that."""
 
     def __init__(self, *answers: str) -> None:
         self.left = list(answers)
@@ -92,7 +101,7 @@ class Scripted:
 
 @dataclass
 class ScriptedSender:
-    """Our side of a ``Service``."""
+    """A sender that delivers to a ``Service``, with outcomes chosen by a script."""
 
     service: Service
     script: Script = always_ok

@@ -1,7 +1,7 @@
-"""Servers on loopback for senders, which are synchronous: a handler is served by a loop in a thread, well or badly.
+"""Loopback HTTP servers for synchronous senders, run on an event loop in a background thread.
 
-``served`` gives the address of any handler of ``measure.loopback``. ``Faulty`` stands before a handler and spoils the next
-answers as told. ``certificates`` makes an authority and a server's certificate with it (needs the program openssl).
+``serve_in_thread`` serves any loopback handler. ``FaultyHandler`` wraps a handler and injects faults into the next responses.
+``create_certificates`` creates a CA and a server certificate, and requires openssl.
 """
 
 from __future__ import annotations
@@ -20,15 +20,18 @@ from typing import Literal
 from meshkit_chaos.measure.loopback_http_server import Handler, HttpResponse, Request, serve_on_loopback
 
 Fault = Literal["cut-before", "cut-after", "silent", "late", "drip", "oversized", "half"] | HttpResponse
-"""``cut-before``: hangs up without processing; ``cut-after``: processes, then hangs up without an answer. ``silent``: neither
-processes nor answers; ``late``: processes, does not answer. ``drip``: processes, answers too slowly. ``oversized``: processes,
-answers without end. ``half``: processes, hangs up within the body. An ``Answer``: given instead of processing.
+"""A way in which the server mishandles one request.
+
+``cut-before`` disconnects without processing it, and ``cut-after`` after processing it. ``silent`` neither processes nor
+responds. The other faults process the request first: ``late`` never responds, ``drip`` responds too slowly, ``oversized`` sends
+a huge body, and ``half`` disconnects in the middle of the body. An ``HttpResponse`` is returned instead of processing the
+request.
 """
 
 
 @contextmanager
 def served(handler: Handler, *, tls: ssl.SSLContext | None = None) -> Iterator[str]:
-    """The address, while the handler is served there."""
+    """Serve the handler on loopback and yield its URL."""
     ready, stop = threading.Event(), asyncio.Event()
     address: list[str] = []
     loop = asyncio.new_event_loop()
@@ -38,12 +41,12 @@ def served(handler: Handler, *, tls: ssl.SSLContext | None = None) -> Iterator[s
             address.append(url)
             ready.set()
             await stop.wait()
-        while handshakes := asyncio.all_tasks() - {asyncio.current_task()}:  # they have not reached the handler yet
+        while handshakes := asyncio.all_tasks() - {asyncio.current_task()}:  # connections that have not reached the handler yet
             for task in handshakes:
                 task.cancel()
             await asyncio.gather(*handshakes, return_exceptions=True)
         for _ in range(10):
-            await asyncio.sleep(0)  # a connection that was cut is gone some turns later, one behind TLS after more
+            await asyncio.sleep(0)  # a dropped connection needs a few loop iterations to close, more with TLS
 
     thread = threading.Thread(target=lambda: loop.run_until_complete(serve()), daemon=True)
     thread.start()
@@ -58,7 +61,7 @@ def served(handler: Handler, *, tls: ssl.SSLContext | None = None) -> Iterator[s
 
 @dataclass(slots=True)
 class Faulty:
-    """``faults``: what happens to the next requests, first come first; then all is well. ``requests``: all that came."""
+    """A handler wrapper that applies ``faults`` to the next requests in order, and records all ``requests``."""
 
     handler: Handler
     faults: list[Fault] = field(default_factory=list)
@@ -89,14 +92,14 @@ class Faulty:
 
 
 def closed_address() -> str:
-    """An address of this machine on which nobody listens."""
+    """Return a loopback URL on which nothing listens."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         return f"http://127.0.0.1:{free.getsockname()[1]}"
 
 
 def certificates(folder: Path) -> ssl.SSLContext:
-    """Write ``ca.pem``, and ``server.pem``/``server.key`` for localhost and 127.0.0.1; give the server's side."""
+    """Write ``ca.pem``, ``server.pem`` and ``server.key`` for localhost and 127.0.0.1, and return the server's TLS context."""
 
     def openssl(*arguments: str) -> None:
         subprocess.run(["openssl", *arguments], cwd=folder, check=True, capture_output=True)

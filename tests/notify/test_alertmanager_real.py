@@ -1,4 +1,4 @@
-"""A real Alertmanager: it takes our alerts, groups them by their labels, and tells that they are over."""
+"""Tests against a real Alertmanager, which must accept our alerts, group them by label and report them as resolved."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ pytestmark = [
 
 @dataclass(slots=True)
 class Pager:
-    """What Alertmanager notifies: one group of alerts after the other."""
+    """A webhook receiver that records the alert groups that Alertmanager sends."""
 
     groups: list[dict[str, Any]] = field(default_factory=list)
 
@@ -44,7 +44,7 @@ class Pager:
 
 @contextmanager
 def alertmanager(folder: Path, pager: str) -> Iterator[str]:
-    """The address of one that notifies the pager half a second after the first alert of a group, and then every second."""
+    """Run Alertmanager and yield its URL. It notifies ``pager`` 500 ms after a group's first alert, then every second."""
     url = closed_address()
     routes = {"receiver": "pager", "group_by": ["alertname", "kind"], "group_wait": "500ms", "group_interval": "1s"}
     receivers = [{"name": "pager", "webhook_configs": [{"url": pager, "send_resolved": True}]}]
@@ -81,7 +81,10 @@ def tell(sender: Sender, one: NotifyAction) -> None:
 
 
 def test_causes_are_grouped_and_resolved(tmp_path: Path) -> None:
-    """Two causes come as one group; one that is renewed is not told again; one that recovered is told as resolved."""
+    """Two causes arrive as one group.
+
+    Renewing an alert sends no notification, and a recovered cause is reported as resolved.
+    """
     pager = Pager()
     with served(pager) as receiver, alertmanager(tmp_path, receiver) as url:
         sender = opened(Alertmanager(id="here", url=url), {}, tmp_path)
@@ -108,7 +111,7 @@ def test_causes_are_grouped_and_resolved(tmp_path: Path) -> None:
 
 
 def test_hostile_texts_are_taken_in(tmp_path: Path) -> None:
-    """Whatever stands in a message, Alertmanager takes the alert and hands it on."""
+    """Alertmanager accepts and forwards an alert whatever text the message contains."""
     pager = Pager()
     with served(pager) as receiver, alertmanager(tmp_path, receiver) as url:
         sender = opened(Alertmanager(id="here", url=url), {}, tmp_path)

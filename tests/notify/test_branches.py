@@ -1,4 +1,4 @@
-"""Causes on several branches: each is told of its own, ended by its own passes, and what earlier versions told goes on."""
+"""Tests that each branch gets its own notifications and recovers by its own passes, also across renames and upgrades."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def night(world: World, day: float, *shown: Shown, branch: str = "main", **subje
 
 @pytest.mark.parametrize("more", ["", NIGHTLY])
 def test_another_branch_neither_ends_nor_hides_a_cause(more: str, golden) -> None:
-    """Three passes of a release leave the ticket of main open; a backport that starts to fail is told, with its branch."""
+    """Three passes on a release branch leave main's ticket open. A backport that starts to fail is reported with its branch."""
     world = World(routes(more=more))
     night(world, 0, FAILS)
     for day in range(1, 4):
@@ -41,7 +41,7 @@ def test_another_branch_neither_ends_nor_hides_a_cause(more: str, golden) -> Non
 
 
 def test_a_branch_that_is_not_tested_keeps_its_ticket() -> None:
-    """Silence is no evidence: weeks without a run on a broken branch end nothing, whatever passes elsewhere."""
+    """Weeks without a run on a broken branch do not close its ticket, whatever passes on other branches."""
     world = World(routes(more=NIGHTLY))
     night(world, 0, FAILS, branch="release/1.1")
     for day in range(1, 30):
@@ -52,7 +52,9 @@ def test_a_branch_that_is_not_tested_keeps_its_ticket() -> None:
 
 
 def test_pull_requests_tell_nothing_that_is_known_of_main() -> None:
-    """Where nightlies are known, other branches share one course: what main shows is no news there, and nightlies end it."""
+    """With ``nightly`` configured, other branches share one thread, skip main's known failures, and recover with the nightly
+    runs.
+    """
     world = World(routes(more=NIGHTLY))
     night(world, 0, PASSES)
     assert occasions(world.night(0.1, FAILS, branch="change-1")) == ["first-failure"]
@@ -67,7 +69,7 @@ def test_pull_requests_tell_nothing_that_is_known_of_main() -> None:
 
 
 def test_pull_requests_share_a_cause_where_nothing_tells_a_nightly() -> None:
-    """One message for all of them. It is over when the ones that showed it pass, and not because others do."""
+    """All pull requests share one message, and the cause recovers only when every branch that failed passes."""
     world = World(routes())
     assert occasions(world.night(0, FAILS, branch="change-1"))[0] == "first-failure"
     for number in range(2, 9):
@@ -80,7 +82,7 @@ def test_pull_requests_share_a_cause_where_nothing_tells_a_nightly() -> None:
 
 
 def test_branches_that_are_gone_keep_no_cause_open() -> None:
-    """A pull request that failed and was given up: a week later the passes of the others end it."""
+    """A week after a failing pull request was abandoned, passes on other branches resolve its cause."""
     world = World(routes())
     world.night(0, FAILS, branch="change-1")
     assert "recovered" not in [name for day in range(1, 7) for name in occasions(world.night(day, PASSES))]
@@ -88,7 +90,7 @@ def test_branches_that_are_gone_keep_no_cause_open() -> None:
 
 
 def as_before(action: NotifyAction) -> NotifyAction:
-    """An action as the outbox of the version before holds it."""
+    """Return the action as the previous version stored it in the outbox, without a branch."""
     held = json.decode(encode(action))
     del held["branch"]
     return decode(json.encode(held), NotifyAction)
@@ -96,7 +98,7 @@ def as_before(action: NotifyAction) -> NotifyAction:
 
 @pytest.mark.parametrize("branch", ["main", "release/1.1", ""])
 def test_an_open_ticket_of_the_version_before_goes_on(branch: str) -> None:
-    """It stays the one of the branch that its first message names, and of the default one where it names none."""
+    """An old ticket belongs to the branch that its first message names, or to the default branch if it names none."""
     world = World(routes(more=NIGHTLY))
     night(world, 0, FAILS, branch=branch)
     (ticket,) = world.sent("issues")
@@ -113,7 +115,7 @@ def test_an_open_ticket_of_the_version_before_goes_on(branch: str) -> None:
 
 
 def test_a_renamed_scenario_keeps_its_ticket() -> None:
-    """Under its new name it goes on in the same thread, twice renamed too; the passes that end it may be of both names."""
+    """A scenario stays in the same thread after one or two renames, and passes under either name count towards recovery."""
     world = World()
     (ticket,) = [one for one in night(world, 0, FAILS) if one.channel == "issues"]
     second = Shown("leader-lost", "fail", was="leader-killed")
@@ -147,7 +149,7 @@ def test_the_summary_compares_a_renamed_scenario_with_its_previous_night(nights,
 @pytest.mark.parametrize("second", [FAILS, PASSES])
 @pytest.mark.parametrize("first", [FAILS, PASSES])
 def test_a_rename_during_a_night_does_not_change_the_count(first, second) -> None:
-    """The summary's title is the one that the same two runs give without a rename."""
+    """The summary has the same title as it would have for the same two runs without the rename."""
     titles = set()
     for shown in (second, Shown("leader-lost", second.verdict, was="leader-killed")):
         world = World(routes(routes="[{id: all, to: [chat], occasions: [summary]}]"))
@@ -158,7 +160,7 @@ def test_a_rename_during_a_night_does_not_change_the_count(first, second) -> Non
 
 @pytest.mark.parametrize("earlier", [(), (FAILS, PASSES), (FAILS, PASSES, PASSES), (FAILS, PASSES, FAILS, PASSES)])
 def test_an_old_failure_of_main_does_not_explain_that_of_a_pull_request(earlier) -> None:
-    """Main had recovered before the pull request failed, so its next passes do not end the cause."""
+    """Main had recovered before the pull request failed, so later passes on main do not resolve the cause."""
     world = World(routes("{close_after: 1}", more=NIGHTLY))
     for day, shown in enumerate(earlier):
         night(world, day, shown)
@@ -177,7 +179,7 @@ def test_a_last_good_result_of_another_branch_is_labelled(branch, labelled) -> N
 
 
 def test_a_pass_of_the_build_that_failed_is_told_as_that(golden) -> None:
-    """Nothing was repaired: the night says so beside the failure, the next night beside the pass, and the end of the cause."""
+    """If the build that failed passes later, both summaries and the recovery message point out that the build is unchanged."""
     world = World(routes("{close_after: 2}"))
     world.night(0, FAILS, commit="c0ffee")
     summary = world.night(0.1, PASSES, commit="c0ffee")[-1].message
@@ -200,7 +202,9 @@ def test_a_pass_of_the_build_that_failed_is_told_as_that(golden) -> None:
     ids=["a rerun", "a commit that may fix a configuration file", "another environment file", "another binary"],
 )
 def test_a_fix_of_the_configuration_is_not_flakiness(commit, settings, digest, same) -> None:
-    """The members run a third-party server, which the environment does not declare as a binary of the build."""
+    """Only an exact rerun counts as the same build, also for a third-party server that is not a declared
+    binary of the build.
+    """
 
     def tested(shown, commit, settings, digest):
         one = result(shown, invocation=shown.verdict, at=START, subject={"commit": commit})
@@ -217,18 +221,18 @@ BREACHES = (
     ("release/1.2", "shard-lost", 50, 55),
     ("main", "leader-killed", 80, 84),
 )
-"""Branch, scenario, first and last broken night."""
+"""The branch, the scenario, and the first and last day on which it fails."""
 BEGINS = {"main": 0, "release/1.1": 0, "release/1.2": 45}
 SILENT = {("release/1.1", day) for day in range(30, 41)}
 RENAMED = 54
-"""From this night on main calls *shard-lost* *shard-gone*."""
+"""The day on which main renames ``shard-lost`` to ``shard-gone``."""
 SETTING = range(80, 85)
-"""In these nights main runs with another variable, and that is what breaks it."""
+"""The days on which main runs with a different variable, which is what makes it fail."""
 COMPARED = "links: {compare: 'https://forge/{first}...{last}'}"
 
 
 def quarter(world: World) -> Iterator[tuple[int, str, tuple[NotifyAction, ...]]]:
-    """Ninety nights of three branches: a backport, a branch that is not tested for a while, a rename, and flaps."""
+    """Run ninety nights on three branches, with a backport, a gap in testing, a rename and a recurring failure."""
     for day in range(90):
         for number, (branch, begins) in enumerate(BEGINS.items()):
             if day < begins or (branch, day) in SILENT:
@@ -244,7 +248,7 @@ def quarter(world: World) -> Iterator[tuple[int, str, tuple[NotifyAction, ...]]]
 
 
 def blames_commits(action: NotifyAction) -> bool:
-    """Whether a message leads to what lies between two commits; else it says what changed beside them."""
+    """Return whether a message links to a commit range. If it does not, assert that it names what else changed."""
     linked = any(link.text == "what changed" for link in action.message.links)
     named = [fact.value for fact in action.message.facts if fact.label == "changed since"]
     assert named == ([] if linked else ["the scenario, its environment or a variable"])
@@ -252,8 +256,9 @@ def blames_commits(action: NotifyAction) -> bool:
 
 
 def test_a_quarter_of_three_branches() -> None:
-    """Each breach is told once, to those who look after its branch; no ticket is closed while its branch is broken, and no
-    commit is blamed where a setting changed.
+    """Each failure is reported once, to the channel of its branch.
+
+    No ticket closes while its branch is broken, and no commit is blamed for a changed setting.
     """
     channels = """
   - {id: main, slack: {channel: C1, token: {env: A}}}
@@ -287,7 +292,7 @@ def test_a_quarter_of_three_branches() -> None:
 
 
 def test_a_summary_names_its_branch_in_the_title():
-    """Except the default branch."""
+    """The title of a summary names the branch, unless it is the default branch."""
     world = World(routes(routes="[{id: all, to: [chat], occasions: [summary]}]"))
     (of_main,), (of_release,) = world.night(0, PASSES), world.night(0.1, PASSES, branch="release/1.1")
     assert " on " not in of_main.message.title
@@ -296,7 +301,7 @@ def test_a_summary_names_its_branch_in_the_title():
 
 @pytest.mark.parametrize("more", ["", NIGHTLY])
 def test_passes_of_main_do_not_end_the_cause_of_a_tag(more):
-    """Main never had the defect. The next tag that passes ends it."""
+    """Main never had the defect, so only the next tag that passes resolves the cause."""
     world = World(routes(more=more))
     world.night(0, FAILS, branch="", tag="v1.0.1")
     for day in range(1, 12):
@@ -305,14 +310,14 @@ def test_passes_of_main_do_not_end_the_cause_of_a_tag(more):
 
 
 def test_passes_of_main_do_not_end_the_cause_of_a_pull_request_that_still_fails():
-    """After a week without a run, the pull request counts as closed."""
+    """The cause stays open until the pull request has had no run for a week, and so counts as closed."""
     world = World(routes(more=NIGHTLY))
     world.night(0.5, FAILS, branch="change-1")
     assert [day for day in range(1, 10) if "recovered" in occasions(night(world, day, PASSES), "issues")] == [8]
 
 
 def test_passes_of_an_older_commit_do_not_end_a_cause():
-    """Somebody bisects with the nightly pipeline."""
+    """Passes of an older commit, as when someone bisects with the nightly pipeline, are not a recovery."""
     world = World(routes(more=NIGHTLY))
     night(world, 0, PASSES, commit="good")
     night(world, 1, FAILS, commit="bad")
@@ -323,7 +328,7 @@ def test_passes_of_an_older_commit_do_not_end_a_cause():
 
 @pytest.mark.parametrize("while_renamed", ["fail", "pass"])
 def test_a_ticket_is_closed_after_was_is_removed(while_renamed):
-    """The next failure is a first failure again."""
+    """The ticket of a renamed scenario closes even if ``was`` is removed, and the next failure is a first failure again."""
     world = World(routes(more=NIGHTLY))
     night(world, 0, FAILS)
     night(world, 1, Shown("new", while_renamed, was="leader-killed"))
@@ -334,7 +339,9 @@ def test_a_ticket_is_closed_after_was_is_removed(while_renamed):
 
 
 def test_an_id_that_is_used_again_is_no_longer_a_former_id():
-    """The new scenario of that id runs in another shard, and keeps failing."""
+    """If a new scenario in another shard reuses an old id and keeps failing, passes of the renamed one do not
+    close its ticket.
+    """
     world = World(routes(more=NIGHTLY))
     night(world, 0, Shown("new", was="leader-killed"))
     for day in range(1, 6):
@@ -344,7 +351,7 @@ def test_an_id_that_is_used_again_is_no_longer_a_former_id():
 
 @pytest.mark.parametrize("more", ["", NIGHTLY])
 def test_each_tag_that_fails_is_reported_once(more):
-    """A pull request failed in the same way first. All share one ticket."""
+    """Each failing tag is reported once, even if a pull request failed in the same way first. They all share one ticket."""
     world = World(routes(more=more))
     world.night(0, FAILS, branch="change-1")
     tags = [world.night(day, FAILS, branch="", tag=tag) for day, tag in enumerate(("v1", "v1", "v2"), 1)]
@@ -353,7 +360,7 @@ def test_each_tag_that_fails_is_reported_once(more):
 
 
 def test_a_scenario_of_a_storm_that_fails_again_is_reported_at_once():
-    """The ticket stayed open, because another scenario of the storm was deleted."""
+    """A new failure is reported at once, although the storm's ticket stayed open because one of its scenarios was deleted."""
     world = World(routes(more=NIGHTLY, rules="{storm_at: 3}"))
     night(world, 0, *(Shown(name, "fail") for name in "abc"))
     for day in range(1, 5):
@@ -370,7 +377,7 @@ def test_a_scenario_of_a_storm_that_fails_again_is_reported_at_once():
     [("main", ("release/1.0", "release/1.1")), ("main", ("release/1.0",) * 3), ("release/1.0", ("main",) * 3)],
 )
 def test_the_cause_of_a_merged_pull_request_stays_open_while_its_target_branch_fails(failing, passing):
-    """The branches that pass never had the change."""
+    """Passes on branches that never had the change do not resolve the cause of a merged pull request."""
     world = World(routes(more=NIGHTLY))
     world.night(0.5, FAILS, branch="change-1")
     night(world, 1, FAILS, branch=failing)
@@ -379,7 +386,7 @@ def test_the_cause_of_a_merged_pull_request_stays_open_while_its_target_branch_f
 
 
 def test_passes_of_release_branches_do_not_count_for_the_cause_of_a_pull_request():
-    """One pass of main is not enough, however often a release branch passes."""
+    """One pass on main does not resolve the cause, however often a release branch passes."""
     world = World(routes(more=NIGHTLY))
     world.night(0.5, FAILS, branch="change-1")
     night(world, 1, FAILS)
@@ -393,7 +400,7 @@ def test_passes_of_release_branches_do_not_count_for_the_cause_of_a_pull_request
 @pytest.mark.parametrize("main_has_nightlies", [False, True])
 @pytest.mark.parametrize("release", ["release/1", "release-2.0"])
 def test_a_release_branch_that_recovers_does_not_end_the_cause_of_a_pull_request(main_has_nightlies, release):
-    """The pull request's newest run still fails."""
+    """Only the release branch recovers, because the pull request's latest run still fails."""
     world = World(routes(more=NIGHTLY))
     world.night(0.5, FAILS, branch="change-1")
     night(world, 1, FAILS, branch=release)
@@ -415,7 +422,7 @@ def test_a_release_branch_that_recovers_does_not_end_the_cause_of_a_pull_request
     ],
 )
 def test_the_known_failure_of_an_older_commit_is_not_reported_again(runs, expected):
-    """Someone runs that commit again to release it. Any other failure is news."""
+    """Rerunning a commit that is known to fail, for example to release it, sends nothing. Any other failure is reported."""
     world = World(routes(more=NIGHTLY))
     for day, (commit, shown) in enumerate(runs):
         actions = night(world, day, shown, commit=commit)

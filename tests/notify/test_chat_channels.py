@@ -1,4 +1,4 @@
-"""Slack, Teams, webhooks and Alertmanager before fakes that check: what arrives, and what every fault becomes."""
+"""Tests of the Slack, Teams, webhook and Alertmanager senders against validating fakes, with and without server faults."""
 
 from __future__ import annotations
 
@@ -51,13 +51,13 @@ def untrusted(tmp_path_factory: pytest.TempPathFactory) -> ssl.SSLContext:
 
 
 def test_every_occasion_has_a_sample() -> None:
-    """No occasion is forgotten by the tests below."""
+    """Every occasion has a sample message, so the tests below cover all of them."""
     assert OCCASIONS.keys() == set(get_args(Occasion))
 
 
 @pytest.mark.parametrize("kind", HTTP_KINDS)
 def test_every_occasion_arrives_as_the_contract_wants(kind: Kind, tmp_path: Path) -> None:
-    """Each message is taken in, and nothing about it is wrong."""
+    """The fake service accepts the message for each occasion and finds no contract violation."""
     with world(kind, tmp_path) as here:
         outcomes = [here.sender.send(action(occasion), ()) for occasion in OCCASIONS]
         assert all(isinstance(outcome, Delivered) for outcome in outcomes), outcomes
@@ -83,7 +83,9 @@ FAULTS: list[tuple[Fault, type[SendOutcome]]] = [
 @pytest.mark.parametrize(("fault", "expected"), FAULTS, ids=str)
 @pytest.mark.parametrize("kind", HTTP_KINDS)
 def test_every_fault_is_told_apart(kind: Kind, fault: Fault, expected: type[SendOutcome], tmp_path: Path) -> None:
-    """What may have arrived is unsure; what surely did not is tried again; what never will is refused."""
+    """A message that may have arrived is ambiguous, one that did not arrive is retried, and a permanent error
+    is a rejection.
+    """
     with world(
         kind, tmp_path, fault, timeout="400ms" if isinstance(fault, str) and not fault.startswith("cut") else "20s"
     ) as here:
@@ -98,7 +100,7 @@ def test_every_fault_is_told_apart(kind: Kind, fault: Fault, expected: type[Send
 
 @pytest.mark.parametrize("kind", HTTP_KINDS)
 def test_nobody_listens_and_no_such_name(kind: Kind, tmp_path: Path) -> None:
-    """Without a connection it surely did not arrive."""
+    """Without a connection the message cannot have arrived, so it is safe to retry."""
     for url in (closed_address(), "https://nobody.invalid"):
         channel, variables = settings(kind, url, timeout="5s")
         outcome = opened(channel, variables, tmp_path).send(action("test"), ())
@@ -107,7 +109,7 @@ def test_nobody_listens_and_no_such_name(kind: Kind, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("kind", HTTP_KINDS)
 def test_a_server_that_cannot_prove_who_it_is(kind: Kind, untrusted: ssl.SSLContext, tmp_path: Path) -> None:
-    """A certificate that is not trusted: nothing is sent, so it surely did not arrive."""
+    """Nothing is sent to a server with an untrusted certificate, so it is safe to retry."""
     fake = FakeSlack()
     with served(fake, tls=untrusted) as url:
         channel, variables = settings(kind, url)
@@ -125,7 +127,7 @@ def test_an_oversized_answer(kind: Kind, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("kind", HTTP_KINDS)
 def test_no_secret_gets_out(kind: Kind, tmp_path: Path) -> None:
-    """Neither in what is shown before, nor in what is said of a failure that repeats it, nor in a sender's repr."""
+    """No secret appears in a preview, in the sender's repr, or in an error whose response echoes the secret."""
     _, variables = settings(kind, "http://127.0.0.1:9")
     hidden = [value for name, value in variables.items() if name != "ADDRESS"]
     if "ADDRESS" in variables and kind != "webhook":
@@ -140,7 +142,7 @@ def test_no_secret_gets_out(kind: Kind, tmp_path: Path) -> None:
 
 
 def test_slack_begins_anew_in_another_channel(tmp_path: Path) -> None:
-    """The routes name another channel since: what was written elsewhere is neither answered nor edited there."""
+    """After the routes file names another Slack channel, messages in the old channel are neither replied to nor edited."""
     with world("slack", tmp_path) as here:
         here.send(action("summary", 1))
         receipt = here.told[0].receipt
@@ -155,7 +157,7 @@ def test_slack_begins_anew_in_another_channel(tmp_path: Path) -> None:
 
 
 def test_slack_answers_in_the_thread_and_edits_its_first_message(tmp_path: Path) -> None:
-    """Later actions of a thread answer the first; a summary replaces what it said."""
+    """Later messages are replies to the first message of their thread, but a summary edits the first message."""
     with world("slack", tmp_path) as here:
         here.send(action("first-failure"))
         here.send(action("still-failing"))
@@ -178,7 +180,7 @@ def test_slack_answers_in_the_thread_and_edits_its_first_message(tmp_path: Path)
 
 @pytest.mark.parametrize("occasion", ["summary", "still-failing"])
 def test_slack_writes_anew_where_the_first_message_is_gone(occasion: Occasion, tmp_path: Path) -> None:
-    """Somebody removed what should be edited or answered: the news is not lost."""
+    """If the message to edit or reply to was deleted, the notification is posted as a new message."""
     with world("slack", tmp_path) as here:
         here.send(action(occasion, 1))
         assert isinstance(here.fake, FakeSlack)
@@ -208,7 +210,7 @@ def test_slack_writes_anew_where_the_first_message_is_gone(occasion: Occasion, t
     ],
 )
 def test_what_slacks_words_mean(word: str, expected: type[SendOutcome], who: str, tmp_path: Path) -> None:
-    """Each documented word becomes later, maybe or never, and says who must act."""
+    """Each Slack error code becomes a retry, an ambiguous delivery, or a rejection that states who must act."""
     with world("slack", tmp_path) as here:
         assert isinstance(here.fake, FakeSlack)
         here.fake.refuse.append(word)
@@ -223,7 +225,7 @@ def test_what_slacks_words_mean(word: str, expected: type[SendOutcome], who: str
 
 @pytest.mark.parametrize("occasion", ["first-failure", "still-failing", "summary"])
 def test_slack_finds_what_it_wrote(occasion: Occasion, tmp_path: Path) -> None:
-    """After an attempt without an answer it looks by its key: in the channel, in the thread, or at what was edited."""
+    """After a request without a response, the lookup finds the message by key in the channel, the thread or the edited post."""
     with world("slack", tmp_path, timeout="1s") as here:
         here.send(action(occasion, 1))
         assert isinstance(here.sender.look_up(action(occasion, 2), tuple(here.told)), NotFound)
@@ -233,12 +235,12 @@ def test_slack_finds_what_it_wrote(occasion: Occasion, tmp_path: Path) -> None:
         assert isinstance(found, Found), found
         for number in range(3, 8):
             here.send(action(occasion, number))
-        if occasion != "summary":  # it may stand on a later page
+        if occasion != "summary":  # the message is now on a later page
             assert here.sender.look_up(action(occasion, 2), tuple(here.told)) == found
 
 
 def test_slack_cannot_look_without_the_right_to(tmp_path: Path) -> None:
-    """A missing scope is not an absence."""
+    """A missing scope is a permanent lookup failure, not evidence that the message is absent."""
     with world("slack", tmp_path, handler=FakeSlack(scopes=frozenset({"chat:write"}))) as here:
         look = here.sender.look_up(action("test"), ())
         assert isinstance(look, LookupFailed)
@@ -250,7 +252,7 @@ def test_slack_cannot_look_without_the_right_to(tmp_path: Path) -> None:
     "fault", ["cut-before", HttpResponse(status=500), HttpResponse(status=429), HttpResponse(body=b"<html>")], ids=str
 )
 def test_a_look_that_failed_is_not_an_absence(fault: Fault, tmp_path: Path) -> None:
-    """Only Slack's own whole answer proves that a message is not there."""
+    """Only a complete response from Slack shows that a message is absent. After any other response, the lookup is retried."""
     with world("slack", tmp_path, fault) as here:
         look = here.sender.look_up(action("test"), ())
         assert isinstance(look, LookupFailed)
@@ -259,7 +261,7 @@ def test_a_look_that_failed_is_not_an_absence(fault: Fault, tmp_path: Path) -> N
 
 @pytest.mark.parametrize("kind", ["slack", "slack-webhook", "teams"])
 def test_only_who_is_named_and_known_is_pinged(kind: Kind, tmp_path: Path) -> None:
-    """A loud message pings its owners by the ids of the routes file; a quiet one nobody; names that are no ids nobody."""
+    """A loud message mentions its owners by their ids in the routes file. Quiet messages and invalid ids mention nobody."""
     with world(kind, tmp_path) as here:
         assert isinstance(here.fake, FakeSlack | FakeTeams)
         here.sender.send(action("still-failing"), ())
@@ -270,7 +272,7 @@ def test_only_who_is_named_and_known_is_pinged(kind: Kind, tmp_path: Path) -> No
 
 
 def test_teams_does_not_promise_that_it_was_shown(tmp_path: Path, golden) -> None:
-    """A 202 is a delivery whose receipt says that nothing proves more."""
+    """Status 202 counts as delivered, and the receipt notes that Teams did not confirm displaying the card."""
     with world("teams", tmp_path) as here:
         outcome = here.send(action("test"))
         assert isinstance(outcome, Delivered)
@@ -280,14 +282,14 @@ def test_teams_does_not_promise_that_it_was_shown(tmp_path: Path, golden) -> Non
 
 @pytest.mark.parametrize("kind", ["slack-webhook", "teams", "webhook", "alertmanager"])
 def test_channels_that_cannot_be_asked_say_so(kind: Kind, tmp_path: Path) -> None:
-    """There is no look, so being unsure means to send again."""
+    """A channel that cannot look up messages reports a lookup failure and has the ambiguity policy ``repeat``."""
     with world(kind, tmp_path) as here:
         assert isinstance(here.sender.look_up(action("test"), ()), LookupFailed)
         assert here.sender.ambiguity_policy == "repeat"
 
 
 def test_a_webhook_that_came_twice_is_one_message(tmp_path: Path) -> None:
-    """Sent again after a cut, it has the same key; the receiver keeps it once."""
+    """A webhook that is resent after a dropped connection has the same key, so the receiver can deduplicate it."""
     with world("webhook", tmp_path, "cut-after") as here:
         assert isinstance(here.send(action("recovered")), MaybeDelivered)
         assert isinstance(here.send(action("recovered")), Delivered)
@@ -298,7 +300,7 @@ def test_a_webhook_that_came_twice_is_one_message(tmp_path: Path) -> None:
 
 
 def test_a_signature_holds_for_these_bytes_now_only() -> None:
-    """Another body, key, time or form of the header is refused."""
+    """Verification fails for a different body, key or time, and for a malformed header."""
     body = b'{"a":1}'
     header = signature(SECRET, body, at_s=1000)
     assert verified(SECRET, body, header, now_s=1000 + TOLERANCE_S)
@@ -312,7 +314,7 @@ def test_a_signature_holds_for_these_bytes_now_only() -> None:
 
 
 def test_an_alert_is_renewed_and_ended_by_its_labels(tmp_path: Path) -> None:
-    """Firing, going on and recovering have the same labels; only evidence ends it before its time."""
+    """Firing, renewing and resolving use the same labels, and only a recovery ends the alert before it expires."""
     with world("alertmanager", tmp_path) as here:
         for occasion in ("first-failure", "changed", "recovered"):
             here.send(action(occasion))
@@ -325,7 +327,7 @@ def test_an_alert_is_renewed_and_ended_by_its_labels(tmp_path: Path) -> None:
 
 
 def test_an_alert_lasts_from_when_it_is_sent(tmp_path: Path) -> None:
-    """What waited for a weekend until it could be sent still wakes somebody; Alertmanager drops what is over."""
+    """An alert that waited a weekend in the outbox must still fire, and Alertmanager drops expired alerts."""
     with world("alertmanager", tmp_path) as here:
         assert isinstance(here.fake, FakeAlertmanager)
         outcome = here.send(action("first-failure", at=START - 3 * 24 * 3600 * 10**9))
@@ -336,7 +338,7 @@ def test_an_alert_lasts_from_when_it_is_sent(tmp_path: Path) -> None:
 
 
 def test_no_alert_is_ended_without_a_good_message(tmp_path: Path) -> None:
-    """A pass needs evidence: a summary that is not good fires."""
+    """A recovery whose message has the tone ``unsure`` keeps the alert firing, because a pass needs evidence."""
     with world("alertmanager", tmp_path) as here:
         outcome = here.send(action("recovered", message=OCCASIONS["gate-blocked"]))
         assert isinstance(outcome, Delivered)
@@ -344,7 +346,7 @@ def test_no_alert_is_ended_without_a_good_message(tmp_path: Path) -> None:
 
 
 def test_what_is_over_without_good_news_ends_its_alert(tmp_path: Path) -> None:
-    """A nightly that came again may have failed: that it was missing is over all the same, and fires nothing."""
+    """A missing nightly run that reports again resolves its alert, even if that run failed."""
     came = OCCASIONS["test"].__class__(title="the nightly run is reporting again", lead="it failed", tone="neutral")
     with world("alertmanager", tmp_path) as here:
         outcome = here.send(action("recovered", message=came))
@@ -353,7 +355,7 @@ def test_what_is_over_without_good_news_ends_its_alert(tmp_path: Path) -> None:
 
 
 def test_an_alert_does_not_pass_a_ping_on_to_slack(tmp_path: Path) -> None:
-    """Alertmanager hands annotations to Slack unescaped; a mark that Slack obeys is broken."""
+    """Slack's mention syntax is neutralised, because Alertmanager forwards annotations to Slack unescaped."""
     with world("alertmanager", tmp_path) as here:
         title = "<!channel> <@U123> <#C1> is down"
         rendered = here.sender.render(
@@ -364,7 +366,7 @@ def test_an_alert_does_not_pass_a_ping_on_to_slack(tmp_path: Path) -> None:
 
 
 def test_texts_of_cards_are_runs_without_markdown(tmp_path: Path) -> None:
-    """Nothing of a message stands where a card reads Markdown."""
+    """Message text goes into ``TextRun`` elements. Only mentions use ``TextBlock``, which interprets Markdown."""
     with world("teams", tmp_path) as here:
         card = json.loads(here.sender.render(action("first-failure"), ()).body)
         assert {one["type"] for one in walk(card["attachments"][0]["content"]["body"]) if "text" in one} == {
@@ -377,7 +379,7 @@ def test_texts_of_cards_are_runs_without_markdown(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("kind", HTTP_KINDS)
 def test_what_is_rendered_is_what_is_sent(kind: Kind, tmp_path: Path) -> None:
-    """A preview shows the very document, and its size is within the budget."""
+    """A preview shows exactly the body that is sent, and its size is within the budget."""
     with world(kind, tmp_path) as here:
         rendered = here.sender.render(action("first-failure", at=START), ())
         here.sender.send(action("first-failure", at=START), ())
@@ -389,7 +391,7 @@ def test_what_is_rendered_is_what_is_sent(kind: Kind, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("kind", ["slack", "webhook", "alertmanager"])
 def test_a_service_can_tell_the_messages_of_two_projects_apart(kind, tmp_path):
-    """The actions differ only in the project's area."""
+    """The request body includes the project's area, so a service can distinguish otherwise identical messages."""
     with world(kind, tmp_path) as here:
         first, second = (here.sender.render(action("first-failure", area=area), ()).body for area in ("", "two_1f"))
     assert ("@two_1f" in first, "@two_1f" in second) == (False, True)

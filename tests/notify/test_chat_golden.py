@@ -1,7 +1,4 @@
-"""Every occasion as each channel shows it, compared byte for byte: what changes is looked at.
-
-``make golden`` writes them again.
-"""
+"""Golden-file tests of every occasion on every channel. Run ``make golden`` to regenerate the files."""
 
 from __future__ import annotations
 
@@ -30,7 +27,7 @@ def senders(tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, Sender]:
 @pytest.mark.parametrize("occasion", get_args(Occasion))
 @pytest.mark.parametrize("kind", [*HTTP_KINDS, "email"])
 def test_a_message_looks_as_it_did(kind: str, occasion: Occasion, senders: Mapping[str, Sender]) -> None:
-    """The whole of what is sent, with its size and budget."""
+    """The rendered request, with its size and budget, matches the golden file byte for byte."""
     found = senders[kind].render(action(occasion), ())
     head = f"{found.method} to {found.target}\n{found.size} of {found.budget} {found.unit}; left out: {list(found.dropped)}\n\n"
     check_golden(GOLDEN / f"{kind}/{occasion}.txt", f"{head}{found.body}\n".replace("\r\n", "\n"))
@@ -38,12 +35,12 @@ def test_a_message_looks_as_it_did(kind: str, occasion: Occasion, senders: Mappi
 
 @pytest.mark.parametrize("occasion", get_args(Occasion))
 def test_the_html_of_a_mail_looks_as_it_did(occasion: Occasion) -> None:
-    """The body that most people see."""
+    """The HTML body of a mail, which most recipients see, matches the golden file."""
     check_golden(GOLDEN / f"email/{occasion}.html", render_mail(OCCASIONS[occasion]).html)
 
 
 def test_no_golden_file_is_left_over() -> None:
-    """Every golden file is compared with something."""
+    """Every golden file belongs to a channel and occasion that is tested."""
     kinds = {f"{kind}/{occasion}.txt" for kind in (*HTTP_KINDS, "email") for occasion in get_args(Occasion)}
     expected = kinds | {f"email/{occasion}.html" for occasion in get_args(Occasion)}
     chat = {f"{path.parent.name}/{path.name}" for kind in (*HTTP_KINDS, "email") for path in (GOLDEN / kind).iterdir()}

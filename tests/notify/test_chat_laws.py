@@ -1,4 +1,4 @@
-"""Laws of rendering: no content, however long or hostile, breaks a limit, a schema or the escaping, or pings anybody."""
+"""Property tests of rendering: no content, however long or hostile, breaks a limit, schema or escaping, or mentions anyone."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ numbers = st.one_of(st.none(), st.floats(allow_nan=True, allow_infinity=True), s
 
 
 def _many(one: st.SearchStrategy[Any], most: int) -> st.SearchStrategy[tuple[Any, ...]]:
-    """A few different ones, or a great many."""
+    """Return a strategy for tuples of a few distinct values, or of one value repeated up to ``most`` times."""
     few = st.lists(one, max_size=4).map(tuple)
     return st.one_of(few, st.builds(lambda value, count: (value,) * count, one, st.integers(0, most)))
 
@@ -120,7 +120,7 @@ law = settings(max_examples=examples(15), deadline=None)
 @example(EVIL)
 @example(HUGE)
 def test_slack_takes_every_message(message: Message) -> None:
-    """Within the documented lengths and the total that is refused, as the official types want it, and without a ping."""
+    """The blocks match the official types, stay within the per-field and total size limits, and mention nobody."""
     found = render_slack_message(message)
     assert slack_problems(found.blocks) == []
     assert found.size <= 12_000
@@ -136,7 +136,7 @@ def test_slack_takes_every_message(message: Message) -> None:
 @example(EVIL)
 @example(HUGE)
 def test_teams_shows_every_message(message: Message) -> None:
-    """Within what is refused after widening, as the schema wants it, without Markdown, a mention or a function."""
+    """The card matches the schema, fits the limit after expansion, and has no Markdown, mention or template function."""
     found = render_card(message)
     assert envelope_problems(found.envelope) == []
     assert found.size <= 20_000
@@ -147,7 +147,7 @@ def test_teams_shows_every_message(message: Message) -> None:
 
 
 class _Tags(HTMLParser):
-    """Which elements and attributes there are, as a browser sees them."""
+    """An HTML parser that collects element names, attribute names and link targets."""
 
     def __init__(self) -> None:
         super().__init__(convert_charrefs=True)
@@ -166,7 +166,7 @@ class _Tags(HTMLParser):
 @example(EVIL)
 @example(HUGE)
 def test_mail_holds_every_message(message: Message) -> None:
-    """Under the size that is clipped; only our own elements; links go to the web; the text is printable."""
+    """The mail is too small to be clipped, and has only our own elements, HTTP links and printable text."""
     found = render_mail(message)
     assert found.size <= MAIL_BUDGET
     tags = _Tags()
@@ -202,7 +202,7 @@ def test_mail_holds_every_message(message: Message) -> None:
 @example(EVIL)
 @example(HUGE)
 def test_the_webhooks_document_is_within_its_budget(message: Message) -> None:
-    """JSON that can be read back, no larger than what the documentation says."""
+    """The webhook body is JSON that decodes to the same value and is within the documented size."""
     document, _ = build_webhook_body(action("first-failure", message=message))
     body = json_bytes(document)
     assert len(body) <= WEBHOOK_BUDGET
@@ -214,7 +214,7 @@ def test_the_webhooks_document_is_within_its_budget(message: Message) -> None:
 @example(EVIL)
 @example(HUGE)
 def test_alerts_are_within_their_budget(message: Message) -> None:
-    """Labels and annotations are texts that are not empty, labels do not depend on the message, and nothing pings."""
+    """An alert fits its budget, has no empty annotations or mentions, and has labels that do not depend on the message."""
     sender = opened(Alertmanager(id="here", url="http://x"), {}, Path())
     found = sender.render(action("first-failure", message=message), ())
     assert found.size <= found.budget
@@ -228,10 +228,10 @@ def test_alerts_are_within_their_budget(message: Message) -> None:
 @given(messages, st.booleans())
 @example(EVIL, True)
 def test_a_mail_has_only_the_headers_that_we_made(message: Message, loud: bool) -> None:
-    """Nothing in a message adds a header or a recipient that is no owner of the routes file."""
+    """Message content cannot add a header, or a recipient who is not an owner in the routes file."""
     here = opened(mail_settings(25), {}, Path())
     one: NotifyAction = action("first-failure", message=message, loud=loud)
-    mail, _ = here._build_mail(one, ())  # type: ignore[attr-defined]  # the headers are the subject here
+    mail, _ = here._build_mail(one, ())  # type: ignore[attr-defined]  # the test needs the raw headers
     head = mail.as_bytes().partition(b"\r\n\r\n")[0].decode("ascii")
     names = [line.partition(":")[0] for line in head.split("\r\n") if not line.startswith((" ", "\t"))]
     ours = ["From", "To", "Cc", "Subject", "Date", "Message-ID", "Auto-Submitted", "X-Meshkit-Chaos-Occasion"]
@@ -244,8 +244,8 @@ def test_a_mail_has_only_the_headers_that_we_made(message: Message, loud: bool) 
 @law
 @given(messages, st.integers(50, 6000))
 def test_a_smaller_budget_shows_less_and_says_so(message: Message, budget: int) -> None:
-    """What fits is kept in its order; what does not is named; with room for all, nothing is dropped."""
-    size = len  # of the texts together, which any channel's size grows with
+    """Content that fits keeps its order and dropped content is listed. Nothing is dropped if everything fits."""
+    size = len  # total text length, which every channel's size grows with
 
     def measured(one: Message) -> int:
         return size(
@@ -265,7 +265,7 @@ def test_a_smaller_budget_shows_less_and_says_so(message: Message, budget: int) 
 
 @given(texts, st.integers(0, 300))
 def test_texts_are_cut_where_they_must_be(text: str, room: int) -> None:
-    """No longer than there is room, a beginning of what was there, and plain."""
+    """Truncated text fits the limit in UTF-16 units, sanitising is idempotent, and a sanitised line has no newline."""
     for short in (sanitise_line(text, room), sanitise_lines(text, room), truncate_utf16(text, room)):
         assert utf16_length(short) <= room
     assert sanitise_line(sanitise_line(text, 300), 300) == sanitise_line(text, 300)
@@ -289,12 +289,12 @@ def test_texts_are_cut_where_they_must_be(text: str, room: int) -> None:
     ],
 )
 def test_what_is_no_address_of_the_web_is_no_link(url: str) -> None:
-    """Only http and https, without a password, and without anything that ends an attribute."""
+    """A link must be HTTP or HTTPS, without credentials or characters that could end an attribute."""
     assert sanitise_url(url) == ""
 
 
 def test_a_night_without_a_value_is_no_low_bar(golden) -> None:
-    """Absent and not finite are dots; the newest value and the limit are said in figures."""
+    """Missing and non-finite values are drawn as dots, and the latest value and the limit are given as numbers."""
     trend = Trend(label="new leader", values=(1.0, None, 5.0, float("nan"), float("inf"), 3.0), limit=5.0)
     assert sparkline(trend) == f"new leader ▁{NO_VALUE}█{NO_VALUE}{NO_VALUE}▅ 3s, limit 5s"
     assert sparkline(Trend(label="x", values=(1.0, None))) == golden
@@ -302,7 +302,7 @@ def test_a_night_without_a_value_is_no_low_bar(golden) -> None:
 
 
 def test_only_ids_ping_in_slack() -> None:
-    """A name that is no id, such as a channel's or everybody, pings nobody."""
+    """A name without a valid user or group id, such as ``@channel``, mentions nobody."""
     assert slack_pinged(["nobody", "unknown", "<!channel>"], OWNERS) == []
     assert slack_pinged(["jo", "jo", "mesh-team"], OWNERS) == [
         {"type": "user", "user_id": "U0JO"},
@@ -311,7 +311,7 @@ def test_only_ids_ping_in_slack() -> None:
 
 
 def test_the_contracts_really_reject() -> None:
-    """A wrong block, a wrong element, a text that is too long, a bare card: each is a problem."""
+    """The validators report an invalid block or element, text that is too long, and a card without an envelope."""
     header = {"type": "header", "text": {"type": "plain_text", "text": "x"}}
     assert slack_problems([header]) == []
     for wrong in (

@@ -1,4 +1,6 @@
-"""From a night that fails to what people get: the command, the real deciding, every chat channel, before fakes that check."""
+"""An end-to-end test from a failing nightly run, through the CLI, to validating fakes of the chat, mail and
+webhook services.
+"""
 
 from __future__ import annotations
 
@@ -35,9 +37,9 @@ nightly: {{trigger: nightly}}
 SUBJECT = ("--subject", "commit=4f1c9e2", "--subject", "branch=main", "--subject", "trigger=nightly")
 
 
-@pytest.mark.slow  # every channel sends one message a second
+@pytest.mark.slow  # each channel sends one message per second
 def test_a_failing_night_and_the_next_one_on_every_channel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each channel gets the failure and the summary, then that it is over; a bot answers in the failure's thread."""
+    """Each channel gets the failure, the summary and then the recovery. The Slack bot replies in the failure's thread."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     bot, hook, cards, box = FakeSlack(clock_s=SystemClock().wall_ns() // 10**9), FakeSlack(), FakeTeams(), Mailbox()

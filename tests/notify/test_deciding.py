@@ -1,4 +1,4 @@
-"""What is told of nights that come one after the other: what begins, goes on, changes and ends, and what is not told."""
+"""Tests of which notifications a sequence of nightly runs causes as failures start, persist, change and recover."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ PASSES = Shown("leader-killed")
 
 
 def test_a_green_night_is_one_good_summary() -> None:
-    """Nothing but a summary, on the chat and not on the tracker, and it is good."""
+    """A passing nightly run sends one good summary to chat, and nothing to the tracker."""
     actions = World().night(0, PASSES)
     assert [(one.channel, one.occasion, one.message.tone) for one in actions] == [("chat", "summary", "good")]
 
 
 def test_the_command_strikes_at_the_moment_at_which_it_failed() -> None:
-    """Whoever tries it strikes where the night did, not somewhere else in the mesh's cycles."""
+    """The command that reproduces a failure injects the fault at the same offset as the failed run did."""
     night = result(FAILS, invocation="N", at=START, subject={})
     struck = structs.replace(night, runs=tuple(structs.replace(run, moment=6180 * 10**6) for run in night.runs))
     cause = Cause(kind="missed", environment_class="lab-1", scenario="leader-killed", objective="converge")
@@ -30,7 +30,9 @@ def test_the_command_strikes_at_the_moment_at_which_it_failed() -> None:
 
 
 def test_a_first_failure_is_told_at_once_and_says_why(golden) -> None:
-    """It comes loudly to the chat and as a ticket, with the cause key, the command, since when, and the reason in words."""
+    """A first failure sends a loud chat message and a ticket, with the cause key, a command, the dates and
+    the routing reason.
+    """
     world = World(routes(routes="[{id: release-blockers, to: [chat, issues], severity: high}]"))
     world.night(0, PASSES)
     actions = world.night(1, FAILS)
@@ -53,7 +55,7 @@ def test_a_first_failure_is_told_at_once_and_says_why(golden) -> None:
 
 
 def test_what_goes_on_is_a_digest_and_no_repetition(golden) -> None:
-    """Ten bad nights are one first failure and one digest after a week; each night has its summary."""
+    """Ten failing nights send one first failure, one reminder after a week, and a summary each night."""
     world = World()
     for day in range(10):
         world.night(day, FAILS)
@@ -66,7 +68,7 @@ def test_what_goes_on_is_a_digest_and_no_repetition(golden) -> None:
 
 
 def test_the_second_failure_is_a_comment_on_the_ticket() -> None:
-    """A tracker learns at once that it was seen twice; after that it has digests, too."""
+    """The tracker gets a comment as soon as a failure is seen twice, and only reminders after that."""
     world = World()
     for day in range(6):
         world.night(day, FAILS)
@@ -74,7 +76,7 @@ def test_the_second_failure_is_a_comment_on_the_ticket() -> None:
 
 
 def test_a_flap_is_not_a_recovery() -> None:
-    """Good and bad nights in turn end nothing: no recovery is told, and no second first failure."""
+    """Alternating passes and failures send neither a recovery nor a second first failure."""
     world = World()
     for day in range(6):
         world.night(day, FAILS if day % 2 == 0 else PASSES)
@@ -82,7 +84,7 @@ def test_a_flap_is_not_a_recovery() -> None:
 
 
 def test_three_passes_in_a_row_end_it(golden) -> None:
-    """The third pass is told as recovered, once, with what was waiting no longer sent; the ticket is to be closed."""
+    """The third pass sends one recovery, cancels the pending reminder, and requests that the ticket be closed."""
     world = World()
     world.night(0, FAILS)
     world.night(1, FAILS)
@@ -104,7 +106,7 @@ def test_three_passes_in_a_row_end_it(golden) -> None:
 
 
 def test_what_proves_nothing_ends_the_row() -> None:
-    """Passes around an inconclusive night are not three in a row."""
+    """Passes before and after an inconclusive night do not count as three in a row."""
     world = World()
     world.night(0, FAILS)
     for day, verdict in enumerate(("pass", "pass", "inconclusive", "pass", "pass"), 1):
@@ -113,7 +115,7 @@ def test_what_proves_nothing_ends_the_row() -> None:
 
 
 def test_what_comes_back_soon_is_the_same_again() -> None:
-    """The same thread begins its second episode and says so; after two reopenings it flaps, and its ticket stays open."""
+    """A returning failure starts a new episode in the same thread. After two returns, its ticket is marked as flapping."""
     world = World(routes("{close_after: 1}"))
     keys = set()
     for day in range(6):
@@ -127,7 +129,7 @@ def test_what_comes_back_soon_is_the_same_again() -> None:
 
 
 def test_another_objective_is_a_change_in_the_same_thread(golden) -> None:
-    """The scenario fails otherwise: the old thread says so, and no new one begins. Both must pass before it is over."""
+    """When a scenario misses a different objective, the existing thread reports the change. Both must pass for a recovery."""
     world = World(routes("{close_after: 1}"))
     world.night(0, FAILS)
     actions = world.night(1, Shown("leader-killed", "fail", missed=("stay",)))
@@ -140,7 +142,7 @@ def test_another_objective_is_a_change_in_the_same_thread(golden) -> None:
 
 
 def test_two_objectives_at_once_are_two_causes() -> None:
-    """What fails besides is a cause of its own."""
+    """An objective that fails in addition to a known one is reported as a separate cause."""
     world = World()
     world.night(0, FAILS)
     actions = world.night(1, Shown("leader-killed", "fail", missed=("converge", "stay")))
@@ -148,7 +150,7 @@ def test_two_objectives_at_once_are_two_causes() -> None:
 
 
 def test_no_evidence_is_quiet_until_the_third_time(golden) -> None:
-    """Two nights that prove nothing are in the summary only, which is not good; the third is told like a failure."""
+    """Two invalid or inconclusive nights appear only in an unsure summary. The third is reported like a failure."""
     world = World()
     for day, verdict in enumerate(("invalid", "inconclusive")):
         actions = world.night(day, Shown("leader-killed", verdict))
@@ -162,14 +164,14 @@ def test_no_evidence_is_quiet_until_the_third_time(golden) -> None:
 
 
 def test_a_failure_after_no_evidence_is_a_change_at_once() -> None:
-    """Evidence of a miss needs no third time."""
+    """A real failure after a reported lack of evidence is sent as a change immediately."""
     world = World(routes("{unproven_after: 1}"))
     world.night(0, Shown("leader-killed", "invalid"))
     assert occasions(world.night(1, FAILS)) == ["changed", "summary"]
 
 
 def test_a_scenario_without_a_result_is_no_pass(golden) -> None:
-    """It was announced and left nothing: the summary says so, and from the third night on it is told."""
+    """An announced scenario without runs makes the summary unsure, and is reported on the third night."""
     world = World()
     for day in range(2):
         actions = world.night(day, PASSES, Shown("shard-lost", "inconclusive", runs=0))
@@ -179,7 +181,7 @@ def test_a_scenario_without_a_result_is_no_pass(golden) -> None:
 
 
 def test_fourteen_scenarios_with_one_module_are_one_message(golden) -> None:
-    """A storm is one thread and one ticket; its members open none while it is open, and it ends with all of them."""
+    """A storm has one thread and one ticket. Its scenarios open no others, and it recovers when all of them pass."""
     world = World(routes("{close_after: 1}"))
     storm = [Shown(f"leader-{number}", "fail") for number in range(14)]
     others = [Shown(f"shard-{number}", module="shards") for number in range(14)]
@@ -196,7 +198,7 @@ def test_fourteen_scenarios_with_one_module_are_one_message(golden) -> None:
 
 
 def test_a_storm_takes_what_its_causes_share(golden) -> None:
-    """By module first, then by indicator, then by environment where most of what was run fails."""
+    """Failures are grouped by module, then by indicator, then by environment if most scenarios there fail."""
     by_indicator = [Shown(f"s{number}", "fail", module=f"m{number}", indicator="lag") for number in range(3)]
     other = [Shown(f"ok{number}") for number in range(9)]
     assert "indicator lag" in World().night(0, *by_indicator, *other)[0].message.title
@@ -208,7 +210,10 @@ def test_a_storm_takes_what_its_causes_share(golden) -> None:
 
 
 def test_an_environment_left_dirty_is_told_at_once() -> None:
-    """Loudly, and before anything else; a second one within a day waits; a verified clean one ends it."""
+    """A dirty environment is reported first and loudly.
+
+    A repeat within a day is deferred, and only a verified clean run resolves it.
+    """
     world = World()
     dirty = Shown("leader-killed", environment="dirty")
     actions = world.night(0, dirty)
@@ -222,7 +227,7 @@ def test_an_environment_left_dirty_is_told_at_once() -> None:
 
 
 def test_shards_of_one_night_edit_one_summary(golden) -> None:
-    """Invocations of one branch before and after midnight are one night: the second message replaces the first."""
+    """Invocations of one branch before and after midnight belong to one night, so the second summary edits the first."""
     world = World()
     first = world.night(0, PASSES)
     second = world.night(0.01, Shown("shard-lost", "fail"))
@@ -236,7 +241,7 @@ def test_shards_of_one_night_edit_one_summary(golden) -> None:
 
 
 def test_a_later_pass_does_not_undo_the_night(golden) -> None:
-    """A scenario that failed and then passed in the same night did not pass that night."""
+    """A scenario that fails and then passes in the same night counts as failed for that night."""
     world = World()
     world.night(0, FAILS)
     summary = world.night(0.01, PASSES)[-1]
@@ -245,21 +250,21 @@ def test_a_later_pass_does_not_undo_the_night(golden) -> None:
 
 
 def test_only_nightlies_are_summed_up_where_routes_say_so() -> None:
-    """With ``nightly:`` another invocation has no summary; what it shows is told all the same."""
+    """With ``nightly:`` in the routes file, other invocations get no summary, but their failures are still reported."""
     world = World(routes(more="nightly: {trigger: nightly}"))
     assert occasions(world.night(0, FAILS)) == ["first-failure"]
     assert occasions(world.night(1, PASSES, trigger="nightly")) == ["summary"]
 
 
 def test_what_people_set_aside_is_not_told_as_a_failure(golden) -> None:
-    """An invalidated run is neither a failure nor a pass: no first failure, and a summary that is not good."""
+    """An invalidated run is neither a failure nor a pass, so it causes only an unsure summary."""
     actions = World().night(0, Shown("leader-killed", "fail", invalidated="the lab was down"))
     assert [(one.occasion, one.message.tone) for one in actions] == [("summary", "unsure")]
     assert actions[0].message.sections[0].points[0].text == golden
 
 
 def test_deciding_again_adds_nothing_and_a_grown_one_only_what_is_new() -> None:
-    """The same invocation gives nothing the second time; with one more failure, that one and the summary."""
+    """Processing an invocation again sends nothing, unless it has gained a failure since."""
     world = World()
     invocation, results = world.came(0, FAILS, Shown("shard-lost", "fail", module="shards"))
     assert occasions(world.decided(invocation, results[:1])) == ["first-failure", "summary"]
@@ -270,7 +275,7 @@ def test_deciding_again_adds_nothing_and_a_grown_one_only_what_is_new() -> None:
 
 
 def test_a_thousand_pipelines_with_five_causes_are_five_messages() -> None:
-    """One first failure for each cause, one digest that waits and is replaced, one summary a branch and night."""
+    """Each cause gets one first failure and one pending reminder, however many pipelines report it."""
     world = World(routes(more="nightly: {trigger: nightly}"))
     for number in range(60):
         name = f"s{number % 5}"
@@ -281,7 +286,7 @@ def test_a_thousand_pipelines_with_five_causes_are_five_messages() -> None:
 
 
 def test_another_branch_that_passes_ends_nothing() -> None:
-    """Only where it was seen failing can it be seen gone: passes of other branches do not count."""
+    """Only passes on the branch that failed count towards its recovery."""
     world = World(routes("{close_after: 1}"))
     world.night(0, FAILS)
     assert "recovered" not in occasions(world.night(1, PASSES, branch="feature"))
@@ -289,14 +294,14 @@ def test_another_branch_that_passes_ends_nothing() -> None:
 
 
 def test_an_old_failure_that_comes_late_is_not_news() -> None:
-    """A result that is taken in after newer passes of its branch is summed up, and no more."""
+    """A failure that is ingested after a newer pass on its branch sends only a summary."""
     world = World()
     world.night(5, PASSES)
     assert occasions(world.night(2, FAILS)) == ["summary"]
 
 
 def test_what_nobody_received_is_told_again() -> None:
-    """Where the first message died, the next failing night is told at once."""
+    """If the first message could not be delivered, the next failing night is reported immediately."""
     world = World()
     invocation, results = world.came(0, FAILS)
     actions = decide_notifications(
@@ -309,7 +314,7 @@ def test_what_nobody_received_is_told_again() -> None:
 
 
 def test_a_channel_that_is_new_is_told_what_goes_on() -> None:
-    """Threads are of a channel: one that was added in the middle has its own first failure."""
+    """Threads are per channel, so a channel that is added later gets its own first failure."""
     world = World(routes(routes="[{id: all, to: [chat]}, {id: none, to: [issues], severity: critical}]"))
     world.night(0, FAILS)
     world.routing = routes()
@@ -319,7 +324,7 @@ def test_a_channel_that_is_new_is_told_what_goes_on() -> None:
 
 @pytest.mark.parametrize("owner", ["jörg weiß", "Jo\N{COMBINING DIAERESIS}rg Weiß", "Jörg\N{NO-BREAK SPACE}Weiß", "JÖRG WEISS"])
 def test_people_are_told_however_they_are_spelt(owner: str) -> None:
-    """An owner or a module of a route is the one of the scenario if people would say so."""
+    """Owners and modules match a route regardless of case, Unicode normalisation and the kind of space."""
     world = World(
         routes(routes="[{id: joerg, to: [chat], owners: [Jörg Weiß]}, {id: shards, to: [issues], modules: ['Shard*']}]")
     )
@@ -328,7 +333,7 @@ def test_people_are_told_however_they_are_spelt(owner: str) -> None:
 
 
 def test_a_storm_in_several_spellings() -> None:
-    """Three causes of one module are one, whoever wrote its name how, and its owner is named once."""
+    """Three causes whose module is spelt differently form one storm, which mentions its owner once."""
     spelt = [("leadership", "Mesh Team"), ("Leadership", "mesh team"), ("LEADERSHIP", "MESH\N{NO-BREAK SPACE}TEAM")]
     shown = [Shown(f"s{number}", "fail", module=module, owner=owner) for number, (module, owner) in enumerate(spelt)]
     told, _summary = World(routes(routes="[{id: all, to: [chat]}]")).night(0, *shown)
@@ -337,7 +342,7 @@ def test_a_storm_in_several_spellings() -> None:
 
 
 def test_a_preview_says_why_each_route_takes_something_or_not(golden) -> None:
-    """Every route answers in words, what is quiet says so, and what no route takes is known as untold."""
+    """The preview gives a reason for each route, and marks events that are suppressed or match no route."""
     world = World(
         routes(
             routes="[{id: high, to: [chat], severity: high, occasions: [first-failure]},"
@@ -361,7 +366,7 @@ def test_a_preview_says_why_each_route_takes_something_or_not(golden) -> None:
 
 
 def test_a_new_branch_looks_back_on_the_nightlies() -> None:
-    """A first failure on a branch without results of its own says when the nightlies were last good, and shows their times."""
+    """A first failure on a branch without earlier results shows the last good nightly run and the nightly trend."""
     world = World(routes(more="nightly: {trigger: nightly}"))
     for day in range(4):
         world.night(day, PASSES, trigger="nightly")
@@ -374,7 +379,7 @@ def test_a_new_branch_looks_back_on_the_nightlies() -> None:
 
 @pytest.mark.parametrize(("took", "warns"), [(8, True), (1, False)])
 def test_a_recovery_by_a_raised_limit_says_so(took, warns):
-    """The limit went from 5 s to 60 s."""
+    """A recovery warns if the scenario passes only because its limit was raised from 5 s to 60 s."""
     world = World(routes("{close_after: 1}", routes="[{id: all, to: [chat], occasions: [first-failure, recovered]}]"))
     world.night(0, Shown("a", "fail"))
     (recovery,) = world.night(1, Shown("a", took=took, limit=60))

@@ -1,4 +1,4 @@
-"""What is told of the gate, of overrides and of a nightly that did not come."""
+"""Tests of notifications about the gate, overrides and missing nightly runs."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ OPEN = decided(history(result("pass")))
 
 
 def told_of(world: World, decision: Decision, *, days: float = 0) -> tuple[NotifyAction, ...]:
+    """Decide on the notifications for a gate decision, deliver them and return them."""
     now = NOW + int(days * DAY)
     known = history(result("fail"))
     actions = decide_gate(decision, history=known, deliveries=world.told, routing=world.routing, now=now)
@@ -37,7 +38,10 @@ def told_of(world: World, decision: Decision, *, days: float = 0) -> tuple[Notif
 
 
 def test_a_closed_gate_is_told_once_with_what_opens_it() -> None:
-    """Loudly, to the chat and not to the tracker, with since when and the remedy; the same again only as a digest."""
+    """A closed gate sends one loud chat message with the dates and the remedy.
+
+    The same decision causes only a weekly reminder.
+    """
     world = World()
     actions = told_of(world, BLOCKED)
     assert [(one.channel, one.occasion, one.loud, one.message.tone) for one in actions] == [
@@ -60,7 +64,10 @@ def test_a_closed_gate_is_told_once_with_what_opens_it() -> None:
     ids=["renamed", "renamed twice", "a new scenario", "another scenario renamed"],
 )
 def test_a_renamed_scenario_is_not_a_new_reason(renames, reported) -> None:
-    """``renames`` maps each id to its ``was``."""
+    """A closed gate is not reported again when the blocking scenario is only renamed.
+
+    ``renames`` maps each id to its ``was``.
+    """
     world = World()
     told_of(world, BLOCKED)
     known = history(*(result("fail", scenario=name, was=was, invocation=name) for name, was in renames.items()))
@@ -70,7 +77,7 @@ def test_a_renamed_scenario_is_not_a_new_reason(renames, reported) -> None:
 
 
 def test_other_reasons_are_news(golden) -> None:
-    """A gate that stays closed for something else is told again; one that lacks evidence is unsure, not bad."""
+    """A gate that stays closed for a different reason is reported again, and missing evidence is unsure rather than bad."""
     world = World()
     told_of(world, BLOCKED)
     actions = told_of(world, UNPROVEN)
@@ -79,7 +86,7 @@ def test_other_reasons_are_news(golden) -> None:
 
 
 def test_an_open_gate_is_told_only_after_a_closed_one() -> None:
-    """Nobody is told that everything is as it was."""
+    """An open gate sends a message only if it was last reported as closed."""
     world = World()
     assert told_of(world, OPEN) == ()
     told_of(world, BLOCKED)
@@ -89,7 +96,7 @@ def test_an_open_gate_is_told_only_after_a_closed_one() -> None:
 
 
 def test_a_closed_gate_that_nobody_heard_of_is_told_again() -> None:
-    """The channel refused it: the same decision again is news, for nobody received it; what a person gave up is not."""
+    """The same decision is reported again if the channel rejected the message, but not if a person dropped it."""
     world = World()
     told_of(world, BLOCKED)
     (told,) = world.told
@@ -100,7 +107,7 @@ def test_a_closed_gate_that_nobody_heard_of_is_told_again() -> None:
 
 
 def test_an_old_decision_that_comes_late_says_nothing() -> None:
-    """A job that is run again brings its old decision along: that the gate was open then is no news of a closed one."""
+    """A rerun job may resubmit an old decision, which must not be reported after a newer one."""
     world = World()
     told_of(world, structs.replace(BLOCKED, at=NOW + HOUR))
     assert told_of(world, structs.replace(OPEN, at=NOW)) == ()
@@ -110,7 +117,7 @@ def test_an_old_decision_that_comes_late_says_nothing() -> None:
 
 
 def test_an_override_that_opens_the_gate_is_told_once_and_is_not_good() -> None:
-    """Who let what through is said once, however often the gate is asked; the gate's own message is not good either."""
+    """The use of an override is reported once, however often the gate is checked, and neither message has a good tone."""
     world = World()
     told_of(world, BLOCKED)
     waived = decided(history(result("fail")), file=overrides(OVERRIDE))
@@ -122,7 +129,7 @@ def test_an_override_that_opens_the_gate_is_told_once_and_is_not_good() -> None:
 
 @pytest.mark.parametrize("verdict", ["fail", "inconclusive", "invalid", "not-run"])
 def test_an_override_is_not_reported_as_used_while_the_gate_is_closed(verdict) -> None:
-    """It is reported when it lets the build through."""
+    """An override is reported as used only when the build passes the gate."""
     world = World()
     waived = decided(history(result("fail")), file=overrides(OVERRIDE))
     other = decided(history(result(verdict)))
@@ -133,7 +140,7 @@ def test_an_override_is_not_reported_as_used_while_the_gate_is_closed(verdict) -
 
 @pytest.mark.parametrize(("hours", "occasion"), [(-72, []), (-20, ["override-expiring"]), (48, [])])
 def test_an_override_is_told_before_it_ends(hours: int, occasion: list[str]) -> None:
-    """Within the last three days, once; not before, and not when it is over."""
+    """An override is reported once within its last three days, and neither earlier nor after it has expired."""
     world = World()
     now = NOW + hours * HOUR
     for expected in (occasion, []):
@@ -150,7 +157,7 @@ def test_an_override_is_told_before_it_ends(hours: int, occasion: list[str]) -> 
     [({}, []), ({"subject": {"commit": "other"}}, ["override-expiring"]), ({"objective": "other"}, ["override-expiring"])],
 )
 def test_an_override_that_was_renewed_gets_no_reminder(change, expected):
-    """A later override for another build or objective is no renewal."""
+    """A renewed override gets no expiry reminder, but a later override for another build or objective is not a renewal."""
     world, file = World(), overrides(OVERRIDE)
     later = structs.replace(file.entries[0], id="later", expires=file.entries[0].expires + 30 * DAY, **change)
     file = structs.replace(file, entries=(*file.entries, later))
@@ -162,6 +169,7 @@ NIGHTLY = Nightly(cron="0 2 * * *", timezone="UTC", grace=Duration.parse("4h"), 
 
 
 def watched(world: World, reader: MemoryHistory, *, now: int) -> tuple[NotifyAction, ...]:
+    """Check for a missing nightly run, deliver the notifications and return them."""
     actions = decide_nightly(NIGHTLY, history=reader, deliveries=world.told, routing=world.routing, now=now)
     world.take(actions)
     world.deliver(now)
@@ -169,7 +177,10 @@ def watched(world: World, reader: MemoryHistory, *, now: int) -> tuple[NotifyAct
 
 
 def test_a_nightly_that_did_not_come_is_told_once(golden) -> None:
-    """The first is loud, later ones wait as a digest, watching more often adds nothing, and one that comes ends it."""
+    """The first missing run is reported loudly and later ones become a reminder.
+
+    Extra checks add nothing, and a run resolves it.
+    """
     world, reader = World(), history(result("pass", hours=30))
     for _ in range(3):
         actions = watched(world, reader, now=NOW)
@@ -203,7 +214,7 @@ def test_a_second_outage_is_reported_although_no_watch_saw_the_recovery(branch, 
 
 
 def test_a_nightly_that_is_still_missing_says_so(golden) -> None:
-    """Whoever asks again hears since when people know, and not that all is well."""
+    """After the notification, the status still shows the run as missing, and since when that has been reported."""
     world, reader = World(), history(result("pass", hours=30))
 
     def standing(now: int) -> str:
@@ -217,18 +228,18 @@ def test_a_nightly_that_is_still_missing_says_so(golden) -> None:
 
 
 def test_a_nightly_that_came_is_not_missed() -> None:
-    """Whatever it says: that is told by its results."""
+    """A nightly run that arrived is not missing, whatever its verdict."""
     assert watched(World(), history(result("fail", hours=6)), now=NOW) == ()
 
 
 def test_a_nightly_of_another_branch_is_none() -> None:
-    """Only an invocation with the schedule's pairs in its subject counts."""
+    """Only an invocation whose subject has the schedule's key-value pairs counts as the nightly run."""
     other = result("pass", hours=6, subject={"branch": "feature"})
     assert occasions(watched(World(), history(other), now=NOW)) == ["nightly-missing"]
 
 
 def test_who_is_told_of_a_closed_gate_follows_from_what_blocks(golden) -> None:
-    """A route for an owner takes it if a scenario of that owner blocks."""
+    """A route for an owner matches a closed gate if one of that owner's scenarios blocks it."""
     world = World(routes(routes="[{id: ours, to: [chat], owners: [mesh-team]}, {id: theirs, to: [issues], owners: [x]}]"))
     mine = history(result("fail", owner="mesh-team"))
     actions = decide_gate(BLOCKED, history=mine, deliveries=(), routing=world.routing, now=NOW)
@@ -237,7 +248,7 @@ def test_who_is_told_of_a_closed_gate_follows_from_what_blocks(golden) -> None:
 
 
 def test_a_silent_cluster_is_told_beside_the_whole_nightly(golden) -> None:
-    """That one cluster is known to be silent does not make it less urgent when all of them are."""
+    """When all clusters stop reporting, that is reported at once, even if one cluster was already known to be missing."""
     world, reader, nightly = World(), history(), structs.replace(NIGHTLY, clusters=("eu", "us"))
     told = []
     for day, clusters in enumerate((["us"], [], ["eu", "us"])):

@@ -1,4 +1,4 @@
-"""What holds of deciding whatever the nights bring."""
+"""Property tests of notification decisions over random sequences of invocations."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from meshkit_chaos.notify.recurring_failure_history import causes_of, clears_cau
 from thoroughness import examples
 
 LAW = settings(max_examples=examples(40), phases=(Phase.explicit, Phase.generate), print_blob=False)
-"""Shrinking a story takes minutes and hides more than it shows: one that breaks a law is printed night by night."""
+"""Hypothesis settings without shrinking, which takes minutes here and makes a failing sequence harder to read."""
 VERDICTS = st.sampled_from(("pass", "pass", "pass", "fail", "fail", "inconclusive", "invalid", "not-run"))
 MISSED = st.sampled_from((("converge",), ("stay",), ("converge", "stay")))
 
 
 @st.composite
 def scenarios(draw: st.DrawFn) -> tuple[Shown, ...]:
-    """Some of six scenarios of two modules; now and then one is dirty, without runs or set aside."""
+    """Generate up to six scenarios in two modules, some of them dirty, invalidated or without runs."""
     numbers = draw(st.lists(st.integers(0, 5), unique=True, max_size=6))
     return tuple(_shown(draw, number) for number in numbers)
 
@@ -41,12 +41,12 @@ def _shown(draw: st.DrawFn, number: int) -> Shown:
     return Shown(f"s{number}", verdict, draw(MISSED), module=f"m{number % 2}", indicator=f"i{number}", **changes)
 
 
-pytestmark = pytest.mark.filterwarnings("ignore:Generating overly large repr")  # a story holds a whole history
+pytestmark = pytest.mark.filterwarnings("ignore:Generating overly large repr")  # an example contains a whole history
 
 
 @st.composite
 def stories(draw: st.DrawFn) -> tuple[World, list[tuple[PastInvocation, tuple[PastScenario, ...], tuple[NotifyAction, ...]]]]:
-    """Up to ten invocations on two branches, decided in their order."""
+    """Generate up to ten invocations on two branches, with the notifications that were decided for each in order."""
     storm, close, unproven = draw(st.integers(2, 4)), draw(st.integers(1, 3)), draw(st.integers(1, 3))
     rules = f"{{storm_at: {storm}, close_after: {close}, unproven_after: {unproven}, digest_every: 2d}}"
     world, day = World(routes(rules)), 0.0
@@ -61,7 +61,7 @@ def stories(draw: st.DrawFn) -> tuple[World, list[tuple[PastInvocation, tuple[Pa
 @LAW
 @given(stories())
 def test_deciding_again_adds_nothing(lived: Any) -> None:
-    """Every invocation of a story, decided again at its end, gives no action that is not there."""
+    """Processing any invocation again at the end of the sequence produces no new notification."""
     world, story = lived
     for invocation, results, _ in story:
         again = decide_notifications(
@@ -73,7 +73,7 @@ def test_deciding_again_adds_nothing(lived: Any) -> None:
 @LAW
 @given(stories(), st.randoms(use_true_random=False))
 def test_order_makes_no_difference(lived: Any, chance: random.Random) -> None:
-    """Results and earlier deliveries in another order give the same actions, and so the same keys."""
+    """Shuffling the results and the earlier deliveries gives the same actions with the same keys."""
     world, story = lived
     invocation, results, _ = story[-1]
     told = [one for one in world.told if invocation.invocation not in one.action.invocations]
@@ -90,7 +90,7 @@ def test_order_makes_no_difference(lived: Any, chance: random.Random) -> None:
 @LAW
 @given(stories())
 def test_whatever_did_not_pass_is_told(lived: Any) -> None:
-    """Each result that is no pass stands in the last summary of its night and branch, and that is not good."""
+    """Each result that is not a pass appears in the last summary of its night and branch, and that summary is not good."""
     world, story = lived
     last = {one.thread: one for one in world.sent("chat", "summary")}
     for invocation, results, actions in story:
@@ -108,7 +108,7 @@ def test_whatever_did_not_pass_is_told(lived: Any) -> None:
 @LAW
 @given(stories())
 def test_good_news_has_a_pass_in_evidence(lived: Any) -> None:
-    """Recovered follows a failure on the same channel and thread, and what it says is gone passed in that very invocation."""
+    """A recovery follows a failure in the same channel and thread, and the same invocation must clear its causes."""
     _, story = lived
     open_threads: set[tuple[str, str]] = set()
     for _, results, actions in story:
@@ -134,7 +134,7 @@ def test_good_news_has_a_pass_in_evidence(lived: Any) -> None:
 @LAW
 @given(stories())
 def test_no_cause_is_told_more_than_it_changes(lived: Any) -> None:
-    """In each episode: one beginning, at most one end, a change for a cause at most once, and digests as seldom as promised."""
+    """Each episode has one start, at most one recovery, at most one change per cause, and no more reminders than configured."""
     world, story = lived
     days = (story[-1][0].at - story[0][0].at) / DAY
     by_episode: dict[tuple[str, int], list[NotifyAction]] = {}
@@ -154,7 +154,7 @@ def test_no_cause_is_told_more_than_it_changes(lived: Any) -> None:
 @LAW
 @given(stories())
 def test_what_is_told_first_was_seen(lived: Any) -> None:
-    """A first failure and a change name causes that a result of that very invocation shows."""
+    """First failures and changes name only causes that occur in the results of the same invocation."""
     _, story = lived
     for _, results, actions in story:
         shown = {cause for one in results if one.counts for cause in causes_of(one)}

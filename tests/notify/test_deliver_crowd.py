@@ -1,4 +1,4 @@
-"""Many couriers at once, each with a connection of its own: every row goes to one of them, in order, and rates hold for all."""
+"""Tests of concurrent outbox workers with separate connections: each row is sent once, in order, within the rate limit."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ RATE = RateLimit(bucket="chat", count=20, per=Duration(SECOND))
 
 @dataclass
 class Counting:
-    """Takes everything in, and notes when. One for all couriers."""
+    """A thread-safe sender, shared by all workers, that accepts every message and records its key."""
 
     lock: threading.Lock = field(default_factory=threading.Lock)
     arrivals: list[str] = field(default_factory=list)
@@ -58,11 +58,11 @@ class Counting:
         return LookupFailed(why="never asked")
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, because the sender holds no resources."""
 
 
 def everything_once(location: str, folder: Path) -> None:
-    """Six couriers empty one channel: each row once, threads in order, and no second has more than twenty claims."""
+    """Drain one channel with six workers, and assert that each row is sent once, in thread order, at most 20 per second."""
     artifacts = str(folder / "artifacts")
     keys = [f"{number:03d}" for number in range(ROWS)]
     with open_history_at(location, SystemClock(), artifacts=artifacts, create=True) as history:
@@ -95,12 +95,12 @@ def everything_once(location: str, folder: Path) -> None:
 
 
 def test_every_row_goes_to_one_courier_in_sqlite(tmp_path: Path) -> None:
-    """One file, six couriers."""
+    """Six workers that share one SQLite file send each row exactly once."""
     everything_once(f"sqlite:///{tmp_path}/h/index.sqlite", tmp_path)
 
 
 @pytest.mark.slow
 def test_every_row_goes_to_one_courier_in_postgresql(tmp_path: Path) -> None:
-    """A real PostgreSQL, six couriers: rows that others hold are skipped."""
+    """Six workers on a real PostgreSQL server send each row exactly once, skipping rows that others have locked."""
     with server() as location:
         everything_once(location, tmp_path)

@@ -1,4 +1,4 @@
-"""The shell around couriers: real threads, real time, and a real database."""
+"""Tests of flushing the outbox with real threads, real time and a real database."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def put(history: History, *actions: NotifyAction) -> Outbox:
 
 
 def test_what_needs_somebody_does_not_sink_below_newer_messages(tmp_path: Path) -> None:
-    """Of many messages the newest are told, and an older one that died; one that a person gave up may sink."""
+    """The list of newest messages also includes older dead ones, unless a person dropped them."""
     with opened(tmp_path / "h") as history:
         outbox = put(
             history, action("died"), action("dropped", thread="u"), *(action(f"n{one}", thread=f"{one}") for one in range(5))
@@ -49,7 +49,7 @@ def test_what_needs_somebody_does_not_sink_below_newer_messages(tmp_path: Path) 
 
 
 class Waiting(ScriptedSender):
-    """Sends once it is let."""
+    """A sender that blocks until its ``let`` event is set."""
 
     let = threading.Event()
 
@@ -59,7 +59,7 @@ class Waiting(ScriptedSender):
 
 
 def test_a_slow_channel_stops_no_other(tmp_path: Path) -> None:
-    """While one channel hangs in a request, another delivers everything it has."""
+    """While one channel hangs in a request, another channel delivers all its messages."""
     service = Service(World())
     slow, fast = Waiting(service), ScriptedSender(service)
     slow.let = threading.Event()
@@ -79,7 +79,7 @@ def test_a_slow_channel_stops_no_other(tmp_path: Path) -> None:
 
 
 def test_it_waits_for_what_may_be_tried_again_soon(tmp_path: Path) -> None:
-    """Within the time given it tries again; what is due later it leaves, visibly."""
+    """A flush retries within the given time, and leaves messages that are due later as pending."""
     service = Service(World())
     with opened(tmp_path / "h") as history:
         outbox = put(history, action("a"), action("b", channel="late"))
@@ -94,7 +94,7 @@ def test_it_waits_for_what_may_be_tried_again_soon(tmp_path: Path) -> None:
 
 
 def test_it_stops_when_told_to(tmp_path: Path) -> None:
-    """Once stopped it sends nothing more; what is left waits."""
+    """Once the stop event is set, a flush sends nothing and the remaining messages stay pending."""
     stop = threading.Event()
     stop.set()
     with opened(tmp_path / "h") as history:
@@ -105,7 +105,7 @@ def test_it_stops_when_told_to(tmp_path: Path) -> None:
 
 
 def test_a_database_that_fails_is_told_and_sends_nothing_blindly(tmp_path: Path) -> None:
-    """A disk that is full (here: a file that may not grow) ends it with a clear error before anything is sent."""
+    """A full disk, simulated by a file that may not grow, raises a clear error before anything is sent."""
     service = Service(World())
     with opened(tmp_path / "h") as history:
         outbox = put(history, action("a"))
@@ -129,7 +129,7 @@ def test_a_database_that_fails_is_told_and_sends_nothing_blindly(tmp_path: Path)
 
 
 def test_a_database_that_somebody_holds_is_told(tmp_path: Path) -> None:
-    """A lock that is not given up in time ends it with a clear error, and nothing is sent without its intent on disk."""
+    """A lock timeout raises a clear error, and no message is sent before its attempt is recorded on disk."""
     service = Service(World())
     with opened(tmp_path / "h") as history, opened(tmp_path / "h") as other:
         outbox = put(history, action("a"))
@@ -158,5 +158,5 @@ def test_a_database_that_somebody_holds_is_told(tmp_path: Path) -> None:
 
 
 def test_a_worker_has_a_name() -> None:
-    """People who look at a row see which process of which machine has it."""
+    """The worker name lets an operator see which process has claimed a row."""
     assert worker_name().rpartition(":")[2].isdigit()

@@ -1,4 +1,4 @@
-"""Results and what people are told of them: in one transaction, once, by what everybody decided before."""
+"""Tests that results and their notifications are stored once, in one transaction that sees all earlier decisions."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from meshkit_chaos.notify.result_ingestion import (
 
 
 def deciding(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
-    """One summary for each invocation; the first result of each scenario there is, once."""
+    """Return a decider that sends one summary per invocation, and one message for the first result of each scenario."""
 
     def decide(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
         assert any(one.invocation == invocation.invocation for one in history.invocations()), "it sees what was just taken in"
@@ -47,7 +47,7 @@ def broken(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> D
 
 
 def test_both_are_there_or_neither(tmp_path: Path) -> None:
-    """A decision that breaks leaves no results behind that nobody was told of; done again, both are there."""
+    """If deciding raises an exception, neither results nor notifications are stored. A second attempt stores both."""
     out = written(evidence_of(), tmp_path / "out")
     with opened(tmp_path / "h") as history:
         with pytest.raises(ZeroDivisionError):
@@ -61,7 +61,7 @@ def test_both_are_there_or_neither(tmp_path: Path) -> None:
 
 
 def test_twice_is_once(tmp_path: Path) -> None:
-    """The same results again decide the same again, and nothing is added."""
+    """Ingesting the same results again enqueues only notifications whose keys are new."""
     out = written(evidence_of(), tmp_path / "out")
     with opened(tmp_path / "h") as history:
         ingest_and_enqueue(history, out, lambda *given: lambda *_: (action("a"),))
@@ -71,7 +71,7 @@ def test_twice_is_once(tmp_path: Path) -> None:
 
 
 def test_what_was_taken_in_silently_can_be_told(tmp_path: Path) -> None:
-    """`history import` tells nobody; telling later does."""
+    """``history import`` sends nothing, but notifications for its results can be enqueued afterwards."""
     with opened(tmp_path / "h") as history:
         added = history.add(written(evidence_of(), tmp_path / "out"))
         assert len(enqueue_for_stored(history, added.invocation, deciding).new) == 2
@@ -80,7 +80,7 @@ def test_what_was_taken_in_silently_can_be_told(tmp_path: Path) -> None:
 
 
 def test_a_rehearsal_leaves_nothing(tmp_path: Path) -> None:
-    """It decides exactly what telling would, in order, and takes all of it back."""
+    """A preview decides on the same notifications as a real send, in the same order, and then rolls everything back."""
     first, second = evidence_of(), variant(evidence_of(), 60)
     with opened(tmp_path / "h") as history:
         states = [
@@ -97,7 +97,7 @@ def test_a_rehearsal_leaves_nothing(tmp_path: Path) -> None:
 
 
 def test_what_was_replaced_is_only_looked_at_where_it_matters(tmp_path: Path) -> None:
-    """Thousands of replaced digests are not read again, but for those that tell of the invocation that is decided about."""
+    """Superseded reminders can number in the thousands, so only those about the current invocation are loaded."""
     first = structs.replace(action("a", occasion="still-failing"), invocations=("01KDVDNA00DECB4G9W1MCZ50J3",))
     with opened(tmp_path / "h") as history:
         enqueue_notifications(history, lambda *_: (first,))

@@ -1,4 +1,6 @@
-"""``kill -9`` of the real sender at seeded moments, before a tracker that lists a new issue late: one ticket for each cause."""
+"""Tests that kill the real sender with SIGKILL at seeded points: each cause gets one ticket, even if the
+tracker lists it late.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +41,7 @@ routes:
 
 
 def cause(number: int) -> NotifyAction:
-    """The first failure of the number-th cause."""
+    """Build the first-failure notification of the cause with this number."""
     base = action(1)
     name = f"cause {number:03d}"
     told = structs.replace(base.message, cause=name, title=f"{name} failed")
@@ -48,7 +50,7 @@ def cause(number: int) -> NotifyAction:
 
 @dataclass
 class Trial:
-    """A history with an outbox, a server, and senders that die before it. ``deaths``: how many died, by the moment."""
+    """A history with an outbox, a fake service, and senders to kill. ``deaths`` counts the kills in each phase."""
 
     folder: Path
     fake: FakeGitHub | FakeSlack
@@ -56,7 +58,7 @@ class Trial:
     deaths: Counter[When] = field(default_factory=Counter)
 
     def put(self, *numbers: int) -> None:
-        """New causes. GitHub's hour is forgotten: rates are kept by other tests, and two hundred deaths need no two of them."""
+        """Enqueue new causes, and reset the rate limits so that a long trial need not wait for GitHub's hourly limit."""
         with opened(self.folder / "h") as history, history.database.writing() as connection:
             enqueue(connection, tuple(cause(number) for number in numbers))
             connection.exec_driver_sql("DELETE FROM rates")
@@ -73,7 +75,7 @@ class Trial:
             return Outbox(history.database).entries()
 
     def tickets(self) -> Counter[str]:
-        """How many issues there are for each cause, by the key in their text."""
+        """Count the issues of each cause, identified by the key in their text."""
         assert isinstance(self.fake, FakeGitHub)
         named = [f"cause {number:03d}" for number in range(1000)]
         return Counter(name for issue in self.fake.issues.values() for name in named if name in issue.body)
@@ -88,10 +90,7 @@ def trial(folder: Path, *, listed_after: float, lag: str) -> Iterator[Trial]:
 
 
 def kill_often(found: Trial, times: int, *, seed: int = 0) -> int:
-    """So many deaths: a new cause and a sender each time, which dies at a moment that is drawn, or was done before it.
-
-    How many causes there were.
-    """
+    """Enqueue a cause and start a sender until ``times`` senders were killed at random points. Return the number of causes."""
     chance = random.Random(1000 * seed + times)
     found.put(999)
     assert found.flush(wait="30s") == 0
@@ -119,7 +118,7 @@ HOOK = "slack_webhook: {{url: {{env: CHAT_HOOK}}}}"
 
 
 def shown(fake: FakeSlack, causes: int) -> Counter[int]:
-    """How often each cause was told."""
+    """Count the Slack messages about each cause."""
     texts = [json.dumps(one["blocks"]) + one["text"] for one in fake.messages]
     return Counter({number: sum(f"cause {number:03d}" in text for text in texts) for number in (*range(causes), 999)})
 
@@ -134,7 +133,7 @@ def shown(fake: FakeSlack, causes: int) -> Counter[int]:
 def test_chat_is_told_as_often_as_it_promises(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, channel: str, times: int
 ) -> None:
-    """A bot looks, so each message comes once; a webhook cannot, so each comes at least once, and twice after some deaths."""
+    """A bot can look up messages, so each arrives exactly once. A webhook cannot, so each arrives at least once."""
     fake = FakeSlack(clock_s=SystemClock().wall_ns() // 10**9)
     with served(reaper := Reaper(fake)) as url:
         monkeypatch.setenv("CHAT_TOKEN", fake.token)
@@ -157,7 +156,7 @@ def test_chat_is_told_as_often_as_it_promises(
 
 
 def say(text: str) -> None:
-    """What was counted, for whoever runs it with ``-s``."""
+    """Print a line of statistics, which is visible with ``pytest -s``."""
     sys.stdout.write(f"\n{text}\n")
 
 
@@ -166,9 +165,10 @@ def say(text: str) -> None:
     [pytest.param(50, seed, marks=[pytest.mark.slow, pytest.mark.timeout(900)]) for seed in range(1, 1 + DEATHS // 50)],
 )
 def test_one_ticket_for_each_cause_whenever_the_sender_dies(tmp_path: Path, times: int, seed: int) -> None:
-    """Killed at seeded moments, before a tracker that lists issues two seconds late: nothing lost, nothing doubled.
+    """With senders killed at seeded points and a tracker that lists issues two seconds late, no ticket is lost or duplicated.
 
-    ``MESHKIT_CHAOS_DEATHS=200`` makes four trials of fifty: what GitHub lets one create in an hour would end a longer trial.
+    ``MESHKIT_CHAOS_DEATHS=200`` runs four trials of fifty kills, because one longer trial would hit GitHub's hourly creation
+    limit.
     """
     with trial(tmp_path, listed_after=2.0, lag="3s") as found:
         causes = kill_often(found, times, seed=seed)
@@ -185,9 +185,7 @@ def test_one_ticket_for_each_cause_whenever_the_sender_dies(tmp_path: Path, time
 @pytest.mark.parametrize("processed", [True, pytest.param(False, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("lag", ["1s", pytest.param("10m", marks=pytest.mark.slow)])
 def test_killed_in_the_middle_of_a_request(tmp_path: Path, processed: bool, lag: str) -> None:
-    """Killed while the tracker has the request, and did or did not do it: one ticket once it may be looked for, else
-    ambiguous.
-    """
+    """After a kill during a request, there is one ticket once the tracker's lag has passed. Until then the row is ambiguous."""
     with trial(tmp_path, listed_after=0.5 if lag == "1s" else 600.0, lag=lag) as found:
         found.put(0)
         death = Death(when="processed" if processed else "arrived", writing=True)
@@ -203,7 +201,9 @@ def test_killed_in_the_middle_of_a_request(tmp_path: Path, processed: bool, lag:
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("times", [24])
 def test_what_the_tracker_may_still_show_is_left_ambiguous(tmp_path: Path, times: int) -> None:
-    """A tracker that may be late by ten minutes, and nobody waits so long: visible rows and a 2, never a second ticket."""
+    """If the tracker may lag by ten minutes, a short flush leaves rows ambiguous and exits with code 2, with
+    no second ticket.
+    """
     with trial(tmp_path, listed_after=600.0, lag="10m") as found:
         kill_often(found, times)
         found.put()

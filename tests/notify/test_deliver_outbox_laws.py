@@ -1,7 +1,6 @@
-"""Laws of the outbox, over generated lives in virtual time: three workers, deaths at any moment, every answer a channel can
-give.
+"""Stateful property tests of the outbox in virtual time, with three workers, kills at any point and every channel outcome.
 
-Nothing is lost, nothing is doubled where the channel allows that, order per thread, rates kept.
+No message is lost, none is duplicated where the channel can prevent it, threads keep their order, and rate limits hold.
 """
 
 from __future__ import annotations
@@ -37,7 +36,10 @@ PHASES = (Phase.explicit, Phase.generate)
 
 
 class Lives(RuleBasedStateMachine):
-    """``in_hand``: what each worker has claimed and not settled. ``unsure``: how often a key may have arrived unseen."""
+    """A state machine that enqueues, claims and sends messages.
+
+    ``in_hand`` holds each worker's unsettled claim. ``unsure`` counts each key's attempts with an unknown outcome.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -119,12 +121,12 @@ class Lives(RuleBasedStateMachine):
 
     @rule(seconds=st.sampled_from([1, 5, 20]))
     def time_passes(self, seconds: int) -> None:
-        """A sender takes no longer than its lease: that is what its time-outs are for."""
+        """Advance the time, but not beyond any active lease, because a sender's timeouts are shorter than its lease."""
         oldest = min((claim.at for _, claim in self.in_hand.values()), default=self.world.now)
         self.world.now = max(self.world.now, min(self.world.now + seconds * SECOND, oldest + PATIENCE.lease.ns - 1))
 
     def settle_everything(self) -> None:
-        """All goes well from now on: then everything is settled, but what only a person can settle."""
+        """Drain the outbox without further faults, and check that only messages held for a person remain."""
         for worker in list(self.in_hand):
             self.attempt(worker, "killed after")
         for channel in CHANNELS:
@@ -169,7 +171,7 @@ class Lives(RuleBasedStateMachine):
 
     @invariant()
     def threads_keep_their_order(self) -> None:
-        """What was due goes in the order in which it was decided; what was for later may be overtaken."""
+        """Assert that messages arrive in the order they were enqueued. Deferred messages may be overtaken."""
         first: dict[str, int] = {}
         for number, (key, _) in enumerate(self.service.arrivals):
             first.setdefault(key, number)
@@ -179,14 +181,14 @@ class Lives(RuleBasedStateMachine):
 
     @invariant()
     def rates_are_kept(self) -> None:
-        """A request is counted when its row is taken; between that and the request a worker does nothing else."""
+        """Assert the rate limit on claim times, because a worker sends its request directly after claiming a row."""
         for at in self.claimed[-10:]:
             assert sum(at - RATE.per.ns < one <= at for one in self.claimed) <= RATE.count
 
 
 @pytest.mark.parametrize("examples", [5, pytest.param(300, marks=[pytest.mark.slow, pytest.mark.timeout(900)])])
 def test_nothing_is_lost_and_nothing_doubled(examples: int) -> None:
-    """Whatever dies, breaks or is asked to wait: the laws above hold at every step, and in the end all is settled or held."""
+    """The invariants hold after every step, whatever fails, and in the end every message is settled or held."""
     run_state_machine_as_test(
         Lives,
         settings=settings(

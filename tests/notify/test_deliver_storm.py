@@ -1,6 +1,4 @@
-"""A storm of pipelines that fail for a few causes: one ticket and one message for each cause, and a digest, whatever the
-database.
-"""
+"""Load tests in which many pipelines fail for a few causes: each cause gets one ticket, one message and a reminder."""
 
 from __future__ import annotations
 
@@ -15,7 +13,7 @@ from served import served
 
 
 def weather(location: str, folder: Path, count: int, *, processes: int, threads: int, monkeypatch: pytest.MonkeyPatch) -> Storm:
-    """Let a storm go by; check what each side got."""
+    """Run ``count`` failing pipelines, and check what the tracker and the chat received."""
     for name, value in TOKENS.items():
         monkeypatch.setenv(name, value)
     tracker, chat = FakeGitHub(token=TOKENS["TRACKER_TOKEN"], lag_s=1.0), FakeSlack(token=TOKENS["CHAT_TOKEN"])
@@ -42,14 +40,14 @@ def weather(location: str, folder: Path, count: int, *, processes: int, threads:
 
 @pytest.mark.slow
 def test_a_small_storm_in_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Twenty pipelines in two processes, one file: nothing is doubled and nothing lost."""
+    """Twenty pipelines in two processes share one SQLite file without losing or duplicating a message."""
     weather(f"sqlite:///{tmp_path}/h/index.sqlite", tmp_path, 20, processes=2, threads=2, monkeypatch=monkeypatch)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_a_storm_in_postgresql(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two hundred pipelines, up to 48 of them at a time: five tickets, five messages, five digests each."""
+    """Two hundred pipelines, up to 48 at a time, produce five tickets, five messages, and five reminders per channel."""
     with server() as location:
         storm = weather(location, tmp_path, 200, processes=4, threads=12, monkeypatch=monkeypatch)
         for channel in ("tickets", "chat"):

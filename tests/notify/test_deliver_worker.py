@@ -1,4 +1,4 @@
-"""The worker over every outcome a channel can give, in virtual time: what becomes of the row, and when it goes on."""
+"""Tests of how the outbox worker handles each channel outcome, in virtual time: the row's state and its next attempt."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PATIENCE = RetryPolicy(attempts=8, lease=MINUTE)
 
 @dataclass
 class Stage:
-    """An outbox in SQLite, a service, and couriers that are driven by hand."""
+    """A SQLite outbox, a scripted service, and workers that the test steps manually."""
 
     outbox: Outbox
     world: World
@@ -42,14 +42,14 @@ class Stage:
         return ChannelWorker(channel, sender or self.sender(), self.outbox, options=going, observer=self.heard)
 
     def sender(self, *answers: str, **named: object) -> ScriptedSender:
-        return ScriptedSender(self.service, Scripted(*answers), **named)  # type: ignore[arg-type]  # fields of the sender
+        return ScriptedSender(self.service, Scripted(*answers), **named)  # type: ignore[arg-type]  # arbitrary sender fields
 
     def row(self, key: str) -> OutboxRow:
         (entry,) = self.outbox.entries(keys=(key,))
         return entry
 
     def drain(self, courier: ChannelWorker, *, most: int = 200) -> list[Delivery]:
-        """Step until nothing is left to do, time passing as fast as it may."""
+        """Step the worker until it has nothing left to do, skipping over waits."""
         done: list[Delivery] = []
         for _ in range(most):
             match courier.step():
@@ -77,7 +77,7 @@ def stage(tmp_path: Path) -> Iterator[Stage]:
 
 
 def test_what_arrives_is_delivered_once(stage: Stage) -> None:
-    """The receipt is kept, and nothing is left to do."""
+    """A successful send stores the receipt and leaves nothing to do."""
     stage.put(action("a"))
     assert [one.state for one in stage.drain(stage.courier())] == ["delivered"]
     told = stage.row("a").delivery
@@ -87,7 +87,7 @@ def test_what_arrives_is_delivered_once(stage: Stage) -> None:
 
 
 def test_the_same_key_is_written_once(stage: Stage) -> None:
-    """Deciding twice adds nothing, whether the first is still to be sent or was."""
+    """Enqueueing a key again adds nothing, whether the first message is pending or delivered."""
     assert stage.put(action("a"), action("a"), action("b")) == ("a", "b")
     stage.drain(stage.courier())
     assert stage.put(action("a"), action("c")) == ("c",)
@@ -96,7 +96,7 @@ def test_the_same_key_is_written_once(stage: Stage) -> None:
 
 
 def test_a_failure_is_tried_again_later_and_later(stage: Stage) -> None:
-    """Pauses double from two seconds on; the row says why and counts attempts."""
+    """The delay starts at two seconds and doubles, and the row counts the attempts."""
     stage.put(action("a"))
     courier = stage.courier(stage.sender("again", "again", "again"))
     stage.drain(courier)
@@ -106,7 +106,7 @@ def test_a_failure_is_tried_again_later_and_later(stage: Stage) -> None:
 
 
 def test_what_the_channel_asks_for_is_waited(stage: Stage) -> None:
-    """Retry-After is longer than our own pause, so it counts; other threads of the channel go on."""
+    """A Retry-After that is longer than our backoff delays that message, while other threads of the channel continue."""
     stage.put(action("a"), action("b", thread="u"))
     courier = stage.courier(stage.sender("again after"))
     stage.drain(courier)
@@ -114,7 +114,7 @@ def test_what_the_channel_asks_for_is_waited(stage: Stage) -> None:
 
 
 def test_a_pause_for_everybody_closes_the_channel(stage: Stage) -> None:
-    """After a secondary limit nothing goes to that channel, whoever sends; other channels go on."""
+    """After a secondary rate limit, no worker sends to that channel, but other channels continue."""
     stage.put(action("a"), action("b", thread="u"), action("c", channel="mail"))
     stage.courier(stage.sender("everybody")).step()
     waiting = stage.courier().step()
@@ -126,7 +126,7 @@ def test_a_pause_for_everybody_closes_the_channel(stage: Stage) -> None:
 
 
 def test_it_gives_up_visibly(stage: Stage, golden) -> None:
-    """After so many attempts the row is dead, says why, and lets the next of its thread go."""
+    """After the last attempt, the row is dead, records the reason, and no longer blocks its thread."""
     stage.put(action("a"), action("b"))
     stage.drain(stage.courier(stage.sender(*["again"] * 8)))
     told = stage.row("a").delivery
@@ -137,7 +137,7 @@ def test_it_gives_up_visibly(stage: Stage, golden) -> None:
 
 
 def test_it_gives_up_on_what_is_old(tmp_path: Path) -> None:
-    """Three days after it was due, five attempts are enough, and fewer are not."""
+    """A message is abandoned after sixty attempts, or after five if it has been due for three days."""
     assert not RetryPolicy().is_exhausted(attempts=4, age=10**18)
     assert RetryPolicy().is_exhausted(attempts=5, age=RetryPolicy().age.ns)
     assert not RetryPolicy().is_exhausted(attempts=59, age=0)
@@ -145,7 +145,7 @@ def test_it_gives_up_on_what_is_old(tmp_path: Path) -> None:
 
 
 def test_pauses_are_jittered_and_bounded() -> None:
-    """A pause is between half and all of what doubling gives, and never longer than the longest."""
+    """A delay is between half and all of the exponential backoff, and never exceeds the maximum."""
     patience = RetryPolicy()
     assert [patience.backoff_ns(n, lambda: 0.0) // SECOND for n in range(1, 6)] == [1, 2, 4, 8, 16]
     assert patience.backoff_ns(4, lambda: 1.0) == 16 * SECOND
@@ -153,7 +153,7 @@ def test_pauses_are_jittered_and_bounded() -> None:
 
 
 def test_a_refusal_is_dead_at_once(stage: Stage, golden) -> None:
-    """What will never arrive is not tried again; the row says who must act and what to do."""
+    """A rejected message is not retried, and its row states who must act and how."""
     stage.put(action("a"))
     stage.drain(stage.courier(stage.sender("refused")))
     told = stage.row("a").delivery
@@ -163,7 +163,7 @@ def test_a_refusal_is_dead_at_once(stage: Stage, golden) -> None:
 
 @pytest.mark.parametrize("answer", ["arrived", "bug after"])
 def test_after_an_unsure_attempt_it_looks_and_finds(stage: Stage, answer: str) -> None:
-    """It arrived, and is shown late: found, delivered, never sent again."""
+    """A message that arrived but becomes visible late is found, marked as delivered, and not resent."""
     stage.service.delay = 20 * SECOND
     stage.put(action("a"))
     stage.drain(stage.courier(stage.sender(answer)))
@@ -175,7 +175,7 @@ def test_after_an_unsure_attempt_it_looks_and_finds(stage: Stage, answer: str) -
 
 @pytest.mark.parametrize("answer", ["lost", "bug before"])
 def test_it_sends_again_once_absence_is_proven(stage: Stage, answer: str) -> None:
-    """It did not arrive: only after the channel's lag that is sure, and then it is sent again."""
+    """A message that did not arrive is resent only after the channel's lag has passed."""
     stage.put(action("a"))
     stage.drain(stage.courier(stage.sender(answer)))
     told = stage.row("a").delivery
@@ -185,14 +185,14 @@ def test_it_sends_again_once_absence_is_proven(stage: Stage, answer: str) -> Non
 
 
 def test_it_looks_more_seldom(stage: Stage) -> None:
-    """Looks come at doubling distances, and the last at the end of the lag: it proves the absence."""
+    """Lookups happen at doubling intervals, and the last one, at the end of the lag, establishes that the message is absent."""
     stage.put(action("a"))
     stage.drain(stage.courier(stage.sender("lost")))
     assert [(at - START) // SECOND for at in stage.service.requests] == [0, 2, 4, 8, 16, 30, 32]
 
 
 def test_a_channel_that_cannot_be_asked_just_now_is_asked_later(stage: Stage) -> None:
-    """A look without an answer proves nothing; nothing is sent until one does."""
+    """A failed lookup gives no information, so it is retried and the message is not resent in the meantime."""
     stage.put(action("a"))
     sender = stage.sender("arrived", looks=Scripted("503", "503", "503", "bug", "503", "503"))
     stage.drain(stage.courier(sender))
@@ -200,7 +200,7 @@ def test_a_channel_that_cannot_be_asked_just_now_is_asked_later(stage: Stage) ->
 
 
 def test_what_cannot_be_looked_for_is_held(stage: Stage, golden) -> None:
-    """No way to look, no way to repeat: the row stays ambiguous and visible, blocks its thread, and a person settles it."""
+    """If neither a lookup nor a resend is possible, the row is held and blocks its thread until a person resolves it."""
     stage.put(action("a"), action("b"), action("c", thread="u"))
     stage.drain(stage.courier(stage.sender("lost", looks=Scripted("never"))))
     entry = stage.row("a")
@@ -215,7 +215,7 @@ def test_what_cannot_be_looked_for_is_held(stage: Stage, golden) -> None:
 
 @pytest.mark.parametrize("answer", ["lost", "arrived", "killed before", "killed after"])
 def test_a_channel_that_holds_never_repeats(stage: Stage, answer: str) -> None:
-    """``hold``: whether the connection broke or the sender died, a person decides."""
+    """With the policy ``hold``, a broken connection or a killed sender leaves the message for a person to resolve."""
     stage.put(action("a"))
     sender = stage.sender(answer, ambiguity_policy="hold")
     try:
@@ -230,7 +230,7 @@ def test_a_channel_that_holds_never_repeats(stage: Stage, answer: str) -> None:
 
 @pytest.mark.parametrize("answer", ["lost", "arrived", "killed before", "killed after"])
 def test_a_channel_that_repeats_says_so(stage: Stage, answer: str) -> None:
-    """``repeat``: at least once; after an unsure attempt it may come twice."""
+    """With the policy ``repeat``, a message is resent after an ambiguous attempt, so it may arrive twice."""
     stage.put(action("a"))
     try:
         stage.courier(stage.sender(answer, ambiguity_policy="repeat")).step()
@@ -244,7 +244,7 @@ def test_a_channel_that_repeats_says_so(stage: Stage, answer: str) -> None:
 
 @pytest.mark.parametrize("answer", ["killed before", "killed after"])
 def test_a_sender_that_died_left_its_intent(stage: Stage, answer: str) -> None:
-    """Killed at any side of the request: the row says ``sending``; after the lease it is looked for, and arrives once."""
+    """A kill before or after the request leaves the row in ``sending``. After the lease, it is looked up and arrives once."""
     stage.put(action("a"))
     with pytest.raises(Killed):
         stage.courier(stage.sender(answer)).step()
@@ -256,7 +256,7 @@ def test_a_sender_that_died_left_its_intent(stage: Stage, answer: str) -> None:
 
 
 def test_a_looker_that_died_is_followed(stage: Stage) -> None:
-    """Whoever dies while looking loses nothing; somebody else looks after the lease."""
+    """If a worker dies during a lookup, another worker repeats the lookup after the lease expires."""
     stage.put(action("a"))
     courier = stage.courier(stage.sender("arrived", looks=Scripted("killed")))
     with pytest.raises(Killed):
@@ -266,7 +266,7 @@ def test_a_looker_that_died_is_followed(stage: Stage) -> None:
 
 
 def test_a_late_answer_of_a_slow_sender_is_still_true(stage: Stage) -> None:
-    """A sender that lost its lease and then says *delivered* is believed; what else it says is not."""
+    """A sender that has lost its lease can still record a delivery, but any other outcome is ignored."""
     stage.put(action("a"))
     slow, outbox = stage.courier(), stage.outbox
     claim = slow._claims.claim("slow")
@@ -283,7 +283,7 @@ def test_a_late_answer_of_a_slow_sender_is_still_true(stage: Stage) -> None:
 
 
 def test_a_thread_keeps_its_order(stage: Stage) -> None:
-    """Nothing of a thread goes before what was decided earlier; it hears what was delivered before it."""
+    """Messages of a thread are sent in order, and the sender is given the thread's earlier deliveries."""
     stage.put(*(action(key) for key in "abc"))
     sender = stage.sender("again", "again")
     stage.drain(stage.courier(sender))
@@ -292,7 +292,7 @@ def test_a_thread_keeps_its_order(stage: Stage) -> None:
 
 
 def test_what_is_for_later_blocks_nothing(stage: Stage) -> None:
-    """A digest that is due in a week does not keep back what is due now."""
+    """A reminder that is due in a week does not block a message that is due now."""
     week = 7 * 24 * 3600 * SECOND
     stage.put(action("digest", not_before=START + week), action("now"))
     stage.drain(stage.courier())
@@ -300,14 +300,14 @@ def test_what_is_for_later_blocks_nothing(stage: Stage) -> None:
 
 
 def test_what_is_loud_goes_first(stage: Stage) -> None:
-    """A dirty environment is told before what was decided earlier in other threads."""
+    """A dirty environment is reported before older messages in other threads."""
     stage.put(action("a"), action("b", thread="u"), action("loud", thread="v", occasion="environment-dirty"))
     stage.drain(stage.courier())
     assert [key for key, _ in stage.service.arrivals] == ["loud", "a", "b"]
 
 
 def test_only_what_nobody_sends_is_superseded(stage: Stage) -> None:
-    """A replaced action is not sent, unless somebody is at it or has sent it."""
+    """A replaced message is not sent, unless a worker has already claimed it."""
     stage.put(action("a"), action("b"), action("c"))
     with pytest.raises(Killed):
         stage.courier(stage.sender("killed before")).step()
@@ -318,7 +318,7 @@ def test_only_what_nobody_sends_is_superseded(stage: Stage) -> None:
 
 
 def test_rates_hold_in_every_window(stage: Stage) -> None:
-    """Two limits at once, shared by two couriers: no window has more requests than either allows."""
+    """With two rate limits shared by two workers, no window has more requests than either limit allows."""
     rates = (RateLimit(bucket="s", count=2, per=Duration(SECOND)), RateLimit(bucket="s", count=5, per=Duration(10 * SECOND)))
     stage.put(*(action(f"a{number}", thread=str(number)) for number in range(20)))
     couriers = [stage.courier(stage.sender(rates=rates)) for _ in range(2)]
@@ -338,14 +338,14 @@ def test_rates_hold_in_every_window(stage: Stage) -> None:
 
 
 def test_secrets_stay_out_of_rows(stage: Stage) -> None:
-    """Whatever a channel repeats of a secret is taken out before it is written."""
+    """A secret that a channel echoes in an error is redacted before the error is stored."""
     stage.put(action("a"))
     stage.drain(stage.courier(stage.sender("lost", looks=Scripted("token hunter2 expired", "never"))))
     assert "hunter2" not in stage.row("a").delivery.error
 
 
 def test_people_settle_what_is_left(stage: Stage) -> None:
-    """Sent, given up, or once more; what is done with is refused, and so is what is unknown."""
+    """A dead message can be marked as sent, dropped or retried. Resolving a delivered or unknown message is an error."""
     stage.put(*(action(key, thread=key) for key in "abc"))
     stage.drain(stage.courier(stage.sender(*["refused"] * 3)))
     stage.outbox.resolve("a", "sent", by="jo", reference="#7")
@@ -361,7 +361,7 @@ def test_people_settle_what_is_left(stage: Stage) -> None:
 
 
 def test_what_is_being_sent_is_not_resolved(stage: Stage) -> None:
-    """While somebody is at it nobody decides about it; afterwards it may be."""
+    """A message cannot be resolved manually until its worker's lease has expired."""
     stage.put(action("a"))
     with pytest.raises(Killed):
         stage.courier(stage.sender("killed before")).step()
@@ -385,7 +385,7 @@ def test_what_is_being_sent_is_not_resolved(stage: Stage) -> None:
     ],
 )
 def test_an_outdated_message_is_not_sent_again(stage, old, later, sent_again):
-    """It would report a state that is over."""
+    """A retry is superseded if a later message in its thread has made it outdated."""
     stage.put(action("old", occasion=old), structs.replace(action("later"), **later))
     stage.outbox.resolve("old", "drop", by="ann")
     stage.outbox.resolve("later", "sent", by="ann")

@@ -1,4 +1,4 @@
-"""One request, tried once: every way in which it can fail is told apart by whether it may have arrived."""
+"""Tests that the channel HTTP client tries a request once, and classifies each failure by whether it may have arrived."""
 
 from __future__ import annotations
 
@@ -32,6 +32,7 @@ def exchange(folder: Path, *, timeout: str = "2s", tls: TlsFiles | None = None) 
 
 
 def spoiled(folder: Path, fault: Fault, *, method: str = "POST", timeout: str = "2s") -> HttpResult:
+    """Make one request to a server that applies ``fault``, and assert that the client does not retry."""
     faulty = Faulty(fine, [fault])
     with served(faulty) as url:
         answered = exchange(folder, timeout=timeout).request(method, f"{url}/x", json={"a": "ü"} if method == "POST" else None)
@@ -40,7 +41,7 @@ def spoiled(folder: Path, fault: Fault, *, method: str = "POST", timeout: str = 
 
 
 def test_a_success_is_a_reply_with_its_document(tmp_path: Path) -> None:
-    """What was sent arrives as it is, with its headers, and the answer can be read."""
+    """The body, headers and query arrive unchanged, and the JSON response can be parsed."""
     faulty = Faulty(fine)
     with served(faulty) as url:
         answered = exchange(tmp_path).request("POST", f"{url}/x", json={"a": "ü"}, headers={"X-Key": "k"}, query={"b": "c d"})
@@ -76,13 +77,13 @@ def test_a_success_is_a_reply_with_its_document(tmp_path: Path) -> None:
 def test_a_post_that_may_have_arrived_is_never_said_not_to_have(
     tmp_path: Path, fault: Fault, expected: type[HttpResult]
 ) -> None:
-    """After something was sent, only an answer that says so proves that nothing was done."""
+    """Once a POST has been sent, only an explicit response shows that the server did not process it."""
     assert isinstance(spoiled(tmp_path, fault), expected)
 
 
 @pytest.mark.parametrize("fault", ["silent", "late", "drip"])
 def test_time_runs_out_for_the_whole_of_it(tmp_path: Path, fault: Fault) -> None:
-    """A server that does not answer, or byte by byte for ever, is given up, and the time-out is named."""
+    """A request times out if the server never responds or responds too slowly, and the error gives the timeout."""
     answered = spoiled(tmp_path, fault, timeout="300ms")
     assert isinstance(answered, MaybeDelivered)
     assert "300ms" in answered.why
@@ -90,7 +91,7 @@ def test_time_runs_out_for_the_whole_of_it(tmp_path: Path, fault: Fault) -> None
 
 @pytest.mark.parametrize("fault", ["oversized", "half"])
 def test_a_success_whose_body_is_not_whole_is_still_a_success(tmp_path: Path, fault: Fault) -> None:
-    """The status was read, so it arrived; the body is not believed."""
+    """The status shows that the request arrived, but the incomplete body is not parsed."""
     answered = spoiled(tmp_path, fault)
     assert isinstance(answered, Reply)
     assert answered.broken
@@ -99,27 +100,27 @@ def test_a_success_whose_body_is_not_whole_is_still_a_success(tmp_path: Path, fa
 
 @pytest.mark.parametrize("fault", ["cut-before", "silent", HttpResponse(status=500)], ids=str)
 def test_a_question_is_never_unsure(tmp_path: Path, fault: Fault) -> None:
-    """A GET changes nothing: what failed may be asked again."""
+    """A GET changes nothing, so its failure is never ambiguous."""
     assert isinstance(spoiled(tmp_path, fault, method="GET", timeout="300ms"), RetryLater)
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
 def test_nobody_listens(tmp_path: Path, method: str) -> None:
-    """A refused connection is surely no arrival."""
+    """A request cannot have arrived if the connection was refused."""
     answered = exchange(tmp_path).request(method, closed_address())
     assert isinstance(answered, RetryLater)
     assert "connect" in answered.why
 
 
 def test_no_such_host(tmp_path: Path) -> None:
-    """A name that cannot be resolved is surely no arrival."""
+    """A request cannot have arrived if DNS resolution failed, and the error omits the URL's path."""
     answered = exchange(tmp_path, timeout="5s").request("POST", "https://nobody.invalid/services/secret", json={})
     assert isinstance(answered, RetryLater)
     assert "services" not in answered.why
 
 
 def test_a_certificate_that_is_not_trusted(tmp_path: Path) -> None:
-    """Nothing is sent to a server that cannot prove who it is; with its authority it works."""
+    """Nothing is sent to a server with an untrusted certificate. The request succeeds once its CA is configured."""
     faulty = Faulty(fine)
     with served(faulty, tls=certificates(tmp_path)) as url:
         answered = exchange(tmp_path).request("POST", url, json={})
@@ -130,7 +131,7 @@ def test_a_certificate_that_is_not_trusted(tmp_path: Path) -> None:
 
 
 def test_plain_text_where_tls_was_expected(tmp_path: Path) -> None:
-    """A failed handshake is surely no arrival."""
+    """An HTTPS request to a plain HTTP server cannot have arrived."""
     with served(fine) as url:
         assert isinstance(exchange(tmp_path).request("POST", url.replace("http:", "https:"), json={}), RetryLater)
 
@@ -149,7 +150,7 @@ def test_plain_text_where_tls_was_expected(tmp_path: Path) -> None:
     ],
 )
 def test_how_long_a_server_asks_to_wait(tmp_path: Path, headers: dict[str, str], wait: str | None, everybody: bool) -> None:
-    """Seconds, a date, or a limit's end are understood and bounded; anything else is as if it was not said."""
+    """Seconds, a date or a rate-limit reset time give a bounded delay. Invalid values are ignored."""
     answered = spoiled(tmp_path, HttpResponse(status=429, headers=headers))
     assert answered == RetryLater(
         why="responded with status 429: (nothing)", after=None if wait is None else Duration.parse(wait), everybody=everybody
@@ -165,14 +166,14 @@ def test_how_long_a_server_asks_to_wait(tmp_path: Path, headers: dict[str, str],
     ],
 )
 def test_a_403_that_is_a_limit(tmp_path: Path, answer: HttpResponse, wait: str) -> None:
-    """GitHub answers some limits with 403: that is later, not never."""
+    """GitHub reports some rate limits with status 403, which must not count as a permanent rejection."""
     answered = spoiled(tmp_path, answer)
     assert isinstance(answered, RetryLater)
     assert (answered.after, answered.everybody) == (Duration.parse(wait), True)
 
 
 def test_statuses_that_the_caller_tells_apart(tmp_path: Path) -> None:
-    """What is asked to be seen is given as it is."""
+    """A status that the caller lists in ``allowed`` is returned without being classified."""
     with served(Faulty(fine, [HttpResponse.from_json({"message": "gone"}, status=410)])) as url:
         answered = exchange(tmp_path).request("GET", url, allowed={410})
     assert isinstance(answered, Reply)
@@ -180,7 +181,7 @@ def test_statuses_that_the_caller_tells_apart(tmp_path: Path) -> None:
 
 
 def test_a_server_that_repeats_the_secret(tmp_path: Path) -> None:
-    """What a server says is on one line, short, printable, and without our secret."""
+    """A server's error text is reduced to one short, printable line without our secret."""
     said = f"bad token {TOKEN}\x1b[31m\r\nnext\u202e " + "x" * 10_000
     answered = spoiled(tmp_path, HttpResponse.from_json({"error": said}, status=401))
     assert isinstance(answered, Rejected)
@@ -192,20 +193,20 @@ def test_a_server_that_repeats_the_secret(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("url", ["", "ftp://x/y", "https://u:very-secret@x/y", "https://", "//x", "https://x:99999999/"])
 def test_an_address_that_cannot_be_asked(tmp_path: Path, url: str) -> None:
-    """A wrong address is refused before anything is sent, without its password in the sentence."""
+    """An invalid URL fails before anything is sent, and the error omits its password."""
     answered = exchange(tmp_path).request("POST", url)
     assert isinstance(answered, Rejected | RetryLater)
     assert "very-secret" not in answered.why
 
 
 def test_only_the_host_of_an_address_is_shown() -> None:
-    """A webhook's path is its secret."""
+    """Only the scheme, host and port of a URL are shown, because a webhook's path is a secret."""
     assert host_of("https://hooks.slack.com/services/T/B/x?y=z") == "https://hooks.slack.com"
     assert host_of("https://u:p@example.org:8443/x") == "https://example.org:8443"
 
 
 def test_a_packed_answer_is_not_unpacked(tmp_path: Path) -> None:
-    """A compressed body was not asked for, and is not believed: it may be a bomb."""
+    """The client does not request compression, so it ignores a compressed body, which could be a decompression bomb."""
     answered = spoiled(tmp_path, HttpResponse(body=b"\x1f\x8b" + b"0" * 100, headers={"Content-Encoding": "gzip"}))
     assert isinstance(answered, Reply)
     assert "gzip" in answered.broken

@@ -1,4 +1,4 @@
-"""Tickets on GitHub, against a server that checks every request: one per cause, whatever the network and people do."""
+"""Tests against a validating fake GitHub that each cause has one ticket, despite network faults and manual edits."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from thoroughness import some
 
 
 def test_the_life_of_a_ticket(tmp_path: Path) -> None:
-    """The first failure opens, the next ones comment, clean nights close, a relapse reopens; all in one ticket."""
+    """A first failure opens a ticket, later failures comment on it, passes close it, and a new failure reopens it."""
     with github(tmp_path) as world:
         assert world.did(action(1, at=START)) == "opened"
         assert world.did(action(2, at=world.days(1))) == "commented"
@@ -53,7 +53,7 @@ def test_the_life_of_a_ticket(tmp_path: Path) -> None:
 
 
 def test_the_sender_finds_its_ticket_without_its_record(tmp_path: Path) -> None:
-    """Label and marker lead to the ticket where the history was lost, and so does the marker alone."""
+    """If the history is lost, the ticket is found by its label and marker, or by its marker alone."""
     with github(tmp_path) as world:
         world.did(action(1))
         world.thread.clear()
@@ -65,7 +65,7 @@ def test_the_sender_finds_its_ticket_without_its_record(tmp_path: Path) -> None:
 
 
 def test_the_sender_finds_its_ticket_when_people_rewrote_it(tmp_path: Path, golden) -> None:
-    """With our record alone, or with the label alone, a rewritten description is still the same ticket, and stays."""
+    """A rewritten ticket is found by the delivery record or the label alone, and its new text is preserved."""
     with github(tmp_path) as world:
         world.did(action(1))
         world.fake.issues[1].body, world.fake.issues[1].title = "We are on it.", "Leader election is slow"
@@ -81,13 +81,13 @@ def test_the_sender_finds_its_ticket_when_people_rewrote_it(tmp_path: Path, gold
 
 
 def _labels_of(world: World[FakeGitHub]) -> list[str]:
-    """The labels with which a ticket is created."""
+    """Return the labels with which a ticket is created."""
     rendered = world.sender.render(action(9), ())
     return [part for part in rendered.body.split('"') if part.startswith("chaos")]
 
 
 def test_a_ticket_that_a_person_deleted_is_opened_anew(tmp_path: Path) -> None:
-    """Our record names an issue that is gone, and the cause goes on."""
+    """If the recorded issue was deleted and the failure persists, a new issue is opened."""
     with github(tmp_path) as world:
         world.did(action(1))
         del world.fake.issues[1]
@@ -98,7 +98,7 @@ def test_a_ticket_that_a_person_deleted_is_opened_anew(tmp_path: Path) -> None:
 
 
 def test_a_record_of_another_repository_leads_nowhere(tmp_path: Path) -> None:
-    """The channel keeps its name and gets another repository: what has our ticket's number there is somebody else's."""
+    """After a channel moves to another repository, an unrelated issue with the recorded number is left alone."""
     with github(tmp_path) as world:
         world.did(action(1))
         recorded = world.thread[-1].receipt
@@ -114,7 +114,7 @@ def test_a_record_of_another_repository_leads_nowhere(tmp_path: Path) -> None:
 
 
 def test_what_a_person_will_not_fix_is_left(tmp_path: Path) -> None:
-    """Closed as not planned: it is never reopened nor opened again, and the receipt says what is needed instead."""
+    """The ticket is neither reopened nor replaced, and the receipt suggests an override instead."""
     with github(tmp_path) as world:
         world.did(action(1))
         world.fake.close_by_hand(1, reason="not_planned")
@@ -128,7 +128,7 @@ def test_what_a_person_will_not_fix_is_left(tmp_path: Path) -> None:
 
 
 def test_what_a_person_closed_as_done_comes_back_only_for_a_newer_failure(tmp_path: Path, golden) -> None:
-    """A failure from before the closing says nothing about the fix; one from after it does."""
+    """A failure from before the ticket was closed does not disprove the fix, but a later one reopens the ticket."""
     with github(tmp_path) as world:
         world.did(action(1))
         world.days(2)
@@ -139,7 +139,7 @@ def test_what_a_person_closed_as_done_comes_back_only_for_a_newer_failure(tmp_pa
 
 
 def test_two_tickets_of_one_cause_become_one(tmp_path: Path) -> None:
-    """The oldest is kept; ours beside it is closed as its duplicate, with a comment; a person's copy is left."""
+    """The oldest ticket is kept and our newer one is closed as a duplicate with a comment. A person's copy stays open."""
     with github(tmp_path) as world:
         world.did(action(1))
         first = world.fake.issues[1]
@@ -153,7 +153,7 @@ def test_two_tickets_of_one_cause_become_one(tmp_path: Path) -> None:
 
 
 def test_trap_17_a_creation_repeated_after_a_time_out_makes_one_ticket(tmp_path: Path) -> None:
-    """The answer to the creation never came. Looking finds the issue, and sending again would not have doubled it."""
+    """If the response to a creation is lost, a lookup finds the issue once it is listed, and a resend creates no duplicate."""
     with github(tmp_path, timeout="1s", lag_s=30.0) as world:
         outcome = world.send(action(1), None, None, "late")
         assert isinstance(outcome, MaybeDelivered)
@@ -169,7 +169,7 @@ def test_trap_17_a_creation_repeated_after_a_time_out_makes_one_ticket(tmp_path:
 
 
 WAITED_FOR: tuple[Fault, ...] = ("silent", "late", "drip")
-"""Each costs a whole time-out, so they are tried at one step, and one of them while looking."""
+"""Faults that each take a full timeout, so they are tested at only one step, and only one of them during a lookup."""
 
 
 def _patience(fault: Fault) -> str:
@@ -231,7 +231,7 @@ CHANGES = [
 def test_a_fault_at_the_change_is_told_apart_and_doubles_nothing(
     tmp_path: Path, fault: Fault, expected: type[SendOutcome], step: str
 ) -> None:
-    """Whatever happens to the request that changes something, the outcome says what is known, and repeating it is safe."""
+    """For any fault in a write request, the outcome reflects what is known, and a retry duplicates nothing."""
     with github(tmp_path, timeout=_patience(fault)) as world:
         if step != "opening":
             world.did(action(1))
@@ -254,7 +254,7 @@ def test_a_fault_at_the_change_is_told_apart_and_doubles_nothing(
 
 @pytest.mark.parametrize("fault", [*SURELY_NOT, *PERHAPS, *NEVER, "silent"], ids=_name)
 def test_a_fault_while_looking_changes_nothing(tmp_path: Path, fault: Fault) -> None:
-    """Where GitHub cannot say whether there is a ticket, none is opened, and a look says that it could not look."""
+    """If the search for an existing ticket fails, no ticket is opened and a lookup reports the failure."""
     with github(tmp_path, timeout=_patience(fault)) as world:
         outcome = world.send(action(1), fault)
         assert isinstance(outcome, RetryLater | Rejected), outcome
@@ -266,7 +266,7 @@ def test_a_fault_while_looking_changes_nothing(tmp_path: Path, fault: Fault) -> 
 
 
 def test_limits_are_waited_for_as_long_as_github_says(tmp_path: Path) -> None:
-    """``Retry-After`` counts; without it a secondary limit is a minute; both hold for the whole channel."""
+    """The channel pauses for the ``Retry-After`` time, or for a minute after a secondary rate limit without that header."""
     with github(tmp_path, secondary_after=0) as world:
         told = world.send(action(1), None, None, HttpResponse(status=429, headers={"Retry-After": "30"}))
         untold = world.send(action(1))
@@ -284,7 +284,7 @@ def test_limits_are_waited_for_as_long_as_github_says(tmp_path: Path) -> None:
     ],
 )
 def test_what_an_operator_must_repair_is_said(tmp_path: Path, settings: dict[str, object], hint: str) -> None:
-    """A repository that is archived, has no issues or another name: nothing will arrive, and the hint says what to do."""
+    """An archived or renamed repository, or one with issues disabled, causes a rejection with a hint for the operator."""
     with github(tmp_path, **settings) as world:
         outcome = world.send(action(1))
     assert isinstance(outcome, Rejected)
@@ -292,7 +292,7 @@ def test_what_an_operator_must_repair_is_said(tmp_path: Path, settings: dict[str
 
 
 def test_an_enterprise_server_is_asked_below_its_own_path(tmp_path: Path) -> None:
-    """The API of GitHub Enterprise Server begins at /api/v3."""
+    """Requests to GitHub Enterprise Server keep the ``/api/v3`` path prefix."""
     behind = FakeGitHub(token=TOKEN)
 
     async def below(request: Request) -> HttpResponse:
@@ -305,7 +305,7 @@ def test_an_enterprise_server_is_asked_below_its_own_path(tmp_path: Path) -> Non
 
 
 def test_labels_that_github_drops_are_told(tmp_path: Path, golden) -> None:
-    """Without the right to label, GitHub opens the issue without its labels; the ticket is found by its marker all the same."""
+    """Without label permission, GitHub drops the labels. The receipt notes this, and the marker still identifies the ticket."""
     with github(tmp_path, may_label=False) as world:
         outcome = world.send(action(1))
         assert isinstance(outcome, Delivered)
@@ -316,7 +316,7 @@ def test_labels_that_github_drops_are_told(tmp_path: Path, golden) -> None:
 
 
 def test_an_owner_who_cannot_be_assigned_does_not_stop_the_ticket(tmp_path: Path, golden) -> None:
-    """GitHub refuses the assignee and creates nothing; the ticket is opened without, and the receipt says so."""
+    """If GitHub rejects the assignee, the ticket is opened unassigned and the receipt notes this."""
     with github(tmp_path, assignable=()) as world:
         outcome = world.send(action(1))
     assert isinstance(outcome, Delivered)
@@ -325,7 +325,7 @@ def test_an_owner_who_cannot_be_assigned_does_not_stop_the_ticket(tmp_path: Path
 
 
 def test_an_older_server_without_duplicates_closes_them_all_the_same(tmp_path: Path) -> None:
-    """Where the state reason is not known, the double is closed without one."""
+    """If an older server rejects the state reason ``duplicate``, the duplicate is closed without a reason."""
     with github(tmp_path, knows_reasons=False) as world:
         world.did(action(1))
         first = world.fake.issues[1]
@@ -335,7 +335,7 @@ def test_an_older_server_without_duplicates_closes_them_all_the_same(tmp_path: P
 
 
 def test_pull_requests_and_quotations_are_no_tickets(tmp_path: Path) -> None:
-    """A pull request with the label, and an issue that quotes a marker within a line, are not the ticket."""
+    """Neither a pull request with the label nor an issue that quotes the marker is mistaken for the ticket."""
     with github(tmp_path) as world:
         world.did(action(1))
         first = world.fake.issues.pop(1)
@@ -347,7 +347,7 @@ def test_pull_requests_and_quotations_are_no_tickets(tmp_path: Path) -> None:
 
 
 def test_a_strangers_marker_is_no_ticket(tmp_path: Path) -> None:
-    """Anybody may write to a public repository: with our lines in their issue or comment they can silence nothing."""
+    """Anyone can write to a public repository, so an outsider's copy of our marker must not suppress a ticket or comment."""
     with github(tmp_path) as world:
         draft = json.loads(world.sender.render(action(1), ()).body)
         forged = world.fake.opened_by_hand(title="forged", body=draft["body"], by="stranger", association="NONE")
@@ -364,7 +364,7 @@ def test_a_strangers_marker_is_no_ticket(tmp_path: Path) -> None:
 
 
 def test_every_page_is_read(tmp_path: Path) -> None:
-    """A marker among the newest issues of a busy repository, and our text behind many comments, are found on later pages."""
+    """Our issue among many newer issues, and our comment among many other comments, are found on later pages."""
     with github(tmp_path) as world:
         world.did(action(1))
         world.fake.issues[1].labels.clear()
@@ -380,7 +380,7 @@ def test_every_page_is_read(tmp_path: Path) -> None:
 
 
 def test_a_tracker_slower_than_its_lag_ends_with_one_open_ticket(tmp_path: Path) -> None:
-    """It showed the first issue only after it was looked for: the second one is closed by the next delivery."""
+    """If GitHub lags more than configured, a second issue is opened, and the next delivery closes it as a duplicate."""
     with github(tmp_path, timeout="1s", lag_s=300.0) as world:
         assert isinstance(world.send(action(1), None, None, "late"), MaybeDelivered)
         world.days(61 / 86_400)
@@ -393,7 +393,7 @@ def test_a_tracker_slower_than_its_lag_ends_with_one_open_ticket(tmp_path: Path)
 
 
 def test_what_has_not_changed_is_not_fetched_again(tmp_path: Path) -> None:
-    """Answers are asked for with their ETag, and 304 stands for what is known."""
+    """Repeated reads send the ETag, and a 304 response reuses the cached result."""
     with github(tmp_path) as world:
         world.did(action(1))
         world.did(action(2, "clean", clean=1))
@@ -405,7 +405,7 @@ def test_what_has_not_changed_is_not_fetched_again(tmp_path: Path) -> None:
 
 
 def test_a_message_about_no_cause_is_no_ticket(tmp_path: Path) -> None:
-    """A summary routed to a tracker is the author's mistake, and said to be."""
+    """A summary that is routed to a tracker is rejected as an error of the routes file's author."""
     with github(tmp_path) as world:
         outcome = world.send(_without_ticket("summary"))
     assert isinstance(outcome, Rejected)
@@ -414,7 +414,7 @@ def test_a_message_about_no_cause_is_no_ticket(tmp_path: Path) -> None:
 
 
 def test_a_test_message_leaves_a_closed_ticket(tmp_path: Path) -> None:
-    """``notify test`` shows that the token may open and close, and leaves nothing open; the next one uses the same issue."""
+    """``notify test`` opens and closes an issue to check the token, and a second test reuses that issue."""
     with github(tmp_path) as world:
         assert world.did(_without_ticket("test")) == "opened"
         world.days(1)
@@ -430,7 +430,7 @@ def _sender_to(url: str, folder: Path) -> Sender:
 
 
 def test_a_server_that_is_not_reached_gets_the_ticket_later(tmp_path: Path) -> None:
-    """A name that is not resolved, a port nobody listens on, a certificate of an unknown authority: surely not arrived."""
+    """A DNS failure, a closed port or an untrusted certificate means that nothing arrived, so the send is retried."""
     with served(FakeGitHub(token=TOKEN), tls=certificates(tmp_path)) as behind_tls:
         for url in ("http://github.invalid", closed_address(), behind_tls):
             outcome = _sender_to(url, tmp_path).send(action(1), ())
@@ -440,7 +440,7 @@ def test_a_server_that_is_not_reached_gets_the_ticket_later(tmp_path: Path) -> N
 
 @pytest.mark.slow
 def test_the_fake_is_a_server_of_its_own(tmp_path: Path) -> None:
-    """Started as a process it serves the same, and shows what it holds and what was wrong."""
+    """The fake also works as a separate process, and exposes its issues and the invalid requests it received."""
     program = Path(__file__).parent / "fake_github.py"
     with subprocess.Popen([sys.executable, program, "--token", TOKEN], stdout=subprocess.PIPE, text=True) as process:
         try:
@@ -455,7 +455,7 @@ def test_the_fake_is_a_server_of_its_own(tmp_path: Path) -> None:
 
 
 def test_a_preview_shows_what_would_be_sent_and_sends_nothing(tmp_path: Path) -> None:
-    """The first text in full, its size and budget, without a request and without the token."""
+    """A preview shows the full text, its size and its budget. It makes no request and omits the token."""
     with github(tmp_path) as world:
         first = world.sender.render(action(1), ())
         world.did(action(1))

@@ -1,4 +1,4 @@
-"""Tickets in Jira, against a server that checks every request: one per cause, whatever the network, workflows and people do."""
+"""Tests against a validating fake Jira that each cause has one ticket, despite network faults, workflows and manual edits."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ WONT_DO, DONE, TO_DO = "31", "41", "11"
 
 
 def test_the_life_of_a_ticket(tmp_path: Path) -> None:
-    """The first failure opens, the next ones comment, clean nights close, a relapse reopens; all in one item."""
+    """A first failure opens a ticket, later failures comment on it, passes close it, and a new failure reopens it."""
     with jira(tmp_path) as world:
         assert world.did(action(1, at=START)) == "opened"
         assert world.did(action(2, at=world.days(1))) == "commented"
@@ -44,7 +44,10 @@ def test_the_life_of_a_ticket(tmp_path: Path) -> None:
 
 
 def test_a_token_with_scopes_works_at_the_gateway(tmp_path: Path) -> None:
-    """Service accounts have no other: requests go to the API's address, links to the site. Without it, the hint names it."""
+    """Service accounts have only scoped tokens.
+
+    Requests go to ``api`` and links to the site, and a hint names a missing ``api``.
+    """
     with jira(tmp_path, settings={"api": "/ex/jira/1b2c"}, gateway="/ex/jira/1b2c") as world:
         outcome = world.send(action(1))
         assert isinstance(outcome, Delivered)
@@ -56,7 +59,7 @@ def test_a_token_with_scopes_works_at_the_gateway(tmp_path: Path) -> None:
 
 
 def test_the_sender_finds_its_ticket_without_its_record(tmp_path: Path) -> None:
-    """Its label leads to it where the history was lost; without the label the words of its description do."""
+    """If the history is lost, the ticket is found by its label, or else by the marker in its description."""
     with jira(tmp_path) as world:
         world.did(action(1))
         world.thread.clear()
@@ -69,7 +72,7 @@ def test_the_sender_finds_its_ticket_without_its_record(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("resolution", ["Won't Do", "Won\N{RIGHT SINGLE QUOTATION MARK}t Fix", "Declined"])
 def test_what_a_person_will_not_fix_is_left(tmp_path: Path, resolution: str) -> None:
-    """Resolved as not to be fixed, by status or resolution: it is never reopened, and the receipt says what is needed."""
+    """A ticket that a person declined is not reopened, and the receipt suggests an override instead."""
     with jira(tmp_path) as world:
         world.did(action(1))
         world.fake.workflow["51"] = Status(name="Closed", category="done", resolution=resolution)
@@ -81,7 +84,7 @@ def test_what_a_person_will_not_fix_is_left(tmp_path: Path, resolution: str) -> 
 
 
 def test_what_a_person_closed_as_done_comes_back_only_for_a_newer_failure(tmp_path: Path) -> None:
-    """A failure from before the closing says nothing about the fix; one from after it does."""
+    """A failure from before the ticket was closed does not disprove the fix, but a later one reopens the ticket."""
     with jira(tmp_path) as world:
         world.did(action(1))
         world.days(2)
@@ -91,7 +94,7 @@ def test_what_a_person_closed_as_done_comes_back_only_for_a_newer_failure(tmp_pa
 
 
 def test_two_tickets_of_one_cause_become_one(tmp_path: Path) -> None:
-    """The oldest is kept; ours beside it is closed with a comment that names it; a person's copy is left."""
+    """The oldest ticket is kept and our newer one is closed with a comment that refers to it. A person's copy stays open."""
     with jira(tmp_path) as world:
         world.did(action(1))
         first = world.fake.issues["MESH-1"]
@@ -104,7 +107,7 @@ def test_two_tickets_of_one_cause_become_one(tmp_path: Path) -> None:
 
 
 def test_trap_17_a_creation_repeated_after_a_time_out_makes_one_ticket(tmp_path: Path) -> None:
-    """The answer to the creation never came. Looking finds the item once Jira shows it; sending again doubles nothing."""
+    """If the response to a creation is lost, a lookup finds the issue once it is listed, and a resend creates no duplicate."""
     with jira(tmp_path, timeout="1s", lag_s=30.0) as world:
         assert isinstance(world.send(action(1), None, None, "late"), MaybeDelivered)
         assert isinstance(world.sender.look_up(action(1), ()), NotFound), "Jira does not list it yet"
@@ -135,7 +138,7 @@ NEVER: tuple[Fault, ...] = (
 
 
 WAITED_FOR: tuple[Fault, ...] = ("silent", "late", "drip")
-"""Each costs a whole time-out, so they are tried at one step, and one of them while looking."""
+"""Faults that each take a full timeout, so they are tested at only one step, and only one of them during a lookup."""
 
 
 def _patience(fault: Fault) -> str:
@@ -168,7 +171,7 @@ CHANGES = [
 def test_a_fault_at_the_change_is_told_apart_and_doubles_nothing(
     tmp_path: Path, fault: Fault, expected: type[SendOutcome], step: str
 ) -> None:
-    """Whatever happens to the request that changes something, the outcome says what is known, and repeating it is safe."""
+    """For any fault in a write request, the outcome reflects what is known, and a retry duplicates nothing."""
     with jira(tmp_path, timeout=_patience(fault)) as world:
         if step != "opening":
             world.did(action(1))
@@ -193,7 +196,7 @@ def test_a_fault_at_the_change_is_told_apart_and_doubles_nothing(
 
 @pytest.mark.parametrize("fault", [*SURELY_NOT, *PERHAPS, *NEVER, "silent"], ids=_name)
 def test_a_fault_while_looking_changes_nothing(tmp_path: Path, fault: Fault) -> None:
-    """Where Jira cannot say whether there is a ticket, none is opened, and a look says that it could not look."""
+    """If the search for an existing ticket fails, no ticket is opened and a lookup reports the failure."""
     with jira(tmp_path, timeout=_patience(fault)) as world:
         outcome = world.send(action(1), fault)
         assert isinstance(outcome, RetryLater | Rejected), outcome
@@ -209,7 +212,7 @@ def test_a_fault_while_looking_changes_nothing(tmp_path: Path, fault: Fault) -> 
     [("labels", "labels are not on"), ("assignee", "cannot be assigned"), ("labels assignee", "cannot be assigned")],
 )
 def test_what_the_create_screen_does_not_take_is_left_out(tmp_path: Path, missing: str, note: str) -> None:
-    """A project without the field on its screen gets its ticket without it; the receipt says so, and it is found again."""
+    """The ticket is created without the unsupported field, the receipt notes this, and the ticket can be found again."""
     taken = frozenset({"project", "issuetype", "summary", "description", "labels", "assignee"}) - set(missing.split())
     with jira(tmp_path, screen=taken) as world:
         outcome = world.send(action(1))
@@ -225,7 +228,7 @@ def test_what_the_create_screen_does_not_take_is_left_out(tmp_path: Path, missin
     [({"project": "OTHER"}, "does not exist under this key"), ({"issue_type": "Epic"}, "issue type")],
 )
 def test_what_an_operator_must_repair_is_said(tmp_path: Path, settings: dict[str, str], hint: str) -> None:
-    """Another project or a wrong issue type: nothing will arrive, and the hint says what to look at."""
+    """An unknown project or issue type causes a rejection with a hint for the operator."""
     with jira(tmp_path, settings=settings) as world:
         outcome = world.send(action(1))
     assert isinstance(outcome, Rejected)
@@ -233,7 +236,7 @@ def test_what_an_operator_must_repair_is_said(tmp_path: Path, settings: dict[str
 
 
 def test_every_page_is_read(tmp_path: Path) -> None:
-    """More items with the label than a page holds, and our comment behind many others, are seen to the end."""
+    """Search results and comments are read to the last page, so a duplicate or our own comment is found there."""
     with jira(tmp_path) as world:
         world.did(action(1))
         first = world.fake.issues["MESH-1"]
@@ -249,7 +252,7 @@ def test_every_page_is_read(tmp_path: Path) -> None:
 
 
 def test_a_workflow_that_cannot_be_closed_is_told(tmp_path: Path) -> None:
-    """Where no transition leads to "done" but one that means a refusal, the state is left and the operator is told."""
+    """If the only closing transition means "won't do", the ticket stays open and the error points to the workflow."""
     with jira(tmp_path) as world:
         world.did(action(1))
         del world.fake.workflow[DONE]
@@ -260,7 +263,7 @@ def test_a_workflow_that_cannot_be_closed_is_told(tmp_path: Path) -> None:
 
 
 def test_tickets_without_a_resolution_have_a_time_of_closing(tmp_path: Path) -> None:
-    """Where the workflow sets no resolution, the change of the status's category says when it was closed."""
+    """If the workflow sets no resolution, the time at which the status category changed is used as the closing time."""
     with jira(tmp_path) as world:
         world.did(action(1))
         world.fake.workflow["61"] = Status(name="Finished", category="done")

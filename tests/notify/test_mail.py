@@ -1,4 +1,4 @@
-"""Mail through a real SMTP server with TLS and a password: what people get, and what every fault becomes."""
+"""Tests of the mail channel against a real SMTP server with TLS and a password: the mail's content, and each failure."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def sender(folder: Path, port: int, *, password: str = PASSWORD, **more: object)
 
 @pytest.mark.parametrize("security", ["starttls", "tls"])
 def test_a_mail_arrives_over_verified_tls_with_a_password(security: str, tls: tuple[Path, ssl.SSLContext]) -> None:
-    """Both bodies, to everybody, from who we say we are."""
+    """The mail reaches all recipients from the configured sender, with a plain-text and an HTML body."""
     box = Mailbox()
     with mail_server(box, tls[0], security=security, tls=tls[1]) as port:
         outcome = sender(tls[0], port, security=security).send(action("first-failure"), ())
@@ -68,7 +68,7 @@ def test_a_mail_arrives_over_verified_tls_with_a_password(security: str, tls: tu
 
 
 def test_a_mail_that_is_sent_twice_has_the_same_id_and_answers_its_thread(tls: tuple[Path, ssl.SSLContext]) -> None:
-    """By its id a reader keeps one of two; by its references it shows a thread."""
+    """Mail clients can deduplicate a resent mail by its Message-ID, and thread later mails by their references."""
     box = Mailbox()
     with mail_server(box, tls[0], tls=tls[1]) as port:
         here = sender(tls[0], port)
@@ -100,7 +100,7 @@ def test_a_mail_that_is_sent_twice_has_the_same_id_and_answers_its_thread(tls: t
     ],
 )
 def test_what_a_server_answers(command: str, reply: str, expected: type[SendOutcome], tls: tuple[Path, ssl.SSLContext]) -> None:
-    """4xx is for now, 5xx for good; a connection that breaks after the mail was sent leaves us unsure."""
+    """A 4xx reply is temporary and a 5xx reply permanent. An unexpected reply or disconnect after the data is ambiguous."""
     box = Mailbox(replies={command: [reply]})
     with mail_server(box, tls[0], tls=tls[1]) as port:
         outcome = sender(tls[0], port).send(action("test"), ())
@@ -108,7 +108,10 @@ def test_what_a_server_answers(command: str, reply: str, expected: type[SendOutc
 
 
 def test_recipients_that_are_refused_are_named(tls: tuple[Path, ssl.SSLContext], golden) -> None:
-    """Some: it is delivered, with a note. All for good: refused; one of them for now: later."""
+    """If some recipients are rejected, the receipt names them.
+
+    If all are, the mail is rejected, or retried if one got a 4xx.
+    """
     for replies, expected in (
         (["550 unknown"], Delivered),
         (["550 unknown", "550 unknown"], Rejected),
@@ -123,7 +126,7 @@ def test_recipients_that_are_refused_are_named(tls: tuple[Path, ssl.SSLContext],
 
 
 def test_a_wrong_password(tls: tuple[Path, ssl.SSLContext]) -> None:
-    """It is refused for the operator to mend, and the password is in no word of it."""
+    """A wrong password is an error for the operator to fix, and the error does not contain the password."""
     box = Mailbox()
     with mail_server(box, tls[0], tls=tls[1]) as port:
         outcome = sender(tls[0], port, password="a-wrong-one").send(action("test"), ())
@@ -134,7 +137,7 @@ def test_a_wrong_password(tls: tuple[Path, ssl.SSLContext]) -> None:
 
 
 def test_a_certificate_that_is_not_trusted(tls: tuple[Path, ssl.SSLContext]) -> None:
-    """Nothing is sent, not even the password."""
+    """No mail is sent to a server with an untrusted certificate, with either STARTTLS or implicit TLS."""
     box = Mailbox()
     for security in ("starttls", "tls"):
         with mail_server(box, tls[0], security=security, tls=tls[1]) as port:
@@ -145,7 +148,7 @@ def test_a_certificate_that_is_not_trusted(tls: tuple[Path, ssl.SSLContext]) -> 
 
 
 def test_no_starttls_means_nothing_is_sent(tmp_path: Path) -> None:
-    """A server that does not offer what was asked for gets no mail in the clear."""
+    """If STARTTLS is configured but the server does not offer it, the mail is not sent unencrypted."""
     box = Mailbox()
     with mail_server(box, tmp_path, security="none", auth=False) as port:
         outcome = sender(tmp_path, port, reach=ServerReach()).send(action("test"), ())
@@ -174,7 +177,7 @@ EHLO = b"250-localhost\r\n250 8BITMIME\r\n"
     ],
 )
 def test_a_server_that_breaks_off(replies: tuple[bytes, ...], then: str, expected: type[SendOutcome], tmp_path: Path) -> None:
-    """Before the mail itself was asked for it surely did not arrive; after that it may have; and it never holds us."""
+    """A session that breaks before the server accepts DATA delivered nothing, a later break is ambiguous, and neither hangs."""
     with raw_server(scripted(*replies, then=then)) as port:
         settings = mail_settings(port, security="none", timeout="500ms" if then == "silent" else "20s")
         outcome = opened(settings, {}, tmp_path).send(action("test"), ())
@@ -182,12 +185,12 @@ def test_a_server_that_breaks_off(replies: tuple[bytes, ...], then: str, expecte
 
 
 def test_a_slow_drip_does_not_hold_us(tmp_path: Path) -> None:
-    """A greeting byte by byte ends with the time-out."""
+    """The timeout also applies to a server that sends its greeting one byte at a time."""
 
     def drip(connection: socket.socket) -> None:
         for _ in range(200):
             connection.sendall(b"2")
-            time.sleep(0.05)  # the slowness is the subject
+            time.sleep(0.05)  # the delay is what this test is about
 
     with raw_server(drip) as port:
         outcome = opened(mail_settings(port, security="none", timeout="400ms"), {}, tmp_path).send(action("test"), ())
@@ -196,7 +199,7 @@ def test_a_slow_drip_does_not_hold_us(tmp_path: Path) -> None:
 
 
 def test_nobody_listens_and_no_such_name(tmp_path: Path) -> None:
-    """Without a connection it surely did not arrive."""
+    """Without a connection the mail cannot have arrived, so it is safe to retry."""
     port = int(closed_address().rpartition(":")[2])
     for server in ("127.0.0.1", "nobody.invalid"):
         outcome = opened(mail_settings(port, server=server, timeout="20s"), {}, tmp_path).send(action("test"), ())
@@ -204,14 +207,14 @@ def test_nobody_listens_and_no_such_name(tmp_path: Path) -> None:
 
 
 def test_a_mail_server_cannot_be_asked(tmp_path: Path) -> None:
-    """There is no look, so being unsure means to send the same mail again."""
+    """A mail server cannot be queried, so an ambiguous mail is sent again."""
     here = opened(mail_settings(25), {}, tmp_path)
     assert isinstance(here.look_up(action("test"), ()), LookupFailed)
     assert here.ambiguity_policy == "repeat"
 
 
 def test_no_password_without_tls(tmp_path: Path, golden) -> None:
-    """It is refused before anything is sent."""
+    """A channel with a password but no TLS fails to open, so nothing is sent."""
     with pytest.raises(CannotRun) as raised:
         sender(tmp_path, 25, security="none")
     assert str(raised.value) == golden
@@ -230,7 +233,7 @@ def test_no_password_without_tls(tmp_path: Path, golden) -> None:
     ],
 )
 def test_an_address_as_mail_programs_copy_it(written: str, name: str, tmp_path: Path) -> None:
-    """It is taken, with the name that stands before it, and no name can smuggle a header in."""
+    """Addresses are accepted in the forms that mail clients copy, and a display name cannot inject a header."""
     here = opened(mail_settings(25, to=(written, "other@acme.example"), sender=written), {}, tmp_path)
     mail = parsed(here, OCCASIONS["test"])
     first, _ = mail["To"].addresses
@@ -240,12 +243,12 @@ def test_an_address_as_mail_programs_copy_it(written: str, name: str, tmp_path: 
 
 
 def test_threads_hold_where_a_domain_is_long(tmp_path: Path) -> None:
-    """Ids of messages are written as given, whatever their length: encoded, no reader would find the thread."""
+    """Message ids are written verbatim at any length, because mail clients cannot thread encoded ids."""
     domain = "notifications.chaos-engineering.platform.production.eu-central-1.acme.example"
     here = opened(mail_settings(25, sender=f"chaos@{domain}"), {}, tmp_path)
     told = tuple(Delivery(action=action("first-failure", number), state="delivered") for number in range(1, 4))
-    mail, _ = here._build_mail(action("still-failing", 9), told)  # type: ignore[attr-defined]  # the bytes are the subject here
-    first = here._message_id(told[0].action.key)  # type: ignore[attr-defined]  # as above
+    mail, _ = here._build_mail(action("still-failing", 9), told)  # type: ignore[attr-defined]  # the test needs the raw bytes
+    first = here._message_id(told[0].action.key)  # type: ignore[attr-defined]  # the test needs the raw headers
     written = mail.as_bytes()
     assert f"\r\nIn-Reply-To: {first}\r\nReferences: {first}\r\n <".encode() in written
     assert max(len(line) for line in written.split(b"\r\n\r\n")[0].split(b"\r\n")) < 998
@@ -253,7 +256,7 @@ def test_threads_hold_where_a_domain_is_long(tmp_path: Path) -> None:
 
 
 def test_a_mail_is_dated_when_it_is_sent(tmp_path: Path) -> None:
-    """Readers sort by the date: what waited for days would stand below what was read already."""
+    """The Date header has the send time, because a delayed mail would otherwise sort below mails that were already read."""
     here = opened(mail_settings(25), {}, tmp_path)
     mail, _ = here._build_mail(action("test", at=START - 4 * 24 * 3600 * 10**9), ())  # type: ignore[attr-defined]  # as above
     assert mail["Date"] == "Thu, 01 Jan 2026 00:00:00 +0000"
@@ -264,22 +267,22 @@ def test_a_mail_is_dated_when_it_is_sent(tmp_path: Path) -> None:
     ["nobody", "@x.org", "a b@x.org", "a@x.org\r\nBcc: c@x.org", "jörg@x.org", "a@b@c", "a@x.org, b@x.org", "B <b@x.org"],
 )
 def test_addresses_that_not_every_server_takes(address: str, tmp_path: Path, golden) -> None:
-    """They are refused by name, and none can smuggle a header in."""
+    """An address that not every server accepts is rejected by name, so it cannot inject a header."""
     with pytest.raises(CannotRun) as raised:
         opened(mail_settings(25, to=(address,)), {}, tmp_path)
     assert str(raised.value) == golden
 
 
 def parsed(here: Sender, message: Message) -> EmailMessage:
-    """The mail that would be sent, as a reader's program sees it."""
-    mail, _ = here._build_mail(action("test", message=message), ())  # type: ignore[attr-defined]  # the bytes are the subject here
+    """Build the mail for a message and parse it as a mail client would."""
+    mail, _ = here._build_mail(action("test", message=message), ())  # type: ignore[attr-defined]  # the tests need the raw bytes
     found = email.message_from_bytes(mail.as_bytes(), policy=default)
     assert isinstance(found, EmailMessage)
     return found
 
 
 def test_names_of_all_languages(tmp_path: Path) -> None:
-    """A domain is written as the network has it; subjects and texts stay what they are."""
+    """An international domain is encoded as Punycode, and the subject and body keep their characters."""
     here = opened(mail_settings(25, to=("chaos@bücher.example",)), {}, tmp_path)
     found = parsed(
         here, Message(title="网格 – Führungswechsel ✗", lead="Ωραία", tone="bad", facts=(Fact(label="ü", value="é"),))
@@ -292,7 +295,7 @@ def test_names_of_all_languages(tmp_path: Path) -> None:
 
 
 def test_a_title_cannot_add_a_header_or_a_part(tmp_path: Path) -> None:
-    """Line breaks of any kind in a title or text stay text."""
+    """Line breaks of any kind in the title or text cannot add a header or a MIME part."""
     evil = "x\r\nBcc: victim@x.org\r\n\r\n--=_boundary\u2028\x0bX: y\x00"
     found = parsed(opened(mail_settings(25), {}, tmp_path), Message(title=evil, lead=f"{evil}\n.\nQUIT", tone="bad"))
     assert found["Bcc"] is None
@@ -301,7 +304,7 @@ def test_a_title_cannot_add_a_header_or_a_part(tmp_path: Path) -> None:
 
 
 def test_a_line_with_a_dot_does_not_end_the_mail(tls: tuple[Path, ssl.SSLContext]) -> None:
-    """What follows a lone dot arrives too."""
+    """Text after a line with a single dot, which ends the data in SMTP, still arrives."""
     box = Mailbox()
     with mail_server(box, tls[0], tls=tls[1]) as port:
         sender(tls[0], port).send(action("test", message=Message(title="t", lead="a\n.\n..b\nlast", tone="bad")), ())

@@ -1,4 +1,4 @@
-"""Mail with OAuth 2, from the routes file to a real SMTP server and a token endpoint that check what they receive."""
+"""Tests of mail with OAuth 2, from the routes file to a real SMTP server and a validating fake token endpoint."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def provider(tls: tuple[Path, ssl.SSLContext]) -> Iterator[Provider]:
 
 @pytest.mark.parametrize("length", [40, 334, 335, 338, 2000])
 def test_client_credentials(length: int, provider: Provider) -> None:
-    """The sender's address logs in, whether or not the token fits into the AUTH command."""
+    """The channel logs in as the sender's address, whether or not the token fits into the AUTH command."""
     provider.endpoint.token_length = length
     sender = provider.sender(provider.client())
     outcome = sender.send(TEST, ())
@@ -105,7 +105,7 @@ def test_a_refresh_token(provider: Provider) -> None:
 
 
 def test_a_ready_token_and_another_user(provider: Provider) -> None:
-    """No token is requested, and `user` replaces the sender's address in the login."""
+    """With `access_token`, no token is requested, and `user` replaces the sender's address in the login."""
     provider.box.account = "robot@acme.example"
     sender = provider.sender(READY, user="robot@acme.example")
     assert isinstance(sender.send(TEST, ()), Delivered)
@@ -115,7 +115,7 @@ def test_a_ready_token_and_another_user(provider: Provider) -> None:
 
 @pytest.mark.parametrize(("expires_in", "counts"), [(3599, [1, 1, 2]), ("3599", [1, 1, 2]), (30, [1, 2, 3]), (None, [1, 2, 3])])
 def test_a_token_is_reused_until_shortly_before_it_expires(expires_in: object, counts: list[int], provider: Provider) -> None:
-    """A token with an unknown or very short lifetime is used once."""
+    """A token is cached for most of its lifetime, but one with an unknown or very short lifetime is used only once."""
     provider.endpoint.expires_in = expires_in
     sender = provider.sender(provider.client())
     for second, count in zip((0, 3000, 3550), counts, strict=True):
@@ -156,7 +156,7 @@ def test_a_rejected_token(challenges: bool, provider: Provider) -> None:
     ],
 )
 def test_a_failed_login_sends_no_mail_and_leaks_no_token(reply: str, expected: type[SendOutcome], provider: Provider) -> None:
-    """Only 235 is a login. The token is redacted, whether the server repeats it whole, in part or encoded."""
+    """Only reply 235 is a successful login. The token is redacted, whether the server echoes it whole, in part or encoded."""
     provider.box.replies["AUTH"] = [reply]
     outcome = provider.sender(provider.client()).send(TEST, ())
     assert isinstance(outcome, expected), outcome
@@ -216,7 +216,7 @@ def test_a_token_request_that_fails(fault: Fault, expected: type[SendOutcome], p
 
 
 def test_a_server_without_xoauth2(provider: Provider, tls: tuple[Path, ssl.SSLContext]) -> None:
-    """The error names the missing mechanism."""
+    """If the server does not offer XOAUTH2, the error names the missing mechanism."""
     with mail_server(Mailbox(), tls[0], tls=tls[1]) as port:
         outcome = provider.sender(READY, port=port).send(TEST, ())
     assert isinstance(outcome, Rejected), outcome
@@ -224,7 +224,7 @@ def test_a_server_without_xoauth2(provider: Provider, tls: tuple[Path, ssl.SSLCo
 
 
 def test_a_token_is_never_sent_without_tls(tmp_path: Path, golden) -> None:
-    """The channel does not open, even if lint was bypassed."""
+    """A channel with a token but no TLS fails to open, even if lint was bypassed."""
     with pytest.raises(CannotRun) as raised:
         opened(mail_settings(25, security="none", access_token=SecretRef(env="READY")), VARIABLES, tmp_path)
     assert str(raised.value) == golden
@@ -263,7 +263,7 @@ def test_generated_pipelines_pass_the_secrets_on(oauth2: object, names: tuple[st
 
 @pytest.mark.parametrize(("variable", "code"), [("SECRET", 0), ("WRONG", 2)])
 def test_notify_test(variable: str, code: int, provider: Provider, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The command reports whether the login works, and prints no secret."""
+    """The exit code of ``notify test`` shows whether the login works, and its output contains no secret."""
     monkeypatch.setenv(variable, VARIABLES[variable])
     file = tmp_path / "routes.yaml"
     file.write_bytes(provider.routes(provider.client(client_secret={"env": variable})))

@@ -1,6 +1,7 @@
-"""A night of many clusters into one PostgreSQL and one bucket, both of which go away in the middle of it.
+"""A test of a nightly run in many clusters that share one PostgreSQL server and one bucket, both of which have an outage.
 
-``MESHKIT_CHAOS_CLUSTERS=200`` is the full size, with the bucket away for a minute; ``-s`` shows what the night left in history.
+``MESHKIT_CHAOS_CLUSTERS=200`` runs it at full size, with a bucket outage of one minute. ``-s`` prints the resulting history
+sizes.
 """
 # ruff: noqa: T201  # the figures of the operator's page
 
@@ -52,7 +53,10 @@ PAGES = ("index.html", "grid.html", "deliveries.html")
 
 
 def write_documents(*, tracker: str, chat: str) -> None:
-    """A policy for each objective: all clusters meet the lenient one, and the slow ones miss the strict one."""
+    """Write the configuration, with a policy per objective.
+
+    All clusters meet the lenient one; slow ones miss the strict one.
+    """
     Path("chaos-scenarios.yaml").write_text(document(scenario_text(objectives=OBJECTIVES)))
     Path("lab.yaml").write_text(ENVIRONMENT)
     Path("slow.yaml").write_text(ENVIRONMENT.replace("1500ms", "2700ms"))
@@ -94,7 +98,7 @@ def gate(policy: str) -> int:
 
 @dataclass
 class Onlooker:
-    """Asks the gate and the dashboard while the night goes on."""
+    """A client that queries the gate and the dashboard while the jobs run."""
 
     history: History
     pages: httpx2.Client
@@ -102,7 +106,7 @@ class Onlooker:
     page_s: list[float] = field(default_factory=list)
 
     def right(self) -> dict[str, int]:
-        """What each policy must say, by the clusters that have reported."""
+        """Return the exit code that each policy must give, based on the clusters that have reported."""
         there = {one.subject["cluster"] for one in self.history.invocations()}
         failed = any(job.slow and job.cluster in there for job in JOBS)
         return {"lenient": 0 if len(there) == CLUSTERS else 2, "strict": 1 if failed else 2}
@@ -114,11 +118,13 @@ class Onlooker:
             self.answers[policy, answer] += 1
         for page in PAGES:
             self.page_s.append(self.pages.get(page).raise_for_status().elapsed.total_seconds())
-        time.sleep(CLUSTERS / 100)  # leaves the processor to the jobs
+        time.sleep(CLUSTERS / 100)  # leave CPU time for the jobs
 
 
 def test_nothing_is_lost_or_doubled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One cause is one ticket; the gate opens with the last cluster; pages answer; a backup brings it all back."""
+    """One cause gets one ticket, the gate opens with the last cluster, the dashboard responds, and a backup restores
+    everything.
+    """
     monkeypatch.chdir(tmp_path)
     tracker, chat, away = FakeGitHub(token=TOKENS["TRACKER_TOKEN"]), FakeSlack(token=TOKENS["CHAT_TOKEN"]), threading.Event()
     with contextlib.ExitStack() as stack:
@@ -167,12 +173,12 @@ def test_nothing_is_lost_or_doubled(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         rivals_took_turns()
         print_sizes(history, onlooker)
         restored(history, url, backup)
-        nights = {one.thread for one in history.deliveries() if one.occasion == "summary"}  # two, if it ran across noon
+        nights = {one.thread for one in history.deliveries() if one.occasion == "summary"}  # two if the test ran across noon
         assert (len(tracker.issues), len(chat.messages), tracker.wrong, chat.wrong) == (1, 1 + len(nights), [], [])
 
 
 def rivals_took_turns() -> None:
-    """Of two jobs in one cluster, the later began after the earlier had written its last line."""
+    """Assert that, of two jobs in one cluster, the later one started after the earlier one wrote its last line."""
     for second in (job.out for job in JOBS if job.out.endswith("b")):
         outs = Path(second), Path(second.removesuffix("b") + "a")
         earlier, later = sorted(
@@ -187,7 +193,7 @@ def dumped(url: str) -> str:
 
 
 def restored(history: History, url: str, backup: str) -> None:
-    """As the operator's page says: a dump from early in the night and the bucket make a history that knows all of it."""
+    """Follow the documented restore procedure, and assert that an early dump plus the bucket gives the full history."""
     programs, anew = postgres_server.programs(), url.replace("/postgres?", "/anew?")
     subprocess.run([programs / "psql", "--quiet", "--command=CREATE DATABASE anew", url], check=True)
     subprocess.run([programs / "pg_restore", f"--dbname={anew}", backup], check=True)

@@ -1,4 +1,4 @@
-"""Sixty simulated nights: what each person received is what the rules promise, and little beside a message on every failure."""
+"""Tests over sixty simulated nights that each person gets the promised notifications, and far fewer than one per failure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def team() -> Team:
 
 @pytest.mark.slow
 def test_everybody_is_told_far_less_than_every_failure(team: Team) -> None:
-    """The chat has a fifth of it at most, without summaries; there is one summary for each night that came."""
+    """Apart from one summary per nightly run, the chat gets fewer than a fifth as many messages as there are failures."""
     chat = team.sent("chat")
     told = [one for one in chat if one.occasion != "summary"]
     assert len(told) * 5 < len(team.failures)
@@ -24,7 +24,7 @@ def test_everybody_is_told_far_less_than_every_failure(team: Team) -> None:
 
 
 def test_every_cause_of_the_story_is_told_once(team: Team) -> None:
-    """Whatever failed began a thread, and one thread at a time; all of the lasting trouble is named."""
+    """Every failed scenario is named in a first-failure message, and each lasting failure or storm starts only one thread."""
     begun = [one for one in team.sent("chat") if one.occasion == "first-failure"]
     named = {cause.scenario for one in begun for cause in one.causes if cause.scenario}
     assert {one.scenario for one in team.failures if one.verdict == "fail"} <= named
@@ -36,7 +36,7 @@ def test_every_cause_of_the_story_is_told_once(team: Team) -> None:
 
 
 def test_tickets_end_as_people_and_passes_say(team: Team) -> None:
-    """What was fixed is closed, what a person refused stays closed, and nothing else is left open."""
+    """Fixed tickets are closed, the ticket that a person declined stays closed, and no other ticket is left open."""
     assert [one for shown in team.tickets.values() for one in shown if one.open] == []
     refused = [one for shown in team.tickets.values() for one in shown if one.refused]
     assert len(refused) == 1
@@ -44,7 +44,7 @@ def test_tickets_end_as_people_and_passes_say(team: Team) -> None:
 
 
 def test_each_of_the_rare_things_reaches_its_person(team: Team) -> None:
-    """Cy hears of the override when it is used and before it ends, Dee of the dirty lab and of the missing nightly."""
+    """Cy is notified when the override is used and before it expires, and Dee of the dirty lab and the missing nightly run."""
     cy = [one.occasion for one in team.sent("cy")]
     assert (cy.count("override-used"), cy.count("override-expiring")) == (1, 1)
     dee = [one.occasion for one in team.sent("dee")]

@@ -1,4 +1,4 @@
-"""``notify`` as people and pipelines call it, before a tracker that checks every request."""
+"""Tests of the ``notify`` commands as users and pipelines call them, against a validating fake tracker."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ routes:
 
 @dataclass
 class Place:
-    """A working folder with a routes file, and the tracker that it names."""
+    """A working directory with a routes file, and the fake tracker that the file refers to."""
 
     folder: Path
     fake: FakeGitHub
@@ -68,7 +68,10 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Place]:
 
 
 def test_a_failure_becomes_one_ticket(place: Place) -> None:
-    """Results are taken in, decided and told; twice is once, and the exit code is about the telling, not the verdict."""
+    """``notify send`` ingests results and opens one ticket, even if repeated.
+
+    Its exit code reflects delivery, not the verdict.
+    """
     out = place.results(FAILING)
     ended = place.notify("send", out, "--format", "json")
     assert ended.code == 0, ended
@@ -83,13 +86,13 @@ def test_a_failure_becomes_one_ticket(place: Place) -> None:
 
 
 def test_a_pass_that_nobody_asked_for_is_told_to_nobody(place: Place) -> None:
-    """No route takes it, so nothing is sent, and that is no failure."""
+    """If no route matches, nothing is sent and the command succeeds."""
     ended = place.notify("send", place.results())
     assert (ended.code, len(place.fake.issues)) == (0, 0), ended
 
 
 def test_what_cannot_be_delivered_is_kept_and_seen(place: Place, golden) -> None:
-    """An outage: 2, with the reason; status says so; the next flush delivers it, once."""
+    """During an outage, ``send`` exits with code 2 and ``status`` lists the message. The next flush delivers it once."""
     place.door.faults[:] = [HttpResponse(status=503)] * 20
     ended = place.notify("send", place.results(FAILING), "--wait", "0s")
     assert ended.code == 2
@@ -107,7 +110,7 @@ def test_what_cannot_be_delivered_is_kept_and_seen(place: Place, golden) -> None
 
 
 def test_preview_shows_it_and_does_nothing(place: Place, golden) -> None:
-    """It says where, why and how large, without a secret, a history or a request; sending then does exactly that."""
+    """A preview shows the channel, route and size without a secret, a history or a request, and matches what is sent later."""
     (place.folder / "token").unlink()
     out = place.results(FAILING)
     ended = place.notify("preview", out)
@@ -129,7 +132,7 @@ def test_preview_shows_it_and_does_nothing(place: Place, golden) -> None:
 
 
 def test_preview_explains_what_no_route_takes(place: Place) -> None:
-    """With ``--explain`` every route answers for everything that was seen, also for what is sent nowhere."""
+    """With ``--explain``, the preview shows why each route matches each event or not, including unrouted events."""
     out = place.results(FAILING)
     ended = place.notify("preview", out, "--explain")
     assert ended.code == 0, ended
@@ -142,7 +145,7 @@ def test_preview_explains_what_no_route_takes(place: Place) -> None:
 
 
 def test_a_channel_can_be_tried_out(place: Place) -> None:
-    """A test ticket is opened and closed again; a wrong token is told with who must act, and is 2."""
+    """``notify test`` opens and closes a ticket. With a wrong token, it exits with code 2 and does not print the token."""
     ended = place.notify("test", "tickets")
     assert ended.code == 0, ended
     assert [issue.state for issue in place.fake.issues.values()] == ["closed"]
@@ -155,7 +158,7 @@ def test_a_channel_can_be_tried_out(place: Place) -> None:
 
 
 def test_a_missing_secret_is_told_and_nothing_is_lost(place: Place) -> None:
-    """The channel cannot be opened: what waits for it stays, and the command says which secret and ends with 2."""
+    """If a secret is missing, the command names it and exits with code 2, and a later flush sends the pending messages."""
     (place.folder / "token").unlink()
     ended = place.notify("send", place.results(FAILING))
     assert ended.code == 2
@@ -166,7 +169,7 @@ def test_a_missing_secret_is_told_and_nothing_is_lost(place: Place) -> None:
 
 
 def test_people_settle_what_was_refused(place: Place) -> None:
-    """What is dead is visible until somebody sends it again or gives it up."""
+    """A dead message stays in ``notify status`` until someone retries or drops it."""
     (place.folder / "token").write_text("wrong-token-wrong", encoding="utf-8")
     assert place.notify("send", place.results(FAILING)).code == 2
     (row,) = place.notify("status", "--format", "json", routes=False).data
@@ -182,7 +185,7 @@ def test_people_settle_what_was_refused(place: Place) -> None:
 
 
 def test_a_job_that_is_run_again_is_not_green_for_what_was_refused(place: Place, golden) -> None:
-    """The same results again, and what tells of them is dead: a 2 that names it, until a person settles it."""
+    """Sending the same results again exits with code 2 and names their dead message, until a person resolves it."""
     out = place.results(FAILING)
     (place.folder / "token").write_text("wrong", encoding="utf-8")
     assert place.notify("send", out).code == 2
@@ -198,7 +201,7 @@ def test_a_job_that_is_run_again_is_not_green_for_what_was_refused(place: Place,
 
 
 def test_a_folder_that_is_no_result_is_refused_and_the_rest_told(place: Place) -> None:
-    """One bad folder makes it 2; the others are taken in and told."""
+    """An invalid directory causes exit code 2, but the other results are still ingested and reported."""
     (place.folder / "empty").mkdir()
     ended = place.notify("send", place.folder / "empty", place.results(FAILING))
     assert ended.code == 2
@@ -207,7 +210,7 @@ def test_a_folder_that_is_no_result_is_refused_and_the_rest_told(place: Place) -
 
 
 def test_what_was_told_travels_to_the_next_job(place: Place) -> None:
-    """A job that pulls, sends and pushes, and the next one on an empty disk: one ticket, also for what could not be sent."""
+    """Jobs that pull, send and push on empty disks create one ticket, even if the first job could not send it."""
     share, out = place.folder / "share", place.results(FAILING)
     place.door.faults[:] = [HttpResponse(status=503)] * 20
     assert place.notify("send", out, "--wait", "0s").code == 2
@@ -226,9 +229,7 @@ def test_what_was_told_travels_to_the_next_job(place: Place) -> None:
 
 
 def test_it_can_be_stopped(place: Place) -> None:
-    """SIGTERM, as a CI that gives up on a job sends it: nothing new is begun, the row waits, and the command ends with 2 at
-    once.
-    """
+    """On SIGTERM, as from a cancelled CI job, the command exits at once with code 2 and leaves the message pending."""
 
     async def give_up(_: Request) -> HttpResponse:
         signal.pthread_kill(threading.main_thread().ident, signal.SIGTERM)
@@ -247,7 +248,7 @@ def test_it_can_be_stopped(place: Place) -> None:
 
 
 def test_a_blocked_gate_is_told(place: Place) -> None:
-    """The decision of a gate is told from its JSON and from its log; what is neither is refused."""
+    """``--decision`` accepts the gate's JSON output or its log, and rejects any other file."""
     out = place.results(FAILING)
     policy = place.folder / "chaos-gate.yaml"
     policy.write_text('{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}', encoding="utf-8")
@@ -266,7 +267,7 @@ def test_a_blocked_gate_is_told(place: Place) -> None:
 
 
 def test_a_nightly_that_did_not_come_is_told(place: Place) -> None:
-    """The watch tells it once, by the policy's schedule; without a schedule it is refused."""
+    """``notify watch`` reports a missing run once, based on the policy's schedule, and is an error without a schedule."""
     policy = place.folder / "chaos-gate.yaml"
     base = 'version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: ["*"]}]\n'
     policy.write_text(base, encoding="utf-8")
@@ -279,7 +280,7 @@ def test_a_nightly_that_did_not_come_is_told(place: Place) -> None:
 
 
 def test_lint_reads_only(place: Place) -> None:
-    """A good file is 0, a bad one 4 with its line; it needs no secret."""
+    """Lint needs no secrets. It exits with code 0 for a valid file, and with code 4 and a line number for an invalid one."""
     (place.folder / "token").unlink()
     assert place.notify("lint").code == 0
     (place.folder / "routes.yaml").write_text("version: 1\nproject: mesh\nchannel: []\n", encoding="utf-8")
@@ -290,14 +291,17 @@ def test_lint_reads_only(place: Place) -> None:
 
 
 def test_documents_are_written_for_the_history(place: Place) -> None:
-    """What `send` takes in is as complete as what `history import` takes in."""
+    """``notify send`` stores results as completely as ``history import`` does."""
     assert place.notify("send", place.results(FAILING)).code == 0
     assert command("history", "verify", "--history", place.folder / "history").code == 0
     assert write_documents(place.folder / "docs").exists()
 
 
 def test_projects_with_the_same_cause_get_separate_tickets(place, monkeypatch):
-    """They share the history and the tracker. The first project keeps the keys that earlier versions gave it."""
+    """Projects that share a history and a tracker get separate tickets.
+
+    The first project keeps its keys from earlier versions.
+    """
     routes = (place.folder / "routes.yaml").read_text()
     for project in ("one", "two", "three"):
         monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", project)
@@ -311,14 +315,14 @@ def test_projects_with_the_same_cause_get_separate_tickets(place, monkeypatch):
     [("origin/main", True), ("refs/heads/main", True), ("refs/remotes/origin/main", True), ("fork/main", False)],
 )
 def test_a_route_takes_a_branch_as_ci_services_spell_it(branch, taken):
-    """A route that names the long spelling works, too."""
+    """A route for ``main`` matches the ref names that CI services use, and a route with such a name works too."""
     topic = RoutedEvent(occasion="summary", subject={"branch": branch})
     assert match_route(Route(id="r", to=("chat",), subject={"branch": "main"}), topic).taken == taken
     assert match_route(Route(id="r", to=("chat",), subject={"branch": branch}), topic).taken
 
 
 def test_projects_that_share_only_a_remote_get_separate_tickets(place, monkeypatch):
-    """Each job starts with an empty history. The second job of a project finds its ticket again."""
+    """Each job starts with an empty history, and the second job of a project still finds that project's ticket."""
     routes, history = (place.folder / "routes.yaml").read_text(), ("--history", place.folder / "history")
     for job, project in enumerate(("one", "two", "three", "two", "one")):
         monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", project)

@@ -1,4 +1,4 @@
-"""Routes as documents: good ones load, bad ones are told with their place and without their secrets, and the schema agrees."""
+"""Tests of routes files: valid ones load, invalid ones are reported with a position and no secrets, and the schema agrees."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def schema_problems(file: Path) -> list[Any]:
 
 @pytest.mark.parametrize("file", GOOD, ids=lambda file: file.stem)
 def test_good_routes_load_without_a_word(file: Path) -> None:
-    """A good document gives its value, no problem at all, and fits the schema."""
+    """A valid routes file loads without errors or warnings, and matches the JSON Schema."""
     loaded = load_routing(file.read_bytes(), path=file.name)
     assert render_problems(loaded.problems, {file.name: file.read_bytes()}) == ""
     assert schema_problems(file) == []
@@ -43,7 +43,7 @@ def test_good_routes_load_without_a_word(file: Path) -> None:
 
 @pytest.mark.parametrize("file", BAD, ids=lambda file: file.stem)
 def test_bad_routes_are_told_at_their_place(file: Path) -> None:
-    """A bad document gives the problems that are written beside it, with line, column, caret and hint."""
+    """An invalid routes file gives the problems in its golden file, with line, column, caret and hint."""
     loaded = load_routing(file.read_bytes(), path=file.name)
     check_golden(file.with_suffix(".txt"), render_problems(loaded.problems, {file.name: file.read_bytes()}))
     assert (loaded.value is not None) == ("warning" in file.name)
@@ -51,7 +51,7 @@ def test_bad_routes_are_told_at_their_place(file: Path) -> None:
 
 
 def test_names_that_the_scenarios_write_otherwise_are_asked_about() -> None:
-    """An owner, module or tag that nobody bears, and that looks like one that somebody does, may be a slip."""
+    """An owner, module or tag that no scenario has, but that resembles one that exists, is flagged as a likely typo."""
     text = """version: 1
 project: MeshKit
 channels: [{id: chat, slack_webhook: {url: {env: A}}}]
@@ -67,7 +67,7 @@ routes: [{id: all, to: [chat]}, {id: some, to: [chat], modules: [leader-ship, Le
 
 
 def test_every_rule_of_the_routes_is_broken_by_a_document() -> None:
-    """Each rule about routes and channels has a bad document here."""
+    """Each lint rule about routes and channels is triggered by one of the invalid example files."""
     told = {problem.rule for file in BAD for problem in load_routing(file.read_bytes(), path=file.name).problems}
     assert {rule for rule in RULES if rule.startswith("MC4")} <= told
 
@@ -76,12 +76,12 @@ def test_every_rule_of_the_routes_is_broken_by_a_document() -> None:
     "file", [file for file in BAD if file.stem[:5] in ("mc011", "mc012", "mc014")], ids=lambda file: file.stem
 )
 def test_the_schema_refuses_what_is_structurally_bad(file: Path) -> None:
-    """Unknown and missing keys, wrong kinds and values are refused by the schema too."""
+    """The JSON Schema also rejects unknown keys, missing keys, and wrong types or values."""
     assert schema_problems(file)
 
 
 def test_every_key_is_described() -> None:
-    """Each key of each mapping says what it means, the schema is draft 7, and its examples fit it."""
+    """The schema is valid draft 7, every key has a description, and all examples and defaults validate."""
     schema = notify_schema()
     Draft7Validator.check_schema(schema)
     for name, definition in {"document": schema, **schema["definitions"]}.items():
@@ -94,7 +94,7 @@ def test_every_key_is_described() -> None:
 
 
 def test_the_committed_reference_is_current() -> None:
-    """docs/reference says what the grammar says today."""
+    """The checked-in ``docs/reference/notify.md`` matches the reference that is generated from the grammar."""
     assert (ROOT / "docs" / "reference" / "notify.md").read_text("utf-8") == notify_reference()
 
 
@@ -115,7 +115,7 @@ def test_the_committed_reference_is_current() -> None:
     ],
 )
 def test_a_secret_that_was_written_is_not_repeated(line: str) -> None:
-    """Whatever else is wrong on its line, a secret in the document is refused and appears in no form of the findings."""
+    """A secret in the routes file is an error and appears in no output format, whatever else is wrong on its line."""
     data = f"version: 1\nproject: M\nchannels:\n  - {{id: a, {line}}}\nroutes: [{{id: r, to: [a]}}]\n".encode()
     loaded = load_routing(data, path="chaos-notify.yaml")
     assert loaded.value is None
@@ -125,7 +125,7 @@ def test_a_secret_that_was_written_is_not_repeated(line: str) -> None:
 
 
 def test_defaults_are_filled_in() -> None:
-    """What a document leaves out has the stated default: ports by security, rules, addresses without a slash at the end."""
+    """Omitted ports and rules get their documented defaults, and URLs lose their trailing slash."""
     loaded = load_routing((HERE / "good" / "everything-notify.yaml").read_bytes(), path="chaos-notify.yaml").value
     minimal = load_routing((HERE / "good" / "minimal-notify.yaml").read_bytes(), path="chaos-notify.yaml").value
     assert loaded is not None

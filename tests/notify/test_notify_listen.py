@@ -1,4 +1,4 @@
-"""The first routes file, trying routes out with nobody's server, and the routes that are shipped."""
+"""Tests of ``notify listen``, ``notify init``, and this project's own routes file."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ routes:
 
 @contextmanager
 def listening(folder: Path, *words: str) -> Iterator[tuple[str, subprocess.Popen[str]]]:
-    """The command as a process of its own, and its address; ended in any case."""
+    """Run ``notify listen`` in a subprocess, and yield its URL and the process, which is always killed afterwards."""
     address = folder / "address.txt"
     process = subprocess.Popen(
         [sys.executable, "-m", "meshkit_chaos", "notify", "listen", "own", "--address", str(address), *words],
@@ -59,7 +59,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_what_is_signed_is_printed_once_and_nothing_else_is(folder: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """A test message arrives; one that nobody signed is refused, and so is one of another secret."""
+    """A test message is printed once. Requests that are unsigned or signed with another secret are rejected."""
     with listening(folder, "--count", "1") as (address, process):
         for header in ("", signature("another", b"{}", at_s=SystemClock().wall_ns() // 10**9)):
             assert httpx2.post(address, content=b"{}", headers={HEADER: header}, trust_env=False).status_code == 401
@@ -74,7 +74,7 @@ def test_what_is_signed_is_printed_once_and_nothing_else_is(folder: Path, monkey
 
 
 def test_a_first_routes_file_is_right_as_it_is(tmp_path: Path) -> None:
-    """Every channel is admitted, and lint has nothing to say."""
+    """The routes file that ``notify init`` writes loads without errors or warnings."""
     assert run(["notify", "init", str(tmp_path)]) == 0
     loaded = load_routing((tmp_path / "chaos-notify.yaml").read_bytes(), path="chaos-notify.yaml")
     assert loaded.value is not None
@@ -82,7 +82,7 @@ def test_a_first_routes_file_is_right_as_it_is(tmp_path: Path) -> None:
 
 
 def test_our_own_routes_have_only_the_warnings_that_they_own_up_to() -> None:
-    """Issues and nobody else: lint says so, and nothing more."""
+    """This project's routes file sends only to GitHub issues, which causes warning MC407 and nothing else."""
     loaded = load_routing((ROOT / "chaos-notify.yaml").read_bytes(), path="chaos-notify.yaml")
     assert loaded.value is not None
     assert {problem.rule for problem in loaded.problems} == {"MC407"}
@@ -91,7 +91,7 @@ def test_our_own_routes_have_only_the_warnings_that_they_own_up_to() -> None:
 def test_preview_shows_an_issue_of_the_repository_that_only_the_workflow_knows(
     folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """On a desk there is no workflow; what would be sent is shown all the same, with a stand-in for its name."""
+    """Outside GitHub Actions the repository is unknown, so the preview shows a placeholder for its name."""
     monkeypatch.delenv("GITHUB_REPOSITORY", raising=False)
     monkeypatch.delenv("GITHUB_API_URL", raising=False)
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(folder / "state"))

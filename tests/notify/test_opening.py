@@ -1,4 +1,4 @@
-"""Channels of the routes file become senders, each with what it needs, or it is said what is missing."""
+"""Tests that each channel in a routes file opens as a sender, or reports which setting or secret is missing."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ EVERY = {
 
 
 def channel(text: str) -> Channel:
-    """The channel that this line of a routes file makes."""
+    """Load the channel that one line of a routes file defines."""
     document = f"version: 1\nproject: mesh\nchannels:\n  - {{id: one, {text}}}\nroutes:\n  - {{id: all, to: [one]}}\n"
     loaded = load_routing(document.encode(), path="chaos-notify.yaml")
     assert loaded.value is not None, loaded.problems
@@ -44,7 +44,7 @@ def around(folder: Path, **variables: str) -> SenderContext:
 
 @pytest.mark.parametrize("kind", EVERY)
 def test_every_kind_of_channel_opens(kind: str, tmp_path: Path) -> None:
-    """With its secrets there, it is ready to send and says by which limits."""
+    """With its secrets set, each kind of channel opens and declares its rate limits and ambiguity policy."""
     sender = channel(EVERY[kind]).open(around(tmp_path, **VARIABLES))
     assert all(rate.count > 0 for rate in sender.rates)
     assert sender.ambiguity_policy in ("repeat", "look", "hold")
@@ -53,7 +53,7 @@ def test_every_kind_of_channel_opens(kind: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("kind", EVERY)
 def test_a_secret_that_is_missing_is_named_and_nothing_opens(kind: str, tmp_path: Path, golden) -> None:
-    """The variable and the channel are told: that is what the operator has to set, and where it is asked for."""
+    """The error names the environment variable that the operator must set, and the channel that needs it."""
     with pytest.raises(CannotRun) as raised:
         channel(EVERY[kind]).open(around(tmp_path))
     assert str(raised.value) == golden
@@ -67,7 +67,7 @@ def opened(text: str, folder: Path, **variables: str) -> GitHubTracker:
 
 
 def test_issues_without_a_repository_are_those_of_the_workflows_own(tmp_path: Path) -> None:
-    """GitHub says in variables where a workflow runs; what the routes say comes first."""
+    """The repository and API URL come from the GitHub Actions variables, unless the routes file names a repository."""
     own = {"GITHUB_REPOSITORY": "acme/mesh", "GITHUB_API_URL": "https://forge.example/api/v3"}
     settings = opened("github: {token: {env: B}}", tmp_path, **own).settings
     assert (settings.repository, settings.api) == ("acme/mesh", "https://forge.example/api/v3")
@@ -77,7 +77,7 @@ def test_issues_without_a_repository_are_those_of_the_workflows_own(tmp_path: Pa
 
 @pytest.mark.parametrize("variables", [{}, {"GITHUB_REPOSITORY": "no-owner"}])
 def test_issues_of_no_repository_do_not_open(variables: dict[str, str], tmp_path: Path, golden) -> None:
-    """Outside of a workflow there is none, and guessing one would open tickets at somebody else's."""
+    """Outside a workflow the repository must be configured, because a guess could open tickets in someone else's."""
     with pytest.raises(CannotRun) as raised:
         opened("github: {token: {env: B}}", tmp_path, **variables)
     assert str(raised.value) == golden

@@ -1,4 +1,4 @@
-"""What leaves the machine goes through the proxy that the environment names, and a proxy that refuses is told as such."""
+"""Tests that outgoing requests use the proxy from the environment variables, and that proxy errors are reported as such."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from meshkit_chaos.scenario.metric_sources import ServerAccess, TlsFiles
 from meshkit_chaos.slo import Duration
 
 ELSEWHERE = "http://chaos.example.invalid/hook"
-"""A name that only a proxy could resolve."""
+"""A URL whose host only a proxy could resolve."""
 
 
 @pytest.fixture(autouse=True)
@@ -44,7 +44,7 @@ def post(url: str, folder: Path, *, tls: TlsFiles | None = None, timeout: str = 
 
 
 def ask(url: str, folder: Path) -> bytes | RequestFailure:
-    """As Prometheus and Grafana are asked."""
+    """Make a request with the client that is used for Prometheus and Grafana."""
 
     async def main() -> bytes | RequestFailure:
         door = open_server_client(ServerAccess(url=url), secrets=SourceSecrets(folder=folder), folder=folder, variables={})
@@ -55,7 +55,9 @@ def ask(url: str, folder: Path) -> bytes | RequestFailure:
 
 
 def test_a_message_goes_through_the_proxy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Plain requests are handed to it, those with TLS go through its tunnel, and the server's certificate is still verified."""
+    """HTTP requests are forwarded by the proxy, HTTPS requests are tunnelled, and the server's certificate is
+    still verified.
+    """
     proxy, faulty = ForwardProxy(), Faulty(fine)
     with forward_proxy(proxy) as address, served(faulty) as plain, served(faulty, tls=certificates(tmp_path)) as secure:
         monkeypatch.setenv("HTTP_PROXY", f"http://{address}")
@@ -70,7 +72,7 @@ def test_a_message_goes_through_the_proxy(tmp_path: Path, monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("excepted", ["127.0.0.1", "127.0.0.0/8", "*", "localhost,127.0.0.1"])
 def test_hosts_that_are_asked_directly(excepted: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """NO_PROXY is respected: names, addresses, networks, and everything."""
+    """``NO_PROXY`` accepts host names, addresses, networks and ``*``."""
     monkeypatch.setenv("HTTP_PROXY", closed_address())
     monkeypatch.setenv("NO_PROXY", excepted)
     with served(fine) as url:
@@ -79,7 +81,7 @@ def test_hosts_that_are_asked_directly(excepted: str, tmp_path: Path, monkeypatc
 
 
 def test_metric_servers_are_reached_through_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Prometheus and Grafana are asked as channels are."""
+    """Requests to Prometheus and Grafana use the proxy in the same way as channels do."""
     proxy = ForwardProxy()
     with forward_proxy(proxy) as address, served(fine) as url:
         monkeypatch.setenv("http_proxy", f"http://{address}")
@@ -94,7 +96,7 @@ def test_metric_servers_are_reached_through_it(tmp_path: Path, monkeypatch: pyte
 def test_a_proxy_that_refuses_a_tunnel(
     refusal: str, expected: type[HttpResult], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It is the operator's to mend, with the proxy and the host named; nothing was sent, so it may be sent again."""
+    """The error names the proxy and the host, but not the password. Nothing was sent, so the outcome is never ambiguous."""
     with forward_proxy(ForwardProxy(refuses=refusal)) as address:
         monkeypatch.setenv("HTTPS_PROXY", f"http://someone:their-word@{address}")
         answered = post(ELSEWHERE.replace("http:", "https:"), tmp_path)
@@ -113,7 +115,7 @@ def test_a_proxy_that_refuses_a_tunnel(
 
 
 def test_a_proxy_with_a_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is given with the proxy's address; without it, the hint says so."""
+    """Credentials in the proxy's URL are used. If they are missing, the hint explains how to add them."""
     with forward_proxy(ForwardProxy(password="someone:their-word")) as address, served(fine) as url:
         monkeypatch.setenv("HTTP_PROXY", f"http://someone:their-word@{address}")
         assert isinstance(post(url, tmp_path), Reply)
@@ -125,7 +127,7 @@ def test_a_proxy_with_a_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 
 
 def test_a_proxy_that_is_not_there(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It surely did not arrive, and the sentence names the proxy, not only the host."""
+    """If the proxy is unreachable, the request is retried and the error names the proxy."""
     monkeypatch.setenv("ALL_PROXY", closed := closed_address())
     answered = post(ELSEWHERE, tmp_path)
     assert isinstance(answered, RetryLater)
@@ -133,7 +135,7 @@ def test_a_proxy_that_is_not_there(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 
 def test_a_tunnel_that_breaks_was_no_arrival(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What a proxy was asked for says nothing to whom the message is for."""
+    """A failed CONNECT cannot have delivered the message, but a forwarded plain HTTP request may have."""
     with served(Faulty(fine, ["cut-before"])) as proxy:
         monkeypatch.setenv("HTTPS_PROXY", proxy)
         assert isinstance(post(ELSEWHERE.replace("http:", "https:"), tmp_path), RetryLater)
@@ -144,7 +146,7 @@ def test_a_tunnel_that_breaks_was_no_arrival(tmp_path: Path, monkeypatch: pytest
 
 @pytest.mark.parametrize("named", ["socks5://127.0.0.1:1080", "ftp://someone:their-word@proxy", "::"])
 def test_a_proxy_that_cannot_be_used(named: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The variable is to be mended, by the operator, and its password is in no sentence."""
+    """An unusable proxy variable is reported to the operator, without its password."""
     monkeypatch.setenv("HTTP_PROXY", named)
     answered = post(ELSEWHERE, tmp_path)
     assert isinstance(answered, Rejected)

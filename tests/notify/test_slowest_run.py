@@ -11,7 +11,7 @@ from meshkit_chaos.notify.recurring_failure_history import causes_of
 
 @pytest.mark.parametrize("seconds", [(9, 6), (6, 9), (6, 9, 7)])
 def test_the_slowest_failed_run_is_quoted(seconds):
-    """Its place among the runs does not matter."""
+    """The notification and the gate quote the slowest failed run, whatever its position among the runs."""
     runs = tuple(one_run("fail", number, time=((took - 1) * SECOND, took * SECOND)) for number, took in enumerate(seconds, 1))
     failed = result("fail", runs=runs)
     assert str(9 * SECOND) in describe_failure(failed, causes_of(failed)[0])

@@ -1,4 +1,4 @@
-"""A 2xx status is not a delivery: every request of every HTTP channel needs its service's documented success response."""
+"""Tests that a 2xx status alone is not a delivery: each HTTP channel requires its service's documented success response."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def _name(value: object) -> str:
 def test_only_the_documented_response_is_a_delivery(
     kind: Kind, response: HttpResponse, expected: type[SendOutcome], tmp_path: Path
 ) -> None:
-    """Any other 2xx response is retried, unknown or permanent, depending on what it proves."""
+    """Any other 2xx response is retried, ambiguous or rejected, depending on what it shows."""
     with world(kind, tmp_path, response, timeout="20s") as here:
         outcome = here.send(action("test"))
     assert isinstance(outcome, expected), outcome
@@ -109,7 +109,7 @@ def test_a_web_page_in_front_of_the_service_is_no_delivery(kind: Kind, page: str
     ids=_name,
 )
 def test_an_incomplete_slack_history_does_not_prove_absence(response: HttpResponse, tmp_path: Path) -> None:
-    """Otherwise the outbox would post the message a second time."""
+    """An incomplete history is a failed lookup, because "not found" would make the outbox post the message again."""
     with world("slack", tmp_path, response, timeout="20s") as here:
         look = here.sender.look_up(action("test"), ())
     assert isinstance(look, LookupFailed), look
@@ -162,7 +162,7 @@ def _request_count(tracker: Callable, step: Callable[[World], NotifyAction], fol
 def test_every_request_of_a_tracker_is_checked(
     tracker: Callable, step: Callable[[World], NotifyAction], tmp_path: Path
 ) -> None:
-    """A foreign 2xx response to any one request of a step stops the attempt, and a later attempt completes the step."""
+    """A 2xx response that is not from the tracker stops the attempt at any request, and a later attempt completes the step."""
     for position in range(_request_count(tracker, step, tmp_path)):
         for response in NOT_FROM_THE_TRACKER:
             with tracker(tmp_path) as here:
@@ -202,7 +202,7 @@ def test_github_must_name_the_tokens_account(response: HttpResponse, expected: t
 def test_an_expired_jira_token_is_a_permanent_failure(
     reason: str, step: Callable[[World], NotifyAction], tmp_path: Path
 ) -> None:
-    """The empty results of an anonymous user prove nothing. With a new token, the same delivery succeeds."""
+    """The empty results that Jira gives an anonymous user are not trusted. With a new token, the same delivery succeeds."""
     with jira(tmp_path) as here:
         sent = step(here)
         here.fake.anonymous = {"X-Seraph-LoginReason": reason}
@@ -217,7 +217,7 @@ def test_an_expired_jira_token_is_a_permanent_failure(
 
 @pytest.mark.parametrize("status", [200, 400, 403, 404])
 def test_a_jira_token_that_expires_between_two_requests(status: int, tmp_path: Path) -> None:
-    """The failed login is reported, whichever request meets it first."""
+    """The failed login is reported, whichever request encounters it first."""
     expired = HttpResponse.from_json({"errorMessages": ["no"]}, status=status, X_Seraph_LoginReason="AUTHENTICATED_FAILED")
     for position in range(_request_count(jira, _closing, tmp_path)):
         with jira(tmp_path) as here:
@@ -231,7 +231,7 @@ def test_a_jira_token_that_expires_between_two_requests(status: int, tmp_path: P
 def test_a_hidden_jira_item_is_not_a_deleted_one(
     step: Callable[[World], NotifyAction], headers: dict[str, str], tmp_path: Path
 ) -> None:
-    """Without a failed login in the headers, the hidden project shows that the account has lost access."""
+    """If the headers show no failed login, an invisible project is reported as a missing permission."""
     with jira(tmp_path) as here:
         sent = step(here)
         here.fake.anonymous = headers

@@ -1,4 +1,4 @@
-"""Whoever names a new cluster in every run is told the same as whoever names none."""
+"""Tests that naming a new cluster in every run gives the same notifications as naming no cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ROUTES = "[{id: all, to: [chat], occasions: [first-failure, recovered, environme
 @pytest.mark.parametrize("signs", ["x...", ".xx.x...", ".???...", ".d."])
 @pytest.mark.parametrize("days_apart", [1, 1 / 24])
 def test_causes_begin_and_end_as_without_names(signs: str, days_apart: float) -> None:
-    """Nightly, or with every commit."""
+    """Causes start and recover as they do without cluster names, whether the runs are nightly or hourly."""
     named, plain = World(routes(routes=ROUTES)), World(routes(routes=ROUTES))
     for number, sign in enumerate(signs):
         told = named.night(number * days_apart, SHOWN[sign], commit=f"c{number}", cluster=f"kind-{number}")
@@ -27,7 +27,7 @@ def test_causes_begin_and_end_as_without_names(signs: str, days_apart: float) ->
 
 
 def test_they_do_not_end_the_cause_of_a_cluster_that_stays() -> None:
-    """It has to pass by itself."""
+    """A failure in a long-lived cluster recovers only when that cluster passes."""
     world = World(routes(routes=ROUTES))
     for day, sign in enumerate(".x...."):
         world.night(day, SHOWN[sign], cluster="eu-1" if day < 2 else f"kind-{day}")

@@ -1,4 +1,4 @@
-"""The life of a ticket as a table of situations, and its laws under any history of failures, fixes and human hands."""
+"""Table and property tests of the ticket lifecycle, under any sequence of failures, fixes and manual edits."""
 
 from __future__ import annotations
 
@@ -64,18 +64,18 @@ SITUATIONS: tuple[tuple[str, Ticket, tuple[TrackerTicket, ...], TicketOperation,
 def test_every_situation_has_one_step(
     asked: Ticket, shown: tuple[TrackerTicket, ...], doing: TicketOperation, reason: str
 ) -> None:
-    """What is done follows from what is asked and shown, and the reason says why."""
+    """The operation and its reason follow from the requested state and the tickets in the tracker."""
     step = choose_ticket_step(asked, shown, rules=RULES)
     assert (step.do, reason in step.reason) == (doing, True), step
 
 
 def test_a_new_ticket_names_the_solved_one() -> None:
-    """Where the window is over, the new ticket points at the old one."""
+    """After the reopening window has passed, a new ticket is opened that refers to the old one."""
     assert choose_ticket_step(wish("failing", day=200), (DONE,), rules=RULES).earlier == DONE
 
 
 def test_of_two_open_tickets_the_oldest_is_kept() -> None:
-    """Only one of ours is a double: a person's copy and one without our marker stay."""
+    """Only our own marked ticket counts as a duplicate. A person's copy and a ticket without our marker stay open."""
     twin = structs.replace(OPEN, reference="4", order=4)
     copy = structs.replace(OPEN, reference="3", order=3, author="mona")
     bare = structs.replace(OPEN, reference="2", order=2, marked=False)
@@ -85,7 +85,7 @@ def test_of_two_open_tickets_the_oldest_is_kept() -> None:
 
 @dataclass
 class Tracker:
-    """A tracker as the pure part sees it, with people at it."""
+    """An in-memory issue tracker that applies ticket steps and manual edits."""
 
     tickets: list[TrackerTicket] = field(default_factory=list)
     refused: set[str] = field(default_factory=set)
@@ -106,7 +106,7 @@ class Tracker:
                 self._set(step.on.reference, open=True, closed_at=None)
 
     def person(self, what: str, *, day: float) -> None:
-        """A person closes the open one in some way, reopens the last one, or copies the open one."""
+        """Apply a manual edit: close or copy the open ticket, or reopen the latest closed one."""
         standing = next((one for one in self.tickets if one.open), None)
         if what == "copies" and standing is not None:
             number = len(self.tickets) + 1
@@ -133,13 +133,15 @@ NIGHTS = st.lists(
 @settings(max_examples=examples(150), deadline=None)
 @given(nights=NIGHTS, close_after=st.integers(1, 5), window=st.integers(0, 20), flapping_after=st.integers(1, 5))
 def test_the_laws_of_a_ticket(nights: list[tuple[str, str]], close_after: int, window: int, flapping_after: int) -> None:
-    """Never two open tickets, never a refused one reopened or replaced, never closed without enough clean nights in a row."""
+    """At most one ticket is open, a declined one is never reopened or replaced, and none closes without
+    enough passes in a row.
+    """
     rules = NotifyRules(close_after=close_after, reopen_within=Duration(window * DAY))
     tracker, clean, reopened, failed_at = Tracker(), 0, 0, 0
     for day, (night, hand) in enumerate(nights, start=1):
         clean = clean + 1 if night == "clean" else 0
         failed_at = failed_at if night == "clean" else day * DAY
-        kind: FailureStatus = {"fails": "failing", "changes": "changed", "clean": "clean"}[night]  # type: ignore[assignment]  # as listed
+        kind: FailureStatus = {"fails": "failing", "changes": "changed", "clean": "clean"}[night]  # type: ignore[assignment]  # the values are valid statuses
         asked = Ticket(wish=kind, failed_at=failed_at, clean=clean, flapping=reopened >= flapping_after)
         step = choose_ticket_step(asked, tracker.tickets, rules=rules)
         reopened += step.do == "reopen"
@@ -157,7 +159,7 @@ def test_the_laws_of_a_ticket(nights: list[tuple[str, str]], close_after: int, w
 
 @given(nights=st.lists(st.sampled_from(["fails", "copies", "twin"]), max_size=20))
 def test_doubles_of_ours_do_not_last(nights: list[str]) -> None:
-    """However many tickets of ours a lagging tracker let us open, one delivery later one of ours is open."""
+    """However many duplicates a lagging tracker caused, only one of our tickets is open after the next delivery."""
     tracker = Tracker()
     for day, what in enumerate(nights, start=1):
         if what == "twin":
@@ -188,7 +190,7 @@ def test_doubles_of_ours_do_not_last(nights: list[str]) -> None:
     seed=st.randoms(use_true_random=False),
 )
 def test_the_order_of_a_listing_does_not_matter(asked: Ticket, shown: list[TrackerTicket], seed: object) -> None:
-    """A tracker may list in any order: what is done is the same."""
+    """The chosen step is the same whatever order the tracker lists its tickets in."""
     unique = list({one.order: one for one in shown}.values())
     mixed = list(unique)
     seed.shuffle(mixed)  # type: ignore[attr-defined]  # a random.Random

@@ -1,4 +1,4 @@
-"""A worker, a tracker that lags, and a network that breaks at every request: nothing is lost and nothing doubled."""
+"""Tests that no ticket or comment is lost or duplicated when the tracker lags and any request may fail."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ KINDS: dict[str, Callable[..., AbstractContextManager[World[Any]]]] = {"github":
 
 
 def deliver(world: World[Any], sent: NotifyAction, chance: random.Random) -> int:
-    """What the outbox does with one action, until it is delivered; gives the number of attempts."""
+    """Retry and look up one action as the outbox does until it is delivered, and return the number of attempts."""
     for attempt in range(1, 200):
-        world.faulty.faults = [chance.choice(FAULTS) if chance.random() < 0.35 else None for _ in range(12)]  # type: ignore[misc]  # None is no fault
+        world.faulty.faults = [chance.choice(FAULTS) if chance.random() < 0.35 else None for _ in range(12)]  # type: ignore[misc]  # None means no fault
         outcome = world.sender.send(sent, world.thread)
         world.days(chance.uniform(1, 10) / 86_400)
         if isinstance(outcome, Delivered):
@@ -63,7 +63,7 @@ def deliver(world: World[Any], sent: NotifyAction, chance: random.Random) -> int
 
 
 def texts(world: World[Any]) -> list[str]:
-    """Everything that stands in the tracker."""
+    """Return all descriptions and comments in the tracker."""
     if isinstance(world.fake, FakeGitHub):
         issues = list(world.fake.issues.values())
         return [*(one.body for one in issues), *(comment.body for one in issues for comment in one.comments)]
@@ -80,7 +80,7 @@ def is_open(world: World[Any]) -> bool:
 
 
 def stormy(folder: Path, kind: str, seed: int) -> int:
-    """One cause's months under a seed; gives the number of attempts."""
+    """Deliver eight nights of one cause under seeded faults, check the tracker, and return the number of attempts."""
     chance = random.Random(seed)
     attempts = 0
     with KINDS[kind](folder, lag_s=LAG_S) as world:
@@ -109,7 +109,7 @@ def stormy(folder: Path, kind: str, seed: int) -> int:
 @pytest.mark.parametrize("kind", sorted(KINDS))
 @pytest.mark.parametrize("seed", some(range(3)))
 def test_a_broken_network_neither_loses_nor_doubles(tmp_path: Path, kind: str, seed: int) -> None:
-    """Every third request breaks in some way: one ticket, each text once, and the state that the last night asks for."""
+    """With a third of all requests failing, there is one ticket, each text appears once, and the final state is correct."""
     assert stormy(tmp_path, kind, seed) >= 8
 
 
@@ -117,6 +117,6 @@ def test_a_broken_network_neither_loses_nor_doubles(tmp_path: Path, kind: str, s
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("kind", sorted(KINDS))
 def test_a_broken_network_neither_loses_nor_doubles_at_many_seeds(tmp_path: Path, kind: str) -> None:
-    """The same, at thirty other seeds."""
+    """For thirty more seeds, there is one ticket, each text appears once, and the final state is correct."""
     attempts = sum(stormy(tmp_path, kind, seed) for seed in range(100, 130))
     assert attempts > 30 * 10, "the network was broken indeed"

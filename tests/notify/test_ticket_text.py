@@ -1,4 +1,4 @@
-"""What stands in tickets: golden texts, markers that are found again, and no content that breaks a limit or its escaping."""
+"""Tests of ticket text: golden files, markers, and that no content breaks a size limit or the escaping."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ CLOSED = structs.replace(OPEN, open=False, closed_at=START - 3 * DAY)
 
 
 def texts() -> dict[str, tuple[TextBlock, ...]]:
-    """Every kind of text that is left in a tracker."""
+    """Return a sample of every kind of description and comment, by name."""
     return {
         "opened": build_description(action(1), TicketStep(do="open", reason="the failure has no ticket"), OWNED),
         "opened-again": build_description(
@@ -71,7 +71,7 @@ def texts() -> dict[str, tuple[TextBlock, ...]]:
 
 @pytest.mark.parametrize("name", sorted(texts()))
 def test_each_text_is_written_as_in_its_golden_files(name: str) -> None:
-    """GitHub's Markdown and Jira's document, as they are sent."""
+    """The GitHub Markdown and the Jira ADF of each text match their golden files."""
     blocks = texts()[name]
     check_golden(Path(__file__).parent / "golden/tickets" / f"{name}.md", render_issue_text(blocks)[0])
     document, dropped = atlassian_document.build_document(blocks)
@@ -84,7 +84,7 @@ def test_each_text_is_written_as_in_its_golden_files(name: str) -> None:
 
 @pytest.mark.parametrize("name", sorted(texts()))
 def test_both_formats_hold_both_markers(name: str) -> None:
-    """The ticket and the delivery are found in Markdown and in a document's plain text; another key is not."""
+    """The ticket and delivery markers are found in the Markdown and in the ADF's plain text, and other keys are not."""
     blocks = texts()[name]
     number = {"opened": 1, "opened-again": 1, "still-failing": 2, "changed": 3, "reopened": 4, "closed": 5, "flapping": 6}
     sent = action(number.get(name, 7))
@@ -111,7 +111,7 @@ def test_both_formats_hold_both_markers(name: str) -> None:
     ],
 )
 def test_only_a_whole_line_is_a_marker(line: str, found: bool) -> None:
-    """A quotation, a longer key, or a mention in a sentence is not the ticket (two names may contain each other)."""
+    """A quotation, a longer key or a mention within a sentence is not a marker, because one key may contain another."""
     assert has_ticket_marker(f"before\n{line}\nafter", "00112233aabbccdd") is found
 
 
@@ -158,7 +158,7 @@ MESSAGES = st.builds(
 
 
 def tokens(text: str) -> Iterator[Token]:
-    """Everything that Markdown makes of a text, with bare addresses as links as on GitHub."""
+    """Yield all block and inline tokens of a Markdown text."""
     parser = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
     for token in parser.parse(text):
         yield token
@@ -169,7 +169,7 @@ def tokens(text: str) -> Iterator[Token]:
 @given(told=MESSAGES, reason=WORDS)
 @example(told=message(lead="<script>", command="x\n```\n<script>"), reason="-->")
 def test_no_content_becomes_markup_on_github(told: Message, reason: str) -> None:
-    """No HTML but our own comment, no picture, no link to elsewhere, no mention but the owner's, no reference to issues."""
+    """Content cannot add HTML, images, non-HTTP links, mentions, issue references or markers to a GitHub issue."""
     sent = structs.replace(action(1), message=told, reason=reason)
     text, _ = render_issue_text(build_description(sent, TicketStep(do="open", reason="the failure has no ticket"), OWNED))
     seen = list(tokens(text))
@@ -191,7 +191,7 @@ def test_no_content_becomes_markup_on_github(told: Message, reason: str) -> None
 @settings(max_examples=examples(60), deadline=None)
 @given(told=MESSAGES, reason=WORDS)
 def test_every_content_is_a_document_for_jira(told: Message, reason: str) -> None:
-    """The document holds to Atlassian's schema, links lead to http and https only, and no marker can be slipped in."""
+    """The result matches Atlassian's schema and has only HTTP links, and content cannot inject a marker."""
     sent = structs.replace(action(1), message=told, reason=reason)
     document, _ = atlassian_document.build_document(
         build_description(sent, TicketStep(do="open", reason="the failure has no ticket"), OWNED)
@@ -212,7 +212,7 @@ def test_every_content_is_a_document_for_jira(told: Message, reason: str) -> Non
     length=st.integers(0, 2500),
 )
 def test_no_length_breaks_a_limit(count: int, filler: str, length: int) -> None:
-    """However much there is to say, it fits; what is most important stays, and how much was left out is said."""
+    """Text of any length fits the tracker's limit, keeps its marker, and states how many parts were omitted."""
     points = tuple(Point(text=f"{number} {filler * length}") for number in range(count))
     told = message(sections=(Section(heading="What failed", points=points),), title=filler * length, lead=filler * length)
     blocks = build_description(
@@ -243,7 +243,7 @@ def test_no_length_breaks_a_limit(count: int, filler: str, length: int) -> None:
     ],
 )
 def test_only_what_can_be_a_handle_is_mentioned(name: str, found: str) -> None:
-    """A name that GitHub cannot know is text, not a mention."""
+    """A name that is not a valid GitHub user or team is not turned into a mention."""
     assert parse_handle(name) == found
 
 
@@ -257,12 +257,12 @@ def test_only_what_can_be_a_handle_is_mentioned(name: str, found: str) -> None:
     )
 )
 def test_any_document_of_others_can_be_read(node: object) -> None:
-    """What people and other tools wrote into a description never stops us."""
+    """Conversion to plain text never fails, whatever people or other tools wrote into a description."""
     assert isinstance(atlassian_document.to_plain_text(node), str)
 
 
 def test_a_cause_is_the_same_whatever_the_action() -> None:
-    """The ticket's key comes of the cause, the delivery's of the action."""
+    """The ticket key is derived from the cause, and the delivery key from the action."""
     assert ticket_key(action(1)) == ticket_key(action(2))
     assert delivery_key(action(1)) != delivery_key(action(2))
     assert ticket_key(action(1)) != ticket_key(action(1, cause=f"{CAUSE}x"))

@@ -1,6 +1,7 @@
-"""Trap 30: a chat answers 429, 5xx, 200-but-not-shown, or never. Elsewhere the message is lost, or comes again and again.
+"""Trap 30: a chat service responds with 429, 5xx, a success without showing the message, or not at all.
 
-Here the real senders stand before fakes that misbehave, behind the real outbox, in virtual time.
+Naive senders then lose the message or repeat it endlessly. These tests run the real senders and outbox against faulty fakes, in
+virtual time.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ def outbox(folder: Path, clock: World) -> Iterator[Outbox]:
 
 
 def drain(box: Outbox, sender: Sender, clock: World, *, attempts: int = 20) -> None:
-    """Step until nothing is left to do, time passing as fast as it may."""
+    """Step a worker until it has nothing left to do, skipping over waits."""
     going = WorkerOptions(retry_policy=RetryPolicy(attempts=attempts, lease=MINUTE), rng=lambda: 1.0, redact=str)
     courier = ChannelWorker("here", sender, box, options=going, observer=RecordingObserver())
     for _ in range(200):
@@ -57,7 +58,7 @@ def drain(box: Outbox, sender: Sender, clock: World, *, attempts: int = 20) -> N
 
 @pytest.mark.parametrize("kind", HTTP_KINDS)
 def test_trap_30_a_channel_that_stumbles_loses_nothing(kind: Kind, tmp_path: Path) -> None:
-    """In the end it is delivered, exactly once where the channel can be asked or knows the key."""
+    """The message is eventually delivered, exactly once if the channel supports lookups or idempotency keys."""
     clock = World()
     with world(kind, tmp_path, *STUMBLES, timeout="20s") as here, outbox(tmp_path / "h", clock) as box:
         drain(box, here.sender, clock)
@@ -65,13 +66,13 @@ def test_trap_30_a_channel_that_stumbles_loses_nothing(kind: Kind, tmp_path: Pat
         assert row.delivery.state == "delivered", row
         assert row.delivery.receipt is not None
         assert row.delivery.receipt.shown is (kind != "teams")
-        count = {"slack": 1, "webhook": 2}.get(kind, 2)  # the webhook's receiver knows the second one by its key
+        count = {"slack": 1, "webhook": 2}.get(kind, 2)  # the webhook receiver deduplicates by key
         assert len(arrived(here.fake)) == count
 
 
 @pytest.mark.parametrize("kind", HTTP_KINDS)
 def test_trap_30_a_channel_that_is_not_there_is_visible(kind: Kind, tmp_path: Path) -> None:
-    """Nobody listens: it is given up in the end, and stands among what was not delivered."""
+    """If nothing listens at the channel's address, the message ends up dead and is flagged for attention."""
     clock = World()
     with outbox(tmp_path / "h", clock) as box:
         drain(box, opened(*settings(kind, closed_address()), tmp_path), clock, attempts=3)

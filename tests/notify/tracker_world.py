@@ -1,4 +1,4 @@
-"""Actions about one cause, and a sender with its fake: what the tests of trackers share."""
+"""Shared setup for issue tracker tests: sample notifications about one cause, and each sender connected to its fake."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ OCCASIONS: dict[FailureStatus, Occasion] = {"failing": "first-failure", "changed
 
 
 def message(**changes: object) -> Message:
-    """A failure as it is told to a tracker."""
+    """Build a sample failure message, with ``changes`` applied to its fields."""
     told: dict[str, object] = {
         "title": "leader-killed: no new leader within 5s",
         "lead": "After its leader was killed, the mesh had none for 9.2s; at most 5s are allowed.",
@@ -54,13 +54,13 @@ def message(**changes: object) -> Message:
         "cause": CAUSE,
         "mention": ("mesh-team",),
     }
-    return Message(**{**told, **changes})  # type: ignore[arg-type]  # a test names the fields
+    return Message(**{**told, **changes})  # type: ignore[arg-type]  # tests pass arbitrary fields
 
 
 def action(
     number: int, wish: FailureStatus = "failing", *, at: int = START, clean: int = 0, flapping: bool = False, **told: object
 ) -> NotifyAction:
-    """The number-th action about the cause; equal numbers are the same action."""
+    """Build the ``number``-th notification about the sample cause. The same number gives the same key."""
     ticket = Ticket(wish=wish, failed_at=at, clean=clean, flapping=flapping, owner="mesh-team", labels=("module:leadership",))
     return NotifyAction(
         key=f"tracker/{CAUSE}/{number}",
@@ -79,7 +79,7 @@ Fake = TypeVar("Fake", FakeGitHub, FakeJira)
 
 @dataclass(slots=True, kw_only=True)
 class World(Generic[Fake]):
-    """A sender, what stands behind it, and our record of what was delivered. The clock is both sides'."""
+    """A sender, its fake tracker, a clock that both share, and the record of earlier deliveries."""
 
     sender: Sender
     fake: Fake
@@ -88,21 +88,24 @@ class World(Generic[Fake]):
     thread: list[Delivery] = field(default_factory=list)
 
     def send(self, sent: NotifyAction, *faults: Fault | None, thread: Sequence[Delivery] | None = None) -> SendOutcome:
-        """Send once; what is delivered is recorded. ``faults``: of the next requests; None is none."""
-        self.faulty.faults = list(faults)  # type: ignore[arg-type]  # None is no fault
+        """Send an action once and record a successful delivery.
+
+        ``faults`` apply to the next requests, and None means no fault.
+        """
+        self.faulty.faults = list(faults)  # type: ignore[arg-type]  # None means no fault
         outcome = self.sender.send(sent, self.thread if thread is None else thread)
         if isinstance(outcome, Delivered):
             self.thread.append(Delivery(action=sent, state="delivered", attempts=1, receipt=outcome.receipt))
         return outcome
 
     def did(self, sent: NotifyAction, *faults: Fault | None) -> str:
-        """Send, expect a delivery, and give what was done."""
+        """Send an action, assert that it was delivered, and return the operation in its receipt."""
         outcome = self.send(sent, *faults)
         assert isinstance(outcome, Delivered), outcome
         return outcome.receipt.did
 
     def days(self, count: float) -> int:
-        """Let time go by; gives now."""
+        """Advance the clock by ``count`` days and return the new wall-clock time."""
         self.clock.advance_to(self.clock.monotonic_ns() + round(count * DAY))
         return self.clock.wall_ns()
 
@@ -116,9 +119,9 @@ def _around(folder: Path, clock: Clock, rules: NotifyRules | None) -> SenderCont
 def github(
     folder: Path, *, timeout: str = "10s", rules: NotifyRules | None = None, lag: str = "1m", **fake: object
 ) -> Iterator[World]:
-    """GitHub Issues behind a server that can be made to fail."""
+    """Yield a harness with a GitHub Issues sender and a fake GitHub that can inject faults."""
     clock = ManualClock(wall_ns=START)
-    behind = FakeGitHub(token=TOKEN, wall=clock.wall_ns, **fake)  # type: ignore[arg-type]  # a test names the fields
+    behind = FakeGitHub(token=TOKEN, wall=clock.wall_ns, **fake)  # type: ignore[arg-type]  # tests pass arbitrary fields
     faulty = Faulty(behind)
     with served(faulty) as url:
         settings = GitHubIssues(
@@ -142,9 +145,9 @@ def jira(
     settings: dict[str, str] | None = None,
     **fake: object,
 ) -> Iterator[World[FakeJira]]:
-    """Jira Cloud behind a server that can be made to fail. ``settings`` are the channel's where they differ."""
+    """Yield a harness with a Jira sender and a fake Jira that can inject faults. ``settings`` overrides channel settings."""
     clock = ManualClock(wall_ns=START)
-    behind = FakeJira(user=USER, token=TOKEN, wall=clock.wall_ns, **fake)  # type: ignore[arg-type]  # a test names the fields
+    behind = FakeJira(user=USER, token=TOKEN, wall=clock.wall_ns, **fake)  # type: ignore[arg-type]  # tests pass arbitrary fields
     faulty = Faulty(behind)
     with served(faulty) as url:
         told = {"project": "MESH", "issue_type": "Bug", "user": USER, **(settings or {})}

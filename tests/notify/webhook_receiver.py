@@ -1,4 +1,4 @@
-"""A receiver of the generic webhook as a user would write it: it checks the signature, and keeps each message once."""
+"""A receiver for the generic webhook, as a user would write it: it verifies signatures and deduplicates messages."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshkit_chaos.notify.signing import HEADER, verified
 
 @dataclass(slots=True, kw_only=True)
 class Receiver:
-    """``messages``: by idempotency key. ``again``: keys that came more than once."""
+    """A webhook handler. ``messages`` is keyed by idempotency key, and ``again`` lists the keys that arrived more than once."""
 
     secret: str
     clock: Clock

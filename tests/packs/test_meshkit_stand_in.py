@@ -1,4 +1,4 @@
-"""The stand-in for MeshKit's nodes answers as real nodes did: the same keys, kinds of values, metrics, units and labels."""
+"""Tests that the MeshKit stand-in responds as real nodes did: the same keys, value types, metrics, units and labels."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ SAMPLE = re.compile(r"^(\w+)\{(.*)\} \S+ \d{13}$")
 
 @pytest.fixture(scope="module")
 def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
-    """Three stand-ins that live sixteen times as fast, and their store: the address of each node's control API."""
+    """Start three stand-ins at sixteen times normal speed, with their store, and yield each node's control API URL."""
     folder = tmp_path_factory.mktemp("mesh")
     for name, text in find_pack("meshkit").read_files().items():
         (folder / name).write_text(text, encoding="utf-8")
@@ -62,7 +62,7 @@ def asked(address: str, path: str) -> str:
 
 
 def settled(address: str) -> bool:
-    """Whether a node knows all others, and a leader that has renewed its lease."""
+    """Return whether a node knows all its peers and a leader that has renewed its lease."""
     try:
         peers = json.loads(asked(address, "/control/peers"))["peers"]
         led = json.loads(asked(address, "/control/leaders"))["tokens"]
@@ -74,7 +74,7 @@ def settled(address: str) -> bool:
 
 
 def shape(value: Any) -> Any:
-    """Keys and kinds of values. Of a list, all that its items are."""
+    """Return the keys and value types of a JSON value. A list gives the distinct shapes of its items."""
     match value:
         case dict():
             return {key: shape(inner) for key, inner in value.items()}
@@ -91,7 +91,7 @@ def shape(value: Any) -> Any:
 
 @pytest.mark.parametrize("name", ["leaders", "peers", "upgrade"])
 def test_answers_have_the_keys_and_kinds_of_a_real_node(mesh: dict[str, str], name: str) -> None:
-    """What is read of a node's control API is found at the same place here."""
+    """Each control API response has the same keys and value types as a real node's."""
     real = json.loads((ANSWERS / f"{name}.json").read_text("utf-8"))
     assert shape(json.loads(asked(mesh["node-1"], f"/control/{name}"))) == shape(real)
 
@@ -101,7 +101,7 @@ def events(text: str) -> list[dict[str, Any]]:
 
 
 def test_the_stream_of_events_has_the_keys_of_a_real_node(mesh: dict[str, str]) -> None:
-    """It begins with the lease as it is; each event has the keys that real ones have, and kinds that they number alike."""
+    """The stream starts with the current lease, and its events have the same keys and kind numbers as real ones."""
     real = events((ANSWERS / "events.txt").read_text("utf-8"))
     with urllib.request.urlopen(f"{mesh['node-1']}/control/events/leadership", timeout=30) as stream:
         seen = events("".join(stream.readline().decode() for _ in range(4)))
@@ -110,14 +110,14 @@ def test_the_stream_of_events_has_the_keys_of_a_real_node(mesh: dict[str, str]) 
 
 
 def families(page: str) -> dict[str, tuple[str, str]]:
-    """Type and unit of each metric."""
+    """Return the type and unit of each metric."""
     kinds = dict(re.findall(r"^# TYPE (\S+) (\S+)$", page, re.MULTILINE))
     units = dict(re.findall(r"^# UNIT (\S+) (\S+)$", page, re.MULTILINE))
     return {name: (kind, units.get(name, "")) for name, kind in kinds.items()}
 
 
 def labels(page: str) -> dict[str, set[str]]:
-    """The names of the labels of each series' name."""
+    """Return the label names of each series name."""
     found: dict[str, set[str]] = {}
     for line in page.splitlines():
         if (sample := SAMPLE.match(line)) is not None:
@@ -126,14 +126,14 @@ def labels(page: str) -> dict[str, set[str]]:
 
 
 def test_metrics_have_the_names_units_and_labels_of_a_real_node(mesh: dict[str, str]) -> None:
-    """Every metric of the stand-in is one of a real node, of the same type and unit, with the same labels; few are missing."""
+    """Every stand-in metric exists on a real node with the same type, unit and labels, and only a few real ones are missing."""
     real = "".join((ANSWERS / f"metrics-{who}.txt").read_text("utf-8") for who in ("leader", "follower"))
     pages = [asked(address, "/metrics") for address in mesh.values()]
     page = "".join(pages)
     assert families(page).items() <= families(real).items()
     assert labels(page).items() <= labels(real).items()
     assert families(real).keys() - families(page).keys() <= {
-        "mesh_leadership_split_brain_total_events_total",  # there was none here
+        "mesh_leadership_split_brain_total_events_total",  # no split brain occurred here
         "omnirelay_peer_lease_unhealthy",
         "omnirelay_peer_lease_pending_reassignments",
     }
@@ -141,7 +141,7 @@ def test_metrics_have_the_names_units_and_labels_of_a_real_node(mesh: dict[str, 
 
 
 def test_a_drained_leader_hands_on_and_a_resumed_node_may_lead_again(mesh: dict[str, str]) -> None:
-    """``POST /control/upgrade/drain`` makes it give its lease back; another one leads, with a higher fence token."""
+    """``POST /control/upgrade/drain`` makes the leader release its lease, and another node leads with a higher fence token."""
     (before,) = json.loads(asked(mesh["node-1"], "/control/leaders"))["tokens"]
     old = mesh[before["leaderId"]]
     request = urllib.request.Request(f"{old}/control/upgrade/drain", data=b'{"reason": "test"}')

@@ -1,4 +1,4 @@
-"""Every pack is whole: what ``init --mesh`` lays down lints clean, its tests come out as they say, its page tells scenarios."""
+"""Tests that every pack from ``init --mesh`` passes lint and its scenario tests, and that its README lists its scenarios."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FIRST = "meshkit-chaos run --tag smoke"
 
 @pytest.fixture(params=[pack.name for pack in list_packs()])
 def laid_down(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The folder that a user has after ``init --mesh NAME``, who stands in it."""
+    """The working directory after ``init --mesh NAME``."""
     monkeypatch.chdir(tmp_path)
     made = command("init", "--mesh", request.param)
     assert (made.code, made.err) == (0, f"next: {FIRST}\n")
@@ -32,7 +32,7 @@ def scenario_files(folder: Path) -> list[Path]:
 
 
 def test_its_documents_lint_clean(laid_down: Path) -> None:
-    """Neither an error nor a warning in any of them."""
+    """None of a pack's YAML files has a lint error or warning."""
     linted = command("lint", *(file.name for file in sorted(laid_down.glob("*.yaml"))))
     assert linted.code == 0, linted.out
     assert "0 errors, 0 warnings" in linted.err, linted.out
@@ -40,14 +40,14 @@ def test_its_documents_lint_clean(laid_down: Path) -> None:
 
 @pytest.mark.slow
 def test_its_tests_come_out_as_they_say(laid_down: Path) -> None:
-    """Each file of scenarios has one of tests, in which every key objective was seen failing."""
+    """Each scenario file has a passing test file, in which every key objective fails at least once."""
     for file in scenario_files(laid_down):
         tested = command("test", file.with_suffix(".test.yaml").name, "--strict")
         assert tested.code == 0, tested.out
 
 
 def test_its_page_tells_each_scenario_once(laid_down: Path) -> None:
-    """The table has every scenario of its files in their order, and no other; the heading fits into one line of a list."""
+    """The README's table lists exactly the pack's scenarios in order, and its heading fits on one line of a list."""
     page = (laid_down / "README.md").read_text("utf-8")
     written = [name for file in scenario_files(laid_down) for name in ID.findall(file.read_text("utf-8"))]
     assert ROW.findall(page) == written
@@ -55,7 +55,7 @@ def test_its_page_tells_each_scenario_once(laid_down: Path) -> None:
 
 
 def test_one_scenario_gives_the_first_verdict(laid_down: Path) -> None:
-    """Exactly one is tagged smoke, in the default file: what ``init`` and the page say to do first is soon done."""
+    """Exactly one scenario, in the default file, is tagged smoke, so the first suggested command finishes quickly."""
     tagged = [file.name for file in scenario_files(laid_down) for _ in SMOKE.findall(file.read_text("utf-8"))]
     assert tagged == ["chaos-scenarios.yaml"]
     assert f"\n{FIRST} " in (laid_down / "README.md").read_text("utf-8")

@@ -1,9 +1,9 @@
-"""GitHub workflows run for real on this machine: the local runner `act` in host mode, with stand-ins for six actions.
+"""Runs GitHub workflows locally with `act` in host mode, with stand-ins for six actions.
 
-What is real: the workflow file, its expressions, matrix, conditions, needs, environment, scripts, and everything they start.
-What stands in: checkout (clones the test's repository), setup-python (a virtual environment), the artifact store and GitHub
-Pages (folders). What is left out: the length of a concurrency group's queue and a job's `continue-on-error`, which `act` does
-not know.
+The workflow file, its expressions, matrix, conditions, needs, environment and scripts are real, as is everything that they
+start. The stand-ins are checkout (clones the test's repository), setup-python (a virtual environment), and the artifact store
+and GitHub Pages (directories). `act` does not support the queue length of a concurrency group or a job's `continue-on-error`,
+so those are not tested.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ STANDINS = Path(__file__).parent / "standins"
 
 @dataclass(frozen=True)
 class Ended:
-    """What came of one event: its exit code, all that was said, how each job ended, and its steps that failed.
+    """The outcome of one workflow run: its exit code, its output, each job's result and the failed steps.
 
-    Jobs of a matrix have one id; a job that failed once has failed.
+    The jobs of a matrix share one id, which counts as failed if any of them failed.
     """
 
     code: int
@@ -39,6 +39,7 @@ class Ended:
 
     @classmethod
     def read(cls, code: int, output: str) -> Ended:
+        """Parse the JSON log that `act` printed."""
         said: list[str] = []
         jobs: dict[str, str] = {}
         steps: list[str] = []
@@ -57,7 +58,7 @@ class Ended:
 
 @dataclass
 class Forge:
-    """A repository, its artifacts and its history remote, in one folder of a test. ``fill`` writes its first files."""
+    """A repository with its artifacts and history remote, in a test's directory. ``fill`` writes its initial files."""
 
     folder: Path
     events: int = 0
@@ -80,7 +81,7 @@ class Forge:
 
     @property
     def artifacts(self) -> Path:
-        """Where the last event put its artifacts."""
+        """The directory with the artifacts of the last event."""
         return self.folder / f"artifacts-{self.events}"
 
     def git(self, *words: str) -> str:
@@ -93,7 +94,7 @@ class Forge:
         return self.git("rev-parse", "HEAD").strip()
 
     def act(self, event: str, workflow: str, *words: str, inputs: Mapping[str, str] = MappingProxyType({})) -> Ended:
-        """Run one workflow for one event, to its end."""
+        """Run one workflow for one event and wait for it to finish."""
         self.events += 1
         self.artifacts.mkdir()
         for path in self.repository.glob(".github/workflows/*.yml"):
@@ -101,13 +102,13 @@ class Forge:
         given = self.folder / f"event-{self.events}.json"
         given.write_text(json.dumps({"inputs": dict(inputs)}))
         environment = {
-            "RUSTUP_HOME": os.environ.get("RUSTUP_HOME", str(Path.home() / ".rustup")),  # HOME is another one here
+            "RUSTUP_HOME": os.environ.get("RUSTUP_HOME", str(Path.home() / ".rustup")),  # HOME is overridden below
             "STANDIN_ORIGIN": str(self.repository),
             "STANDIN_PYTHON": sys.executable,
             "STANDIN_ARTIFACTS": str(self.artifacts),
-            "PIP_NO_BUILD_ISOLATION": "0",  # that is how pip spells "off": the build needs nothing that is not here
+            "PIP_NO_BUILD_ISOLATION": "0",  # pip's way to turn isolation off: all build dependencies are installed
             "MESHKIT_CHAOS_STATE": str(self.folder / "state"),
-            "MESHKIT_CHAOS_MACHINE": "ignored",  # the jobs of a matrix run side by side here
+            "MESHKIT_CHAOS_MACHINE": "ignored",  # matrix jobs run in parallel here
             "TMPDIR": str(self.temporary),
             "TERM": "dumb",
             **self.environment,
@@ -156,7 +157,7 @@ class Forge:
 
 
 def git(folder: Path, *words: str) -> str:
-    """Run git with an identity of its own, whatever the machine's configuration says."""
+    """Run git with a fixed identity, ignoring the machine's configuration."""
     identity = {
         f"GIT_{who}_{what}": f"chaos{'@example.org' if what == 'EMAIL' else ''}"
         for who in ("AUTHOR", "COMMITTER")
@@ -175,10 +176,10 @@ def git(folder: Path, *words: str) -> str:
 
 
 def copy_project(to: Path) -> None:
-    """The project's files that jobs use, as they are in the working tree.
+    """Copy the project files that the jobs use from the working tree.
 
-    But for the policy's schedule, as a night of a test comes at any hour, and what it says of simulated ones: some are.
-    Rooms that hold only code are links, or every job would clone and compile them anew: no test may write there.
+    The policy loses its schedule, because tests run at any hour, and accepts simulated runs, because some tests use them.
+    Packages that hold only code are symlinked, so that jobs do not clone and compile them again. Tests must not write to them.
     """
     rooms = [path.parent for path in ROOT.glob("src/meshkit_chaos/*/__init__.py")]
     linked = [room.relative_to(ROOT) for room in rooms if not any(room.rglob("*.yaml"))]

@@ -1,9 +1,8 @@
-"""Azure pipelines run step by step on this machine, by a small runner of our own: there is no local one to install.
+"""A small runner that executes Azure pipelines step by step on this machine, because Azure offers no local one.
 
-What is real: the shipped files, their parameters, variables, conditions and order, and every script, in the shell and with
-the environment that an agent gives it. What stands in: the tasks (checkout, UsePythonVersion, PublishTestResults, secure
-files, artifacts), each in a few lines that keep what matters of its contract. It refuses what it does not know: a step is never
-skipped in silence.
+The shipped files, their parameters, variables, conditions and order are real. Every script runs in the shell and environment
+that an agent would give it. The tasks (checkout, UsePythonVersion, PublishTestResults, secure files, artifacts) are short
+stand-ins that keep the relevant part of their contract. Anything unsupported raises an error, so no step is skipped silently.
 """
 
 from __future__ import annotations
@@ -29,13 +28,13 @@ _RESULT = re.compile(r"\$\[ dependencies\.(\w+)\.result \]")
 _IF_VARIABLE = re.compile(r"and\(succeeded\(\), eq\(variables\['(\w+)'\], '(\w+)'\)\)")
 _COUNTER = re.compile(r"\$\[counter\('\w+', 1\)\]")
 _SECRETS = ("System.AccessToken", "GITHUB_TOKEN")
-"""Secret variables reach no script by themselves."""
+"""Secret variables, which scripts do not receive automatically."""
 _VARIABLE = re.compile(r"\$\(([\w.]+)\)")
 
 
 @dataclass
 class Ran:
-    """What came of a job: Succeeded or Failed, and the names of the steps that ran, and of those that failed."""
+    """The outcome of a job: Succeeded or Failed, the steps that ran, the steps that failed, and the output."""
 
     result: str = "Succeeded"
     steps: list[str] = field(default_factory=list)
@@ -45,7 +44,10 @@ class Ran:
 
 @dataclass
 class Agent:
-    """Runs the jobs of pipeline files in order. ``repository``: a git repository that holds them; each run has a folder."""
+    """Runs the jobs of a pipeline in order.
+
+    ``repository`` is the git repository with the pipelines. Each run gets a directory.
+    """
 
     repository: Path
     folder: Path
@@ -62,15 +64,15 @@ class Agent:
 
     @property
     def artifacts(self) -> Path:
-        """Those of the last run."""
+        """The directory with the artifacts of the last run."""
         return self.run_folder / "artifacts"
 
     def run(
         self, name: str, parameters: dict[str, str] | None = None, *, again: dict[str, Ran] | None = None
     ) -> dict[str, Ran]:
-        """Run every job of a pipeline. Parameters that are not given have their defaults.
+        """Run every job of a pipeline. Omitted parameters take their defaults.
 
-        ``again``: what came of the last run, of which only the failed jobs are run once more, and all behind them.
+        Pass the previous result as ``again`` to rerun only its failed jobs and the jobs that depend on them.
         """
         text = (self.repository / "azure-pipelines" / name).read_text(encoding="utf-8")
         pipeline = parsed(text)
@@ -106,9 +108,9 @@ class Agent:
         return {name: given.get(name, item.get("default")) for name, item in declared.items()}
 
     def _job(self, name: str, job: dict[str, Any], own: dict[str, str]) -> Ran:
-        """``own``: the job's variables. A deployment has its steps in its life cycle.
+        """Run one job with its own variables ``own``. A deployment job has its steps in its life cycle hooks.
 
-        Approvals are none of the agent's matter: it runs what the server let through.
+        Approvals are ignored, because an agent runs whatever the server has let through.
         """
         ran = Ran()
         folder = self.run_folder / f"{name}-{self.attempt}"
@@ -145,7 +147,7 @@ class Agent:
         return ran.result == "Succeeded" and (asked is None or self.variables.get(asked[1], "") == asked[2])
 
     def _expanded(self, items: list[dict[str, Any]], kind: str) -> list[dict[str, Any]]:
-        """Jobs or steps, with those of templates in their place."""
+        """Return the jobs or steps with their templates expanded."""
         found = []
         for item in items:
             if "template" not in item:
@@ -156,7 +158,7 @@ class Agent:
         return found
 
     def _variables(self, text: str) -> str:
-        """Macros; one that is not defined stays as it is, as an agent leaves it. A counter has the number of the run."""
+        """Expand macros. An undefined macro stays as it is, as on a real agent, and a counter becomes the run number."""
         text = _COUNTER.sub(str(self.runs + 1), text)
         return _VARIABLE.sub(lambda found: self.variables.get(found[1], found[0]), text)
 
@@ -173,7 +175,7 @@ class Agent:
                 return _done(["bash", "--noprofile", "--norc", str(file)], work, {**environment, **extra}, ran)
             case {"publish": str(path), "artifact": str(name)}:
                 place = self.artifacts / self._variables(name)
-                return not place.exists() and _copied(work / path, place)  # a run takes a name once
+                return not place.exists() and _copied(work / path, place)  # an artifact name is unique within a run
             case {"task": str(task), **rest}:
                 inputs = {key: self._variables(str(value)) for key, value in rest.get("inputs", {}).items()}
                 return self._task(task, inputs, work, environment)
@@ -198,7 +200,7 @@ class Agent:
 
 
 def _filled(value: Any, parameters: dict[str, str]) -> Any:
-    """A document with the values of ``${{ parameters.x }}``, and what stands below a ``${{ if … }}`` that holds."""
+    """Substitute ``${{ parameters.x }}`` in a YAML value, and keep the ``${{ if … }}`` blocks whose condition is true."""
     if isinstance(value, dict):
         filled: dict[str, Any] = {}
         for key, item in value.items():
@@ -216,7 +218,7 @@ def _filled(value: Any, parameters: dict[str, str]) -> Any:
 
 
 def _items(value: Any, parameters: dict[str, str]) -> list[Any]:
-    """What an item of a list becomes: itself, or none or all of the items below its ``${{ if … }}``."""
+    """Return the item itself, or, for a ``${{ if … }}`` item, all or none of the items below it."""
     wrapped = next(iter(value)) if isinstance(value, dict) else ""
     if not wrapped.startswith("${{"):
         return [_filled(value, parameters)]
@@ -233,7 +235,7 @@ def _holds(expression: str, parameters: dict[str, str]) -> bool:
 
 
 def _done(command: list[str], work: Path, environment: dict[str, str], ran: Ran) -> bool:
-    """Run it as an agent does; what it prints may hold commands to the agent, of which one can turn a failure green."""
+    """Run a command as an agent does, and assert that it prints no logging command that could turn a failure green."""
     done = subprocess.run(
         command,
         cwd=work,
@@ -251,7 +253,7 @@ def _done(command: list[str], work: Path, environment: dict[str, str], ran: Ran)
 
 
 def _published(file: Path, inputs: dict[str, str]) -> bool:
-    """The task's contract: no file is only a warning, and failures are only shown, unless it is told otherwise."""
+    """Mimic PublishTestResults, which fails on a missing file or on failed tests only if its inputs say so."""
     if not file.is_file():
         return inputs.get("failTaskOnMissingResultsFile", "false").lower() != "true"
     suite = ET.parse(file).getroot()
@@ -269,7 +271,7 @@ def _copied(source: Path, target: Path) -> bool:
 
 
 def _new_python(place: Path) -> Path:
-    """A virtual environment that sees what the tests' own has, so that installing downloads nothing that is there."""
+    """Create a virtual environment that sees the tests' own packages, so that installs do not download them again."""
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(place)], check=True, timeout=300)
     site = next(place.glob("lib/python*/site-packages"))
     (site / "tests.pth").write_text(sysconfig.get_path("purelib") + "\n")

@@ -1,4 +1,4 @@
-"""The questions that the release gates ask of a platform's API: who approved this run's protected environment."""
+"""Fake GitHub and Azure APIs that report who approved a run's protected environment, as the release gates query them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _ASKED = re.compile(r"/repos/[^/]+/[^/]+/actions/runs/\w+/approvals")
 
 
 def forge_api(approvals: list[dict[str, object]], *, token: str) -> AbstractContextManager[str]:
-    """Serve GitHub's approvals on loopback; gives the address. Another path is 404, another token 401."""
+    """Serve GitHub's approvals on loopback and yield the URL. Other paths get 404, and other tokens 401."""
     return _serving(lambda path: approvals if _ASKED.fullmatch(path) else None, token=token)
 
 
@@ -24,7 +24,7 @@ CHECKPOINT = "7f6f0c1a-3f45-5d0b-9a53-8a3f3a1f9d02"
 
 
 def timeline(*approvals: str, stage: str = "__default") -> dict[str, object]:
-    """A run's timeline, with what Azure puts around what is read."""
+    """Return an Azure run timeline, including fields that the product does not read."""
     return {
         "id": "1",
         "changeId": 7,
@@ -40,7 +40,7 @@ def timeline(*approvals: str, stage: str = "__default") -> dict[str, object]:
 
 
 def azure_approval(*steps: tuple[str, str], status: str = "approved") -> dict[str, object]:
-    """One approval. Each step: its status, and who took it (nobody where that is empty)."""
+    """Return an Azure approval. Each step is a pair of status and approver, and an empty approver means none."""
     return {
         "id": APPROVAL,
         "status": status,
@@ -62,9 +62,9 @@ def azure_approval(*steps: tuple[str, str], status: str = "approved") -> dict[st
 
 
 def azure_api(*, build: str, approval: dict[str, object] | None, token: str) -> AbstractContextManager[str]:
-    """Serve a run's timeline and its approval, where one was asked for; gives the collection's address, with its slash.
+    """Serve a run's timeline and its approval, if any, and yield the collection URL with a trailing slash.
 
-    Another path or query is 404, another token 401.
+    Other paths or queries get 404, and other tokens 401.
     """
 
     def answer(asked: str) -> object:
@@ -93,7 +93,7 @@ def _serving(answer: Callable[[str], object], *, token: str, below: str = "") ->
             self.wfile.write(json.dumps(told if status == 200 else {"message": "no"}).encode())
 
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002  # the name in the base class
-            """Say nothing."""
+            """Suppress request logging."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     thread = Thread(target=server.serve_forever, daemon=True)

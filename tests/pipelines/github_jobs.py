@@ -1,11 +1,11 @@
-"""Which jobs of a workflow GitHub runs: its rules of skipped jobs, applied to definitions. The local runner does not know them.
+"""Simulates which jobs of a workflow GitHub runs or skips. The local runner `act` does not implement these rules.
 
-* A condition without `always()`, `cancelled()`, `failure()` or `success()` means `success() &&` before it.
-* `success()` holds when every job before this one succeeded: those that it needs, those that they need, and those inside of a
-  called workflow. One that was skipped did not succeed.
-* A rerun of what failed runs those jobs again, and all that come after them. The others keep their results and outputs.
+* A condition without `always()`, `cancelled()`, `failure()` or `success()` has an implicit `success() &&` in front.
+* `success()` is true if every upstream job succeeded: direct and indirect needs, and the jobs of called workflows. A skipped
+  job did not succeed.
+* Rerunning failed jobs also reruns all downstream jobs. The other jobs keep their results and outputs.
 
-What the steps of a job would do is given; every `if`, `needs` and `outputs` is the definition's own.
+The test supplies the outcome of each job's steps. Every `if`, `needs` and `outputs` comes from the real workflow.
 """
 
 from __future__ import annotations
@@ -19,28 +19,28 @@ from typing import Any
 from shipped import parsed
 
 Steps = Mapping[str, Mapping[str, str]]
-"""What steps put out, by their ids."""
+"""The outputs of steps, by step id."""
 Works = Callable[[str], Steps | None]
-"""What a job's steps put out, by the job's id; None where they fail."""
+"""A function from a job id to the outputs of its steps, or to None if they fail."""
 _STATUS = re.compile(r"\b(always|cancelled|failure|success)\(\)")
 
 
 @dataclass(frozen=True)
 class Ended:
-    """A job: success, failure or skipped. ``inside``: the jobs of the workflow that it called."""
+    """A job's result: success, failure or skipped. ``inside`` holds the jobs of the workflow that it called."""
 
     result: str
     outputs: Mapping[str, str] = field(default_factory=dict)
     inside: Mapping[str, Ended] = field(default_factory=dict)
 
     def every(self) -> list[str]:
-        """Its result and those inside of it."""
+        """Return this job's result and those of its nested jobs."""
         return [self.result, *(result for one in self.inside.values() for result in one.every())]
 
 
 @dataclass(frozen=True)
 class Forge:
-    """``files``: called workflows by their path. ``works``: what comes of the steps of a job."""
+    """Simulates workflow runs. ``files`` maps paths to called workflows, and ``works`` gives the outcome of a job's steps."""
 
     files: Mapping[str, str]
     works: Works
@@ -48,7 +48,7 @@ class Forge:
     def run(
         self, text: str, *, inputs: Mapping[str, str] | None = None, before: Mapping[str, Ended] | None = None
     ) -> dict[str, Ended]:
-        """All jobs of a workflow. ``before``: those of the attempt whose failed jobs are run again."""
+        """Return the result of each job. Pass an earlier attempt as ``before`` to rerun its failed jobs."""
         jobs: dict[str, Any] = read(text)["jobs"]
         ended: dict[str, Ended] = {}
         while left := [name for name in jobs if name not in ended]:
@@ -91,19 +91,19 @@ class Forge:
 
 @cache
 def read(text: str) -> dict[Any, Any]:
-    """The same workflows are read again and again; nobody changes what comes of it."""
+    """Parse a workflow with caching. Callers must not modify the result."""
     document: dict[Any, Any] = parsed(text)
     return document
 
 
 def needs(job: dict[str, Any]) -> list[str]:
-    """``needs: a`` and ``needs: [a, b]`` alike."""
+    """Return a job's needs as a list, for both ``needs: a`` and ``needs: [a, b]``."""
     named = job.get("needs", [])
     return [named] if isinstance(named, str) else named
 
 
 def before_it(jobs: dict[str, Any], name: str) -> set[str]:
-    """Every job before a job, near and far."""
+    """Return all jobs that a job depends on, directly or indirectly."""
     return {found for one in needs(jobs[name]) for found in (one, *before_it(jobs, one))}
 
 
@@ -112,7 +112,7 @@ def _changed(ended: Mapping[str, Ended], before: Mapping[str, Ended] | None) -> 
 
 
 def due(condition: str, known: Mapping[str, Any], before: list[str]) -> bool:
-    """Whether a job with this condition runs."""
+    """Return whether a job with this condition runs."""
     text = condition.strip().removeprefix("${{").removesuffix("}}").strip()
     if not _STATUS.search(text):
         text = f"success() && {text}"

@@ -1,6 +1,6 @@
-"""Single steps of a shipped workflow, started as GitHub's runner starts and cancels them.
+"""Starts and cancels single steps of a shipped workflow as GitHub's runner does.
 
-Its sequence, in its own times: SIGINT to the step's entry process, SIGTERM 7.5 s later, SIGKILL to the whole tree 2.5 s after
+To cancel, the runner sends SIGINT to the step's entry process, SIGTERM 7.5 s later, and SIGKILL to the whole tree 2.5 s after
 that.
 """
 
@@ -24,13 +24,13 @@ SHELL = ("bash", "--noprofile", "--norc", "-eo", "pipefail")
 
 
 def step_of(workflow: str, job: str, name: str) -> dict[str, Any]:
-    """A step by its name."""
+    """Return the step with this name from a workflow's job."""
     steps: list[dict[str, Any]] = parsed(workflow)["jobs"][job]["steps"]
     return next(step for step in steps if step.get("name") == name)
 
 
 def start(step: Mapping[str, Any], *, folder: Path, variables: Mapping[str, str], output: Path) -> subprocess.Popen[bytes]:
-    """Start a step's script, in the shell that ``shell: bash`` means."""
+    """Start a step's script in the shell that ``shell: bash`` selects."""
     assert step["shell"] == "bash"
     script = folder / "step.sh"
     script.write_text(step["run"])
@@ -41,7 +41,7 @@ def start(step: Mapping[str, Any], *, folder: Path, variables: Mapping[str, str]
 
 
 def called_here(step: Mapping[str, Any], *, folder: Path, variables: Mapping[str, str]) -> int:
-    """Let a step's shell work out its command line of meshkit-chaos, and run that in this process; gives its exit code."""
+    """Let the step's shell build the meshkit-chaos command line, run that in this process, and return its exit code."""
     program = folder / "meshkit-chaos"
     program.write_text("#!/bin/sh\nprintf '%s\\0' \"$@\"\n")
     program.chmod(0o700)
@@ -52,7 +52,7 @@ def called_here(step: Mapping[str, Any], *, folder: Path, variables: Mapping[str
 
 
 def cancel(process: subprocess.Popen[bytes]) -> list[str]:
-    """The runner's sequence, literally. Gives the signals that it took."""
+    """Cancel a step with the runner's signal sequence, and return the signals that were needed."""
     sent = []
     for number, patience in ((signal.SIGINT, INTERRUPTED_S), (signal.SIGTERM, TERMINATED_S)):
         process.send_signal(number)
@@ -66,7 +66,7 @@ def cancel(process: subprocess.Popen[bytes]) -> list[str]:
 
 
 def kill_tree(pid: int) -> None:
-    """The process first, then its children, as the runner does it: whoever was reparented by then gets away."""
+    """Kill the process and then its children, as the runner does. A child that was already reparented survives."""
     children = children_of(pid)
     with contextlib.suppress(ProcessLookupError):
         os.kill(pid, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""The definitions of this repository, and those that a user would get."""
+"""Provides this repository's own pipeline files and the files that are generated for users."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ CLUSTERS = structs.replace(
 
 @cache
 def users_files(settings: PipelineSettings = USERS) -> Mapping[str, str]:
-    """Every file of every platform, as `pipelines init` writes it, with all that can be asked for."""
+    """Return the files that `pipelines init` writes for every platform, by default with all options enabled."""
     return MappingProxyType(
         {place: text for platform in PLATFORMS for place, text in render_pipeline_files(platform, settings).items()}
     )
@@ -62,5 +62,5 @@ def own_files() -> dict[str, str]:
 
 
 def parsed(text: str) -> Any:
-    """A definition as data, by the parser in C: the one in Python takes ten times as long."""
+    """Parse a pipeline file with the C loader, which is ten times faster than the Python one."""
     return yaml.load(text, yaml.CSafeLoader)

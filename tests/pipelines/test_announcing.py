@@ -1,4 +1,4 @@
-"""What is said to a CI service: within what it keeps, most urgent first, and nothing that could be a command of its own."""
+"""Tests for CI annotations: within the service's limits, most urgent first, and safe from command injection."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def invocation(
 
 
 def test_a_pass_says_nothing() -> None:
-    """No annotation where there is nothing to look at."""
+    """A passing invocation produces no annotation on any platform."""
     for platform in PLATFORMS:
         assert format_annotations(invocation(repetition("a", "pass"), verdict="pass"), platform=platform) == ""
 
@@ -43,20 +43,20 @@ def test_a_pass_says_nothing() -> None:
 @pytest.mark.parametrize("verdict", ["fail", "inconclusive", "invalid", "not-run"])
 @pytest.mark.parametrize("platform", PLATFORMS)
 def test_whatever_did_not_pass_is_an_error(verdict: VerdictName, platform: str) -> None:
-    """Never a warning or a notice: those are easily taken for green."""
+    """Anything but a pass is an error, because a warning or notice is easily mistaken for success."""
     for asked in (invocation(repetition("a", verdict), verdict=verdict), invocation(verdict=verdict)):
         said = format_annotations(asked, platform=platform)
         assert said.startswith("::error " if platform == "github" else "##vso[task.logissue type=error]")
 
 
 def test_a_dirty_environment_comes_first() -> None:
-    """Also when every scenario passed."""
+    """A dirty environment is the first error, even if every scenario passed."""
     said = format_annotations(invocation(repetition("a", "pass"), verdict="pass", environment="dirty"), platform="github")
     assert said.startswith("::error title=meshkit-chaos::The environment was left dirty")
 
 
 def test_no_more_than_the_service_keeps_and_the_rest_is_counted() -> None:
-    """GitHub drops what is above ten errors a step without a word."""
+    """GitHub silently drops errors beyond ten per step, so the last annotation counts the rest."""
     many = [repetition(f"s{number}", "inconclusive") for number in range(30)] + [repetition("worst", "fail")]
     flaky = [repetition(f"f{number}", "pass", flaky=True) for number in range(30)]
     lines = format_annotations(invocation(*many, *flaky), platform="github").splitlines()
@@ -70,7 +70,7 @@ def test_no_more_than_the_service_keeps_and_the_rest_is_counted() -> None:
     "hostile", ["a\n::set-output name=x::y", "\r\n##vso[task.complete result=Succeeded]", "50%0A::error::x", "##[section]x"]
 )
 def test_a_hostile_text_is_no_command(hostile: str) -> None:
-    """One line a message, and no mark of a command behind its beginning."""
+    """Each message stays on one line and has no command marker after its start."""
     for platform in PLATFORMS:
         said = format_annotations(invocation(repetition("a", "fail", sentence=hostile)), platform=platform)
         assert said.count("\n") == 1
@@ -81,7 +81,7 @@ def test_a_hostile_text_is_no_command(hostile: str) -> None:
 def test_publish_writes_the_page_and_ends_as_the_verdict(
     own_state: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """0 for a pass, 1 for a missed objective, 2 where there is no record at all."""
+    """The exit code is 0 for a pass, 1 for a missed objective and 2 if there is no record."""
     page = own_state / "page.md"
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(page))
     asked = ["--file", str(SCENARIOS), "--env", str(SIMULATED), "--seed", "1"]

@@ -1,4 +1,4 @@
-"""Forges stop schedules. What the guide shows for another scheduler is run here: it tells once that no night came."""
+"""Runs the guide's script for an external scheduler, which reports a missing nightly run if the forge stops its schedules."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ nightly: {trigger: nightly}
 
 
 def shown() -> str:
-    """The script of the guide."""
+    """Return the `notify watch` script from the CI guide."""
     page = (ROOT / "docs/ci.md").read_text(encoding="utf-8")
     (script,) = [text for text in re.findall(r"```shell\n(.*?)```", page, re.DOTALL) if "notify watch" in text]
     return str(script)
 
 
 def test_a_night_that_did_not_come_is_told_once_by_whichever_machine_asks_first(tmp_path: Path) -> None:
-    """What was told travels with the history, so a second machine says nothing."""
+    """Sent notifications are stored in the history, so a second machine sends nothing."""
     origin = tmp_path / "origin"
     origin.mkdir()
     git(tmp_path, "init", "--quiet", "--bare", "history.git")

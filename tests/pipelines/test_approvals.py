@@ -1,4 +1,4 @@
-"""Who approved an override: only what the platform recorded of another person counts."""
+"""Tests for identifying an override's approver: only another person's approval, recorded by the platform, counts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from meshkit_chaos.pipelines.approvals import azure_approver, find_approval_id, 
 
 
 def approval(login: str, state: str = "approved", environment: str = "chaos-override") -> dict[str, object]:
-    """One entry, with what GitHub puts around what is read."""
+    """Return one GitHub approval entry, including fields that the product does not read."""
     return {
         "state": state,
         "comment": "ship it",
@@ -28,7 +28,7 @@ def asked(*entries: object) -> str:
 
 
 def test_another_person_is_named() -> None:
-    """The last one, where there are several; other environments and the author do not count."""
+    """The last approver is returned. The author and approvals of other environments do not count."""
     assert asked(approval("lee")) == "lee"
     assert asked(approval("lee"), approval("mia"), approval("Kim"), approval("nobody", environment="production")) == "mia"
 
@@ -47,20 +47,20 @@ def test_another_person_is_named() -> None:
     ],
 )
 def test_without_an_approval_by_somebody_else_there_is_none(entries: tuple[object, ...]) -> None:
-    """An environment without required reviewers records nobody, so it gives no override."""
+    """An environment without required reviewers records no approver, so it cannot grant an override."""
     with pytest.raises(CannotRun):
         asked(*entries)
 
 
 @pytest.mark.parametrize("data", [b"", b"{}", b"[{}]", b'[{"state": "approved"}]', b"<html>"])
 def test_what_is_no_answer_is_no_approval(data: bytes) -> None:
-    """An error page or half an answer is refused by name."""
+    """An error page or an incomplete response is rejected with a clear error."""
     with pytest.raises(UsageError, match="not GitHub's list"):
         github_approver(data, environment="chaos-override", authors=("kim",))
 
 
 def test_who_ran_it_again_is_no_second_person(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Whoever asked cannot approve because somebody else pressed the button, nor the other way round."""
+    """Both the person who requested the run and the person who reran it count as authors."""
     file = tmp_path / "approvals.json"
     words = ["pipelines", "approver", str(file), "--environment", "chaos-override", "--author", "kim", "--author", "lee"]
     for people, code in ((("kim",), 2), (("lee",), 2), (("kim", "mia", "lee"), 0)):
@@ -70,7 +70,7 @@ def test_who_ran_it_again_is_no_second_person(tmp_path: Path, capsys: pytest.Cap
 
 
 def test_the_command_prints_the_login_only(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """So that a script can take it; it prints nothing where there is none."""
+    """The command prints only the login, for use in scripts, and prints nothing if there is no approver."""
     file = tmp_path / "approvals.json"
     words = ["pipelines", "approver", str(file), "--environment", "chaos-override", "--author", "kim"]
     file.write_text(json.dumps([approval("lee")]))
@@ -89,7 +89,7 @@ def azure(*approvals: object, authors: tuple[str, ...] = KIM) -> str:
 
 
 def test_another_person_is_named_on_azure() -> None:
-    """The last one, where there are several; the author, who is known by address or id, does not count."""
+    """The last approver is returned. The author, identified by address or id, does not count."""
     assert azure(azure_approval(("approved", "lee"))) == "lee@example.org"
     assert azure(azure_approval(("approved", "lee"), ("approved", "mia"), ("approved", "kim"))) == "mia@example.org"
     assert azure(azure_approval(("approved", "lee"), ("skipped", ""))) == "lee@example.org"
@@ -113,13 +113,13 @@ def test_another_person_is_named_on_azure() -> None:
     ],
 )
 def test_without_an_approval_by_somebody_else_there_is_none_on_azure(approval: object) -> None:
-    """Only a whole approval by another person counts: not a bypassed, a pending or a timed-out one."""
+    """Only a completed approval by another person counts, not a bypassed, pending or timed-out one."""
     with pytest.raises(CannotRun):
         azure(approval)
 
 
 def test_an_author_is_known_by_either_name(golden) -> None:
-    """A guest's address may differ from the name that Azure has for them; the id does not."""
+    """The id also identifies the author, because a guest's address may differ from their name in Azure."""
     with pytest.raises(CannotRun) as raised:
         azure(azure_approval(("approved", "kim")), authors=("kim@home", "ID-OF-KIM"))
     assert str(raised.value) == golden
@@ -127,7 +127,7 @@ def test_an_author_is_known_by_either_name(golden) -> None:
 
 @pytest.mark.parametrize("authors", [(), ("",), ("kim@example.org", " ")])
 def test_an_author_without_a_name_is_refused(authors: tuple[str, ...], golden) -> None:
-    """Nobody could be told from them."""
+    """A missing or blank author is rejected, because no approver could be distinguished from them."""
     with pytest.raises(UsageError) as raised:
         azure(azure_approval(("approved", "lee")), authors=authors)
     assert str(raised.value) == golden
@@ -147,23 +147,23 @@ def test_an_author_without_a_name_is_refused(authors: tuple[str, ...], golden) -
     ],
 )
 def test_what_is_no_answer_of_azure_is_no_approval(data: bytes) -> None:
-    """A sign-in page, half an answer, none or several: all refused."""
+    """A sign-in page, an incomplete response, and zero or several approvals are all rejected."""
     with pytest.raises(UsageError, match="Azure's list"):
         azure_approver(data, authors=KIM)
 
 
 def test_the_approval_of_a_stage_is_found_in_the_timeline() -> None:
-    """By what its record hangs on: approvals of other stages are another matter."""
+    """The approval is found through its parent records, so approvals of other stages are ignored."""
     assert find_approval_id(json.dumps(timeline(APPROVAL)).encode(), stage="__default") == APPROVAL
     other = {"id": "s2", "type": "Stage", "name": "deploy", "identifier": "deploy"}
     later = {"id": STAGE.replace("0", "1"), "type": "Checkpoint.Approval", "parentId": "s2"}
-    records = [*timeline(APPROVAL)["records"], other, later]  # type: ignore[misc]  # a list, by its shape
+    records = [*timeline(APPROVAL)["records"], other, later]  # type: ignore[misc]  # the records are a list
     assert find_approval_id(json.dumps({"records": records}).encode(), stage="__default") == APPROVAL
 
 
 @pytest.mark.parametrize("approvals", [(), (APPROVAL, STAGE.replace("0", "1"))])
 def test_none_and_several_approvals_of_a_stage_are_refused(approvals: tuple[str, ...]) -> None:
-    """Nobody was asked; or Azure does not say which of them the environment's is."""
+    """With none, no approval was requested. With several, Azure does not say which belongs to the environment."""
     with pytest.raises(CannotRun):
         find_approval_id(json.dumps(timeline(*approvals)).encode(), stage="__default")
 
@@ -181,13 +181,13 @@ def test_none_and_several_approvals_of_a_stage_are_refused(approvals: tuple[str,
     ],
 )
 def test_what_is_no_timeline_is_refused(data: bytes) -> None:
-    """Another stage's, an id that is none, and a circle, too."""
+    """Invalid JSON, another stage's timeline, a malformed id and a cycle of parents are all rejected."""
     with pytest.raises(UsageError, match="timeline"):
         find_approval_id(data, stage="__default")
 
 
 def test_the_commands_for_azure_print_one_word(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """An id and an address, so that a script can take them; nothing where there is none."""
+    """The commands print only an id or an address, for use in scripts, and print nothing if there is none."""
     file = tmp_path / "answer.json"
     file.write_text(json.dumps(timeline(APPROVAL)))
     assert run(["pipelines", "approval-id", str(file), "--stage", "__default"]) == 0
@@ -213,7 +213,7 @@ def test_the_commands_for_azure_print_one_word(tmp_path: Path, capsys: pytest.Ca
     ],
 )
 def test_options_of_the_other_platform_are_refused(tmp_path: Path, words: tuple[str, ...]) -> None:
-    """GitHub's answer is about several environments, Azure's is about one approval."""
+    """GitHub needs --environment because its response covers several. Azure's covers one approval and rejects the option."""
     file = tmp_path / "approvals.json"
     file.write_text(json.dumps([approval("lee")]))
     assert run(["pipelines", "approver", str(file), *words]) == 4

@@ -1,4 +1,4 @@
-"""The Azure pipelines, every script step in order: on the simulated mesh and on the etcd lab."""
+"""Runs every script step of the Azure pipelines, against the simulated environment and the etcd lab."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LAB, SIMULATED = "src/meshkit_chaos/demo/etcd-lab.yaml", "src/meshkit_chaos/star
 
 
 def commit(agent: Agent, message: str) -> None:
-    """Commit everything; later runs are of that commit."""
+    """Commit all changes, and make later pipeline runs use that commit."""
     git(agent.repository, "add", "--all")
     git(agent.repository, "commit", "--quiet", "--allow-empty", "--message", message)
     agent.variables["Build.SourceVersion"] = git(agent.repository, "rev-parse", "HEAD").strip()
@@ -33,7 +33,7 @@ def commit(agent: Agent, message: str) -> None:
 
 @pytest.fixture
 def issues() -> FakeGitHub:
-    """Where the project's own routes open tickets."""
+    """A fake GitHub in which the project's own routes open tickets."""
     return FakeGitHub(token="token-of-issues", repository="acme/mesh")
 
 
@@ -70,7 +70,7 @@ def agent(tmp_path: Path, issues: FakeGitHub) -> Iterator[Agent]:
 
 
 def test_the_pull_request_pipeline_runs_to_its_end(agent: Agent) -> None:
-    """Lint, own checks, scenario tests and a simulated run; results are published and kept."""
+    """The pipeline runs lint, the pipeline check, scenario tests and a simulated run, and publishes its results."""
     job = agent.run("chaos-pull-request.yml")["documents"]
     assert job.failed == [], job.said
     assert "Run the scenarios in the simulated environment" in job.steps
@@ -78,7 +78,7 @@ def test_the_pull_request_pipeline_runs_to_its_end(agent: Agent) -> None:
 
 
 def test_a_lint_error_fails_the_pull_request_and_no_later_step_hides_it(agent: Agent) -> None:
-    """The steps that always run find no results, and say so by failing, too."""
+    """The steps that always run find no results, and fail as well."""
     scenarios = agent.repository / "src/meshkit_chaos/demo/chaos-scenarios.yaml"
     scenarios.write_text(scenarios.read_text().replace("objectives:", "objectivs:", 1))
     git(agent.repository, "commit", "--quiet", "--all", "--message", "a misspelt key")
@@ -89,7 +89,7 @@ def test_a_lint_error_fails_the_pull_request_and_no_later_step_hides_it(agent: A
 
 
 def test_on_demand_takes_its_parameters_as_data(agent: Agent) -> None:
-    """What looks like a command in a parameter is the id of a scenario that is not there."""
+    """A parameter that looks like a shell command is treated as an unknown scenario id."""
     job = agent.run("chaos-on-demand.yml", {"scenarios": "$(touch", "seed": "7"})["chaos"]
     assert job.result == "Failed"
     assert "there is no scenario '$(touch'" in job.said
@@ -97,7 +97,10 @@ def test_on_demand_takes_its_parameters_as_data(agent: Agent) -> None:
 
 @pytest.mark.lab
 def test_on_demand_runs_what_is_asked_for(agent: Agent) -> None:
-    """One scenario, one seed, on the lab; all documents are kept. On a busy machine it may be inconclusive, and red."""
+    """The requested scenario and seed run on the lab and the results are kept.
+
+    A busy machine may make the run inconclusive and red.
+    """
     job = agent.run("chaos-on-demand.yml", {"scenarios": "leader-paused", "seed": "7"})["chaos"]
     assert "seed 7" in job.said
     verdict = read_results(agent.artifacts / "chaos-results-1-1").verdict.verdict
@@ -116,9 +119,9 @@ jobs:
 
 
 def test_a_night_opens_the_gate_for_its_commit_and_for_no_other(agent: Agent, issues: FakeGitHub) -> None:
-    """Runs, history and gate of the nightly; then a release that depends on the gate, and one that nothing is known of.
+    """After a nightly run, a release of that commit goes out and a release of an untested commit is blocked.
 
-    The mesh is the simulated one: what takes time on the lab is shown by the other tests.
+    This test uses the simulated environment. Other tests cover the slower lab.
     """
     nightly = agent.repository / "azure-pipelines/chaos-nightly.yml"
     nightly.write_text(nightly.read_text().replace(LAB, SIMULATED))
@@ -145,7 +148,7 @@ def test_a_night_opens_the_gate_for_its_commit_and_for_no_other(agent: Agent, is
 
 
 def test_failed_jobs_that_are_run_again_publish_again_and_a_failure_stays_one(agent: Agent, issues: FakeGitHub) -> None:
-    """The mesh has better luck the second time: its job turns green, both results are known, and the gate stays blocked."""
+    """If the rerun passes, its job turns green and both results are kept, but the gate stays blocked."""
     nightly = agent.repository / "azure-pipelines/chaos-nightly.yml"
     nightly.write_text(nightly.read_text().replace(LAB, SIMULATED))
     scenarios = agent.repository / "src/meshkit_chaos/demo/chaos-scenarios.yaml"
@@ -175,7 +178,7 @@ KIM = {"Build.RequestedForEmail": "kim@example.org", "Build.RequestedForId": "id
 
 
 def asked(agent: Agent, approval: dict[str, object] | None) -> dict[str, Ran]:
-    """The release of one commit, with an override that is asked for and what Azure says of its approval."""
+    """Run a release that requests an override, with Azure reporting the given approval."""
     agent.variables |= {
         **KIM,
         "Build.BuildId": "42",
@@ -192,8 +195,10 @@ def asked(agent: Agent, approval: dict[str, object] | None) -> dict[str, Ran]:
 
 
 def test_an_override_opens_the_gate_where_another_person_approved_it(agent: Agent, issues: FakeGitHub) -> None:
-    """A night that misses an objective blocks and opens one ticket; nobody's, the author's own and a rejected approval leave it
-    blocked. The approved one is kept with who approved it, and shown in the decision.
+    """A failed nightly run blocks the release and opens one ticket. Only another person's approval opens the gate.
+
+    A missing approval, the author's own and a rejected one leave it blocked. The approved override is saved with its approver
+    and appears in the decision.
     """
     nightly = agent.repository / "azure-pipelines/chaos-nightly.yml"
     nightly.write_text(nightly.read_text().replace(LAB, SIMULATED))

@@ -1,4 +1,4 @@
-"""A nightly that is cancelled in the middle of a fault: whatever signals that takes, nothing of the lab is left."""
+"""Tests that cancelling a nightly run during a fault leaves nothing of the lab behind, whichever signals it takes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ NIGHTLY = (ROOT / ".github/workflows/chaos-nightly.yml").read_text()
 
 
 def write_slower_demo(workspace: Path) -> None:
-    """A busy machine misses the demo's scrapes, and the run would end before its fault. No limit may be under two scrapes."""
+    """Write the demo with slower scrapes, because on a busy machine missed scrapes would end the run before its fault.
+
+    Every limit must stay at least two scrape intervals long.
+    """
     demo = "src/meshkit_chaos/demo"
     (workspace / demo).mkdir(parents=True)
     for file in (ROOT / demo).glob("*.yaml"):
@@ -33,7 +36,7 @@ def write_slower_demo(workspace: Path) -> None:
 
 @pytest.fixture
 def corner(tmp_path: Path, etcd: None) -> Iterator[Corner]:
-    """A job's workspace; whatever is left in it is ended in any case."""
+    """A job's workspace. Any processes left in it are ended afterwards."""
     place = Corner(tmp_path)
     write_slower_demo(tmp_path)
     place.extra = {
@@ -58,13 +61,13 @@ def step(corner: Corner, name: str) -> subprocess.Popen[bytes]:
 
 
 def later_step(corner: Corner, name: str) -> int:
-    """A step with ``if: always()``, to its end."""
+    """Run a step that has ``if: always()``, and return its exit code."""
     assert step_of(NIGHTLY, "chaos", name)["if"] == "always()"
     return step(corner, name).wait(timeout=300)
 
 
 def running_into_a_fault(corner: Corner) -> subprocess.Popen[bytes]:
-    """The nightly's own step, just when its fault was injected."""
+    """Start the step that runs the scenarios, and return once its fault is injected."""
     process = step(corner, "Run the scenarios")
     journals = corner.folder / "chaos-results" / "runs"
 
@@ -84,7 +87,7 @@ def assert_nothing_left(corner: Corner) -> None:
 
 @pytest.mark.slow
 def test_a_cancelled_run_rolls_back_at_the_first_signal(corner: Corner) -> None:
-    """The step's entry process is meshkit-chaos itself, so SIGINT is all it takes; undo, publish and records follow."""
+    """SIGINT is enough, because meshkit-chaos is the step's entry process. The rollback and publish steps then work."""
     process = running_into_a_fault(corner)
     assert cancel(process) == ["SIGINT"]
     assert process.returncode == 2
@@ -98,7 +101,7 @@ def test_a_cancelled_run_rolls_back_at_the_first_signal(corner: Corner) -> None:
 
 @pytest.mark.slow
 def test_a_run_that_hangs_is_killed_with_its_tree_and_undone_by_the_next_step(corner: Corner) -> None:
-    """A stopped runner answers neither SIGINT nor SIGTERM: after SIGKILL of the tree, the step that always runs cleans up."""
+    """A stopped runner ignores SIGINT and SIGTERM. After SIGKILL of its tree, the step that always runs cleans up."""
     process = running_into_a_fault(corner)
     stop_command(process.pid)
     assert cancel(process) == ["SIGINT", "SIGTERM", "SIGKILL"]

@@ -1,4 +1,4 @@
-"""Whatever shape a pipeline file has: it is checked or refused, never a traceback."""
+"""Fuzzes `pipelines check`: a file of any structure is checked or rejected, and never causes a traceback."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ SHAPES = st.recursive(
 @settings(max_examples=examples(400), deadline=None)
 @given(st.dictionaries(KEYS, SHAPES, max_size=4))
 def test_any_shape_is_checked_or_refused(shape: dict[str, object]) -> None:
-    """JSON is YAML, so every shape can be written; each problem has a place in the file."""
+    """Every reported problem has a position in the file. The input is written as JSON, which is valid YAML."""
     text = json.dumps(shape, indent=1, ensure_ascii=False)
     with contextlib.suppress(DocumentError):
         definition = read_definition(text.encode("utf-8", "replace"), path="x.yml")

@@ -1,4 +1,4 @@
-"""`pipelines check`: what looks green is found at its place, and what is shipped has nothing of it."""
+"""Tests that `pipelines check` finds and locates edits that hide failures, and finds none in the shipped files."""
 
 from __future__ import annotations
 
@@ -27,24 +27,25 @@ AZURE_STEPS = "azure-pipelines/chaos-run-steps.yml"
 
 
 def found(text: str, path: str = "pipeline.yml") -> list[tuple[int, int, str]]:
+    """Return the line, column and rule name of each problem in a pipeline file."""
     problems = find_pipeline_problems(read_definition(text.encode(), path=path))
     return [(problem.line, problem.column, problem.rule.partition(" ")[2]) for problem in problems]
 
 
 @pytest.mark.parametrize("place", users_files())
 def test_nothing_is_found_in_what_is_written_for_users(place: str) -> None:
-    """Every shipped definition passes its own check."""
+    """Every pipeline file that is generated for users passes the check."""
     assert found(users_files()[place], place) == []
 
 
 @pytest.mark.parametrize("place", own_files())
 def test_nothing_is_found_in_our_own(place: str) -> None:
-    """And so does every definition of this repository."""
+    """Every pipeline file of this repository passes the check."""
     assert found(own_files()[place], place) == []
 
 
 def replaced(old: str, new: str, *, last: bool = False) -> Callable[[str], str]:
-    """An edit that a user could make. The text must be there."""
+    """Return a function that replaces ``old``, which must be present, as a user might."""
 
     def edit(text: str) -> str:
         assert old in text
@@ -244,7 +245,7 @@ EDITS: dict[str, tuple[str, Callable[[str], str], str]] = {
 
 @pytest.mark.parametrize("name", EDITS)
 def test_each_edit_that_looks_green_is_found(name: str) -> None:
-    """One edit of a shipped file gives one rule, and the place is on a line that is there."""
+    """Each edit of a shipped file triggers exactly one rule, at a valid position."""
     place, edit, rule = EDITS[name]
     text = edit(users_files()[place])
     problems = found(text, place)
@@ -254,12 +255,12 @@ def test_each_edit_that_looks_green_is_found(name: str) -> None:
 
 
 def test_every_rule_is_tried() -> None:
-    """No rule is there that no edit shows."""
+    """Every rule is triggered by at least one of the edits."""
     assert {rule for _, _, rule in EDITS.values()} == set(RULES)
 
 
 def test_a_place_inside_a_script_is_exact() -> None:
-    """Line and column of the call itself, not of the step."""
+    """A problem has the line and column of the command itself, not of its step."""
     text = "on: push\njobs:\n  a:\n    steps:\n      - run: |\n          ls\n          cd x; meshkit-chaos judge out || true\n"
     assert found(text) == [(7, 17, "failure-tolerated")]
 
@@ -275,7 +276,7 @@ def test_a_place_inside_a_script_is_exact() -> None:
     ],
 )
 def test_what_is_no_definition_is_refused_with_its_place(text: str, rule: str) -> None:
-    """Nothing that cannot be read counts as checked."""
+    """A file that cannot be read as a pipeline is an error and never counts as checked."""
     with pytest.raises(DocumentError) as caught:
         read_definition(text.encode(), path="x.yml")
     assert [problem.rule for problem in caught.value.problems] == [rule]
@@ -283,13 +284,13 @@ def test_what_is_no_definition_is_refused_with_its_place(text: str, rule: str) -
 
 
 def test_keys_without_a_value_and_repeated_expressions_are_fine() -> None:
-    """Both are ordinary there: an event without options, and Azure's conditional keys."""
+    """An event without options and Azure's repeated conditional keys are both normal in pipeline files."""
     read_definition(b"on:\n  workflow_dispatch:\njobs: {}\n", path="x.yml")
     read_definition(b"steps:\n- bash: ls\n  env:\n    ${{ if a }}:\n      B: c\n    ${{ if a }}:\n      D: e\n", path="x.yml")
 
 
 def test_steps_inside_of_azure_conditions_and_deployments_are_seen() -> None:
-    """A false green does not hide below ``${{ if }}``, in a stage, or in a deployment's life cycle."""
+    """Problems are found under ``${{ if }}``, in a stage and in a deployment's life cycle hooks."""
     script = "meshkit-chaos gate check || true"
     wrapped = f"stages:\n- stage: a\n  jobs:\n  - job: b\n    steps:\n    - ${{{{ if c }}}}:\n      - bash: {script}\n"
     assert [what for _, _, what in found(wrapped)] == ["failure-tolerated"]
@@ -298,7 +299,7 @@ def test_steps_inside_of_azure_conditions_and_deployments_are_seen() -> None:
 
 
 def test_telling_in_the_job_of_the_run_needs_always() -> None:
-    """The steps behind a failed one are skipped, so a step that tells what it was must say that it runs always."""
+    """Steps after a failed one are skipped, so a step that reports the failure must always run."""
     job = "on: push\njobs:\n  a:\n    steps:\n    - run: meshkit-chaos gate check\n    - run: meshkit-chaos notify send out\n"
     assert found(job) == [(6, 7, "not-told")]
     assert found(job + "      if: always()\n") == []
@@ -306,7 +307,7 @@ def test_telling_in_the_job_of_the_run_needs_always() -> None:
 
 
 def test_a_job_that_tells_may_run_whatever_the_gate_said_and_no_release_hides_in_it() -> None:
-    """What was blocked is told, too; a script beside it that is none of ours might release."""
+    """A job may notify about a blocked build, but an unknown script in that job could be a release."""
     gate = "jobs:\n  gate:\n    steps:\n    - run: meshkit-chaos gate check\n"
     steps = "    - run: pip install x\n    - run: meshkit-chaos notify send out\n"
     tell = f"  tell:\n    needs: gate\n    if: always()\n    steps:\n{steps}"
@@ -315,7 +316,7 @@ def test_a_job_that_tells_may_run_whatever_the_gate_said_and_no_release_hides_in
 
 
 def test_a_job_that_writes_the_dashboard_may_fail_and_nothing_that_judges_hides_in_it() -> None:
-    """A page that could not be written makes no night red; a gate, a run or a release beside it would."""
+    """A failed dashboard export need not fail the pipeline, but an evaluation or a release in the same job must."""
     job = "jobs:\n  gate:\n    steps:\n    - run: meshkit-chaos gate check\n  shown:\n    needs: gate\n    if: always()\n"
     job += "    continue-on-error: true\n    steps:\n    - run: meshkit-chaos history pull x\n"
     assert found(job + "    - run: meshkit-chaos dashboard export site\n") == []
@@ -326,7 +327,7 @@ def test_a_job_that_writes_the_dashboard_may_fail_and_nothing_that_judges_hides_
 
 
 def test_a_job_with_conditional_keys_is_seen() -> None:
-    """An ``${{ if }}`` among the keys of a job or a step does not hide it, and what it needs then is needed."""
+    """An ``${{ if }}`` among a job's or step's keys does not hide it, and conditional dependencies count."""
     wrapped = "    ${{ if c }}:\n      dependsOn: b\n"
     gate = f"jobs:\n- job: a\n{wrapped}  steps:\n  - bash: exec meshkit-chaos gate check\n".replace("    $", "  $", 1)
     assert [what for _, _, what in found(gate)] == ["gate-skipped"]
@@ -336,7 +337,7 @@ def test_a_job_with_conditional_keys_is_seen() -> None:
 
 
 def test_a_definition_without_us_is_told_from_one_that_has_us() -> None:
-    """So that a check of nothing is not taken for a good one."""
+    """Files that never call meshkit-chaos are recognised, so that checking nothing is not mistaken for a pass."""
     assert not uses_meshkit_chaos(read_definition(b"jobs:\n  a:\n    steps:\n    - run: make\n", path="x.yml"))
     assert uses_meshkit_chaos(
         read_definition(b"jobs:\n  a:\n    uses: ./.github/workflows/chaos-release-gate.yml\n", path="x.yml")

@@ -1,4 +1,4 @@
-"""From where a script may install ``meshkit-chaos``: a commit, a hash, an index of one's own, and nothing else."""
+"""Tests that a pipeline may install ``meshkit-chaos`` only from a pinned commit, a hash or a private index."""
 
 from __future__ import annotations
 
@@ -59,25 +59,25 @@ def found(script: str, variables: dict[str, str]) -> list[str]:
 
 @pytest.mark.parametrize("script", DOUBTFUL)
 def test_what_somebody_else_could_replace_is_found(script: str) -> None:
-    """By a name that nobody owns, from what can be moved, or from an index that is asked beside one's own."""
+    """An unowned package name, a movable reference and a public index next to a private one are all reported."""
     assert len(found(script, {})) == 1
 
 
 @pytest.mark.parametrize("script", KNOWN)
 def test_what_stays_what_it_was_is_left_alone(script: str) -> None:
-    """Also a command that only uses what was installed before."""
+    """Pinned or private sources are accepted, as are commands that only use what is already installed."""
     assert found(script, {}) == []
 
 
 def test_an_index_may_be_named_by_a_variable() -> None:
-    """One's own counts for every step; a public one beside it does not."""
+    """A private index in an environment variable applies to every step, unless a public index is also set."""
     assert found(DOUBTFUL[0], {"PIP_INDEX_URL": MINE}) == []
     assert len(found(DOUBTFUL[0], {"PIP_INDEX_URL": MINE, "PIP_EXTRA_INDEX_URL": PUBLIC})) == 1
     assert len(found(DOUBTFUL[0], {"PIP_INDEX_URL": PUBLIC})) == 1
 
 
 def test_our_own_pages_and_messages_install_nothing_by_a_name_that_nobody_owns() -> None:
-    """People copy them, into pipelines too."""
+    """Our docs and messages must not install by the unowned package name, because people copy them into pipelines."""
     pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md"), *ROOT.glob("src/**/*.py")]
     bare = re.compile(r"install '?meshkit-chaos(?:\[\w+\])?(?:'|==)(?! @)")
     assert [path.name for path in pages if bare.search(path.read_text(encoding="utf-8"))] == []

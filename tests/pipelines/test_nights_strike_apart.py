@@ -1,4 +1,4 @@
-"""The step of a nightly that runs scenarios, as it is shipped, on a simulated mesh: each night has moments of its own."""
+"""Tests that the shipped nightly step uses different injection offsets each night, in a simulated environment."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ SIMULATED = "src/meshkit_chaos/starter/simulated-mesh.yaml"
 
 
 def azure_step() -> dict[str, Any]:
-    """The same step of Azure's nightly: a script with variables."""
+    """Return the Azure step that runs the scenarios, in the form of a GitHub step."""
     steps = parsed((ROOT / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
     step = next(step for step in steps if step.get("displayName") == "Run the scenarios")
     return {"shell": "bash", "run": step["bash"]}
 
 
 def moments(step: Mapping[str, Any], folder: Path, number: str, name: str) -> list[int | None]:
-    """At which moments the runs of a night struck, in ns."""
+    """Run the step for one nightly run number, and return the injection offsets of its runs in nanoseconds."""
     folder.mkdir()
     (folder / "src").symlink_to(ROOT / "src")
     variables = {
@@ -47,7 +47,7 @@ def moments(step: Mapping[str, Any], folder: Path, number: str, name: str) -> li
 
 @pytest.mark.parametrize("platform", ["github", pytest.param("azure", marks=pytest.mark.slow)])
 def test_each_night_strikes_at_moments_of_its_own(own_state: Path, platform: str) -> None:
-    """The number of the night decides them, within the window that `pipelines init` wrote down."""
+    """The nightly run's number determines the offsets, within the window that `pipelines init` wrote."""
     nightly = (ROOT / ".github/workflows/chaos-nightly.yml").read_text()
     step = step_of(nightly, "chaos", "Run the scenarios") if platform == "github" else azure_step()
     name = "GITHUB_RUN_NUMBER" if platform == "github" else "NIGHT"
@@ -57,7 +57,7 @@ def test_each_night_strikes_at_moments_of_its_own(own_state: Path, platform: str
 
 
 def test_azures_nightly_counts_its_nights() -> None:
-    """A build's id grows with every build of the organisation; a counter grows by one."""
+    """A counter grows by one per nightly run, whereas the build id grows with every build in the organisation."""
     nightly = parsed((ROOT / "azure-pipelines/chaos-nightly.yml").read_text())
     assert nightly["variables"]["chaosNight"] == "$[counter('nights', 1)]"
     steps = [step for job in nightly["jobs"] for step in job.get("steps", []) if step.get("template") == "chaos-run-steps.yml"]
@@ -65,7 +65,7 @@ def test_azures_nightly_counts_its_nights() -> None:
 
 
 def test_the_window_is_chosen_when_pipelines_are_written(own_state: Path) -> None:
-    """`--spread` is written into every step that runs scenarios on a real mesh; what is no window is refused."""
+    """`--spread` is written into every step that runs scenarios on a real system, and an invalid window is rejected."""
     asked = ["pipelines", "init", "github", "--env", "etcd-lab.yaml"]
     assert run([*asked, "--spread", "10"]) == 4
     assert run([*asked, "--spread", "-3s"]) == 4

@@ -1,4 +1,4 @@
-"""Nights that `pipelines init --control` wrote, as their step runs on a simulated mesh: each run has its control."""
+"""Tests that pipelines from `pipelines init --control` add a control run to each run, in a simulated environment."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ STARTER = ROOT / "src/meshkit_chaos/starter"
 
 
 def written(platform: str, folder: Path) -> dict[str, Any]:
-    """The step that runs the scenarios at night."""
+    """Return the generated step that runs the nightly scenarios."""
     if platform == "github":
         return step_of((folder / ".github/workflows/chaos-nightly.yml").read_text(), "chaos", "Run the scenarios")
     steps = parsed((folder / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
@@ -24,7 +24,7 @@ def written(platform: str, folder: Path) -> dict[str, Any]:
 
 
 def controls(platform: str, folder: Path, *, night: str) -> int:
-    """How many control runs the step made."""
+    """Run the step and return the number of control runs that it made."""
     variables = {
         "ENVIRONMENT": "simulated-mesh.yaml",
         "GITHUB_RUN_NUMBER": night,
@@ -46,13 +46,13 @@ def controls(platform: str, folder: Path, *, night: str) -> int:
     [("github", "7", 1), *(pytest.param("azure", night, int(bool(night)), marks=pytest.mark.slow) for night in ("7", ""))],
 )
 def test_a_night_with_a_control_arm_runs_everything_twice(own_state: Path, platform: str, night: str, expected: int) -> None:
-    """The setting is for nights: what is run on demand has no control unless somebody asks."""
+    """The option applies only to nightly runs. An on-demand run has no control run by default."""
     assert run(["init", "--simulated", "."]) == 0
     assert run(["pipelines", "init", platform, "--env", "simulated-mesh.yaml", "--control"]) == 0
     assert controls(platform, own_state, night=night) == expected
 
 
 def test_without_the_setting_nights_have_no_control_arm(own_state: Path) -> None:
-    """Nothing changes for those who do not ask for it."""
+    """Without the option, the nightly workflow does not pass --control."""
     assert run(["pipelines", "init", "github", "--env", "etcd-lab.yaml"]) == 0
     assert "--control" not in (own_state / ".github/workflows/chaos-nightly.yml").read_text()

@@ -1,4 +1,4 @@
-"""A delivery that fails is red by itself, and holds up neither the gate nor a release."""
+"""Tests that a failed notification fails only its own job, and blocks neither the gate nor a release."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from meshkit_chaos.pipelines.parser import read_definition
 
 TELLING = {"tell", "chaos_tell", "chaos-tell"}
 SHOWING = {"dashboard", "pages"}
-"""They show what was told, so they come after it, and whatever came of it; nothing comes after them."""
+"""The jobs that show the sent notifications. They always run after the notify job, and no other job depends on them."""
 USERS_FILES = {place: text for place, text in users_files().items() if place.endswith((".yml", ".yaml"))}
 
 
 def waits_for(definition: PipelineDefinition, job: str) -> set[str]:
-    """The jobs that come before a job, and those before them."""
+    """Return the jobs that a job depends on, directly or indirectly."""
     needs = {one.id: set(one.needs) for one in definition.jobs}
     found: set[str] = set()
     left = set(needs.get(job, ()))
@@ -28,7 +28,7 @@ def waits_for(definition: PipelineDefinition, job: str) -> set[str]:
 
 @pytest.mark.parametrize("place", sorted(USERS_FILES))
 def test_no_job_waits_for_one_that_tells(place: str) -> None:
-    """A chat, a mail server or a tracker that is down makes its own job red; every other job goes on."""
+    """If a chat, mail server or tracker is down, only the notify job fails and all other jobs continue."""
     definition = read_definition(USERS_FILES[place].encode(), path=place)
     for job in definition.jobs:
         if job.id in SHOWING:
@@ -38,7 +38,7 @@ def test_no_job_waits_for_one_that_tells(place: str) -> None:
 
 
 def test_there_are_jobs_that_tell() -> None:
-    """Where nobody is told of anything, the test above would hold for nothing: the nightly of GitHub has such a job."""
+    """GitHub's nightly workflow has a notify job. Without one, the previous test would pass trivially."""
     nightly = next(text for place, text in USERS_FILES.items() if place.endswith("nightly.yml") and ".github" in place)
     jobs = {job.id: job for job in read_definition(nightly.encode(), path="nightly.yml").jobs}
     assert "tell" in jobs

@@ -1,4 +1,6 @@
-"""The commands: init writes and never overwrites, check has its exit codes, publish says what the service keeps."""
+"""Tests for `pipelines init`, which writes files but never overwrites them unasked, and for the exit codes of `pipelines
+check`.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ INIT = ("pipelines", "init", "github", "--env", "etcd-lab.yaml")
 
 
 def test_what_this_repository_runs_is_what_the_templates_say(tmp_path: Path) -> None:
-    """The command at the top of each file writes that file again, byte for byte."""
+    """The command at the top of each checked-in file regenerates that file byte for byte."""
     written: dict[str, str] = {}
     (tmp_path / "chaos-notify.yaml").write_text((ROOT / "chaos-notify.yaml").read_text())
     for platform, place in (("github", ".github/workflows/chaos-nightly.yml"), ("azure", "azure-pipelines/chaos-nightly.yml")):
@@ -36,14 +38,14 @@ def test_what_this_repository_runs_is_what_the_templates_say(tmp_path: Path) -> 
 
 
 def test_the_composite_action_has_the_same_pins() -> None:
-    """It is written by hand, with the commits of the table."""
+    """The composite action is not generated, so it must use the same pinned commits as the templates."""
     used = re.findall(r"uses: (.*)", own_files()[ACTION])
     assert used
     assert set(used) <= {str(pin) for pin in PINS.values()}
 
 
 def test_init_writes_and_says_what(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The places on standard output, as text or as JSON."""
+    """Init prints the paths on stdout, as text or as JSON."""
     assert run(INIT) == 0
     places = capsys.readouterr().out.split()
     assert ".github/workflows/chaos-nightly.yml" in places
@@ -53,7 +55,7 @@ def test_init_writes_and_says_what(own_state: Path, capsys: pytest.CaptureFixtur
 
 
 def test_init_says_which_documents_are_missing(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """A misspelt environment, or a policy that is still to be written, is told before a night fails for it."""
+    """A misspelt environment file or a missing policy is reported before a nightly run fails because of it."""
     (own_state / "chaos-scenarios.yaml").write_text("version: 1")
     assert run(["pipelines", "init", "github", "--env", "mish.yaml", "--env", "an-id-of-one-that-is-up"]) == 0
     told = [line.split()[1] for line in capsys.readouterr().err.splitlines() if "does not exist yet" in line]
@@ -73,8 +75,8 @@ FROM = "python -m pip install 'meshkit-chaos{extra} @ git+https://forge.example/
 
 
 def test_init_says_which_nights_could_not_run(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
-    """Commands that nobody allowed, a mesh that no hosted machine reaches, a lab without its binaries; each is gone once it is
-    mended.
+    """Init warns about disallowed commands, unreachable hosts and missing lab binaries, and each warning goes
+    away once fixed.
     """
     (own_state / "staging.yaml").write_text(ATTACHED)
     (own_state / "etcd-lab.yaml").write_text((ROOT / "src/meshkit_chaos/demo/etcd-lab.yaml").read_text())
@@ -113,7 +115,7 @@ def test_init_says_which_nights_could_not_run(own_state: Path, capsys: pytest.Ca
 def test_init_says_what_an_enterprise_server_does_not_know(
     own_state: Path, capsys: pytest.CaptureFixture[str], origin: str, told: bool
 ) -> None:
-    """Before the first release finds it out."""
+    """Init warns about the limits of GitHub Enterprise Server before the first release runs into them."""
     subprocess.run(["git", "init", "--quiet"], check=True)
     subprocess.run(["git", "remote", "add", "origin", origin], check=True)
     assert run(INIT) == 0
@@ -125,7 +127,9 @@ def test_init_says_what_an_enterprise_server_does_not_know(
 def test_no_queue_is_asked_for_where_the_files_are_for_an_enterprise_server(
     own_state: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """One file with its artifact actions tells it of all: the watch has none of them, and could not have a queue either."""
+    """Enterprise Server artifact actions in one file exempt all files, including the watch workflow, which
+    has no such action.
+    """
     (own_state / "chaos-notify.yaml").write_text((ROOT / "chaos-notify.yaml").read_text())
     assert run([*INIT, "--install", "pip install ./tool.whl", "--routes", "chaos-notify.yaml"]) == 0
     folder = own_state / ".github/workflows"
@@ -153,7 +157,7 @@ NEEDS = {
 def test_init_says_what_each_example_needs_of_a_hosted_machine(
     own_state: Path, capsys: pytest.CaptureFixture[str], example: str
 ) -> None:
-    """Following what is said leaves nothing to say."""
+    """Init lists what each example needs on a hosted runner, and following its advice removes all notes."""
     shutil.copytree((ROOT / example).parent, own_state, dirs_exist_ok=True)
     name = Path(example).name
 
@@ -174,7 +178,10 @@ def test_init_says_what_each_example_needs_of_a_hosted_machine(
 def test_secrets_of_environments_reach_the_run_and_its_undoing_and_nothing_else(
     own_state: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """Those of levers and those of the metrics' server; a pull request has none of them. A file is in no night."""
+    """Only the run and rollback steps get the secrets of actions and of the metrics server.
+
+    Pull requests get none, and a secret that is read from a file is not available to any nightly run.
+    """
     server = "{url: 'https://prom.example', every: 1s, bearer: {env: PROM_TOKEN}, member_value: '${member.host}'}"
     more = f"secrets: {{TOKEN: {{env: MESH_TOKEN}}, KEY: {{file: key.txt}}}}\nmetrics: {{prometheus: {server}}}\n"
     (own_state / "staging.yaml").write_text(ATTACHED + more)
@@ -201,7 +208,7 @@ def test_secrets_of_environments_reach_the_run_and_its_undoing_and_nothing_else(
 def test_init_says_which_environment_is_wrong_and_pull_requests_lint_every_document(
     own_state: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """What nights and the gate read is checked before it is merged, and now."""
+    """Init reports an invalid environment now, and pull requests lint every file that nightly runs and the gate read."""
     (own_state / "staging.yaml").write_text(ATTACHED.replace("members:", "membres:"))
     assert run([*INIT, "--env", "staging.yaml", "--env", "an-id"]) == 0
     assert capsys.readouterr().err == golden
@@ -213,7 +220,7 @@ def test_init_says_which_environment_is_wrong_and_pull_requests_lint_every_docum
 def test_without_an_install_the_files_are_written_and_fail_where_they_would_install(
     own_state: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """The step says what to fill in, and never asks an index for a name that nobody owns."""
+    """The step explains what to fill in, and never requests the unowned package name from an index."""
     for platform, place in (("github", ".github/actions/chaos-setup/action.yml"), ("azure", "azure-pipelines/chaos-setup.yml")):
         assert run([*INIT[:2], platform, *INIT[3:]]) == 0
         assert capsys.readouterr().err == golden
@@ -226,7 +233,7 @@ def test_without_an_install_the_files_are_written_and_fail_where_they_would_inst
 
 
 def test_scenarios_run_on_the_machine_that_was_named_and_on_no_other_job(own_state: Path) -> None:
-    """What judges and tells needs no way to the mesh."""
+    """The jobs that evaluate and notify stay on hosted runners, because they need no access to the system under test."""
     assert run([*INIT, "--runs-on", "self-hosted", "--runs-on", "staging"]) == 0
     nightly = parsed((own_state / ".github/workflows/chaos-nightly.yml").read_text())["jobs"]
     assert {name for name, job in nightly.items() if job["runs-on"] != "ubuntu-24.04"} == {"chaos"}
@@ -238,7 +245,7 @@ def test_scenarios_run_on_the_machine_that_was_named_and_on_no_other_job(own_sta
 
 
 def test_init_overwrites_nothing_unless_told(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """One file in the way, and none is written; --force writes all of them."""
+    """If one file exists, none is written. With --force, all are."""
     mine = own_state / ".github" / "workflows" / "chaos-nightly.yml"
     mine.parent.mkdir(parents=True)
     mine.write_text("mine")
@@ -265,7 +272,7 @@ def test_init_overwrites_nothing_unless_told(own_state: Path, capsys: pytest.Cap
     ],
 )
 def test_init_refuses_what_would_mean_something_else(own_state: Path, words: tuple[str, ...]) -> None:
-    """Nothing given on the command line can become an expression, a path outside, or a second command."""
+    """No argument can become an expression, a path outside the repository, or a second command."""
     assert run(["pipelines", "init", "github", *words]) == 4
     assert list(own_state.iterdir()) == []
 
@@ -286,7 +293,7 @@ routes:
 def test_init_gives_each_secret_that_the_routes_name_to_the_steps_that_tell(
     own_state: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """And to no other step; the right to write issues is only asked for where GitHub's own token is named."""
+    """Only notify steps get the routes' secrets. Issue write permission is requested only if GitHub's own token is used."""
     (own_state / "chaos-notify.yaml").write_text(ROUTES.replace("TOKEN}}", "GITHUB_TOKEN}}", 1))
     assert run([*INIT, "--routes", "chaos-notify.yaml"]) == 0
     assert capsys.readouterr().err == golden
@@ -305,13 +312,13 @@ def test_init_gives_each_secret_that_the_routes_name_to_the_steps_that_tell(
 
 
 def steps_of(workflow: str) -> list[tuple[str, dict[str, Any]]]:
-    """Every step with the id of its job."""
+    """Return every step of a workflow with the id of its job."""
     return [(name, step) for name, job in parsed(workflow)["jobs"].items() for step in job["steps"]]
 
 
 @pytest.mark.parametrize("text", [None, "version: 1\n", ROUTES.replace("{env: TOKEN}", "{env: GITHUB_PAT}")])
 def test_init_with_routes_that_cannot_be_used_writes_nothing(own_state: Path, text: str | None) -> None:
-    """Not there, wrong, or with a secret that GitHub admits none of that name: the names come from it, so it must be right."""
+    """Secret names come from the routes file, so it must exist, be valid and use only names that GitHub allows."""
     if text is not None:
         (own_state / "chaos-notify.yaml").write_text(text)
     assert run([*INIT, "--routes", "chaos-notify.yaml"]) == 4
@@ -322,7 +329,7 @@ def test_init_with_routes_that_cannot_be_used_writes_nothing(own_state: Path, te
 def test_init_says_when_the_watch_could_not_know_when_a_night_is_due(
     own_state: Path, schedule: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The schedule is the policy's; without it the watch is red every day, which is better known before."""
+    """Without a schedule in the policy, the watch workflow would fail every day, so init warns about it."""
     (own_state / "chaos-notify.yaml").write_text(ROUTES)
     policy = "version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: [a]}\n"
     (own_state / "chaos-gate.yaml").write_text(policy + schedule)
@@ -331,7 +338,7 @@ def test_init_says_when_the_watch_could_not_know_when_a_night_is_due(
 
 
 def test_init_allows_commands_only_where_nobody_elses_documents_are_run(own_state: Path) -> None:
-    """Nights and runs on demand may start commands then; a pull request never may."""
+    """Nightly, on-demand and recovery workflows may run commands, but a pull request never may."""
     assert run([*INIT, "--simulated", "mesh.yaml", "--allow-commands"]) == 0
     folder = own_state / ".github/workflows"
     allowed = {path.stem for path in folder.glob("*.yml") if "--allow-commands" in path.read_text().partition("\n")[2]}
@@ -339,7 +346,7 @@ def test_init_allows_commands_only_where_nobody_elses_documents_are_run(own_stat
 
 
 def test_init_deploys_to_pages_only_when_asked(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
-    """A public page is a decision. The right to deploy is asked for in that one job; Azure has no such pages."""
+    """A public page is opt-in. Only its job gets the deploy permission, and Azure rejects the option."""
     nightly = own_state / ".github/workflows/chaos-nightly.yml"
     assert run(INIT) == 0
     jobs = parsed(nightly.read_text())["jobs"]
@@ -360,7 +367,7 @@ def test_init_deploys_to_pages_only_when_asked(own_state: Path, capsys: pytest.C
 
 
 def test_check_ends_as_it_says(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """0 nothing found, 1 found, 2 nothing checked, 4 not readable; a finding has its place in every format."""
+    """Check exits with 0 if clean, 1 on problems, 2 if nothing was checked and 4 if unreadable. Every format has positions."""
     assert run(["pipelines", "check"]) == 2
     assert run(INIT) == 0
     assert run(["pipelines", "check"]) == 0
@@ -381,7 +388,7 @@ def test_check_ends_as_it_says(own_state: Path, capsys: pytest.CaptureFixture[st
 
 
 def test_check_of_pipelines_without_us_is_no_pass(own_state: Path) -> None:
-    """Where no file calls meshkit-chaos, nothing was checked."""
+    """If no file calls meshkit-chaos, nothing was checked and the exit code is 2."""
     (own_state / "a.yml").write_text("jobs:\n  a:\n    steps:\n    - run: make\n")
     assert run(["pipelines", "check", "a.yml"]) == 2
 

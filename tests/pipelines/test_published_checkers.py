@@ -1,4 +1,4 @@
-"""What the platforms' own checkers say of every shipped definition: ours, and those that users get."""
+"""Runs actionlint, zizmor and the platforms' schemas on our own pipeline files and on those generated for users."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ CHECKERS: dict[str, tuple[str, tuple[str, ...], str]] = {
 
 
 def checked(name: str, files: dict[str, str], folder: Path) -> subprocess.CompletedProcess[str]:
-    """Run a checker over those of the files that it is for."""
+    """Run a linter on the files that it applies to."""
     program, words, place = CHECKERS[name]
     path = Path(sys.executable).parent / program
     if not path.is_file():
@@ -44,21 +44,21 @@ def checked(name: str, files: dict[str, str], folder: Path) -> subprocess.Comple
 
 @pytest.mark.parametrize("name", CHECKERS)
 def test_our_own_definitions_pass(name: str, tmp_path: Path) -> None:
-    """Of this repository, with nothing suppressed in the files."""
+    """This repository's pipeline files pass every linter, without inline suppressions."""
     done = checked(name, own_files(), tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("name", CHECKERS)
 def test_what_users_get_passes(name: str, tmp_path: Path) -> None:
-    """With several environments, shards, tags and native builds."""
+    """Pipelines with several environments, shards, tags and native builds pass every linter."""
     done = checked(name, users_files(), tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("name", [name for name in CHECKERS if not name.endswith("of actions")])
 def test_a_matrix_of_clusters_passes(name: str, tmp_path: Path) -> None:
-    """With runners, secrets and secret files of their own."""
+    """Pipelines for clusters with their own runners, secrets and secret files pass every linter."""
     done = checked(name, users_files(CLUSTERS), tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -75,7 +75,7 @@ BROKEN = {
 
 @pytest.mark.parametrize("name", CHECKERS)
 def test_each_checker_sees_a_mistake(name: str, tmp_path: Path) -> None:
-    """A checker that finds nothing in a broken file would prove nothing."""
+    """Each linter fails on a broken file, because one that finds nothing would prove nothing."""
     old, new = BROKEN[name]
     files = own_files()
     assert any(old in text for text in files.values())

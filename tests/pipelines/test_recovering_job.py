@@ -1,4 +1,4 @@
-"""The job that recovers in the morning, as it is written for each platform, on a mesh that others keep."""
+"""Tests each platform's generated recovery job against an attached environment."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SETTINGS = PipelineSettings(file="scenarios.yaml", environments=("env.yaml",), c
 
 
 def script(platform: str) -> str:
-    """What the last step of the job runs."""
+    """Return the script of the recovery job's last step."""
     text = next(
         text for place, text in render_pipeline_files(platform, SETTINGS).items() if place.endswith("chaos-recover.yml")
     )
@@ -34,7 +34,7 @@ def script(platform: str) -> str:
 def test_it_is_green_when_nothing_is_to_be_done_and_after_it_was_done(
     platform: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """On a machine that knows nothing of the mesh; then on one where a run crashed, whose member is started."""
+    """The job succeeds on a machine with no state, and after a crashed run it restarts the member."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
     monkeypatch.setenv("ENVIRONMENT", "env.yaml")

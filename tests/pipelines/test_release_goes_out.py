@@ -1,4 +1,4 @@
-"""A release goes out when the gate opens, and only then: GitHub's rule of skipped jobs, applied to the definitions."""
+"""Tests that a release job runs exactly when the gate opens, by applying GitHub's job skipping rules to the workflows."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ OPEN = "echo open=true"
 
 
 def told_in_the_gate(text: str) -> str:
-    """The jobs that the head of the gate's own file tells people to write."""
+    """Return the example jobs from the header comment of the gate workflow."""
     head = text.partition("\nname: ")[0]
     return textwrap.dedent("\n".join(re.findall(r"^#  ( .*)$", head, re.MULTILINE)))
 
 
 def told_in_the_guide() -> list[str]:
-    """Every workflow with a release in the guide."""
+    """Return every workflow with a release job from the CI guide."""
     page = (ROOT / "docs/ci.md").read_text()
     return [text for text in re.findall(r"```yaml\n(.*?)```", page, re.DOTALL) if "  release:" in text]
 
@@ -37,7 +37,7 @@ CALLERS = [told_in_the_gate(users_files()[GATE]), told_in_the_gate(own_files()[G
 
 
 def forge(*, opens: bool, approved: bool = True, released: bool = True) -> Forge:
-    """The shipped gate, with steps that end so."""
+    """Return a simulator for the shipped gate workflow, whose jobs have the given outcomes."""
     decides = parsed(users_files()[GATE])["jobs"]["release-gate"]["steps"]
     (step,) = [step for step in decides if OPEN in step.get("run", "")]
 
@@ -49,7 +49,7 @@ def forge(*, opens: bool, approved: bool = True, released: bool = True) -> Forge
 
 
 def asking(caller: str) -> str:
-    """The same workflow, with an override asked for."""
+    """Return the same workflow with an override requested."""
     document: dict[str, Any] = parsed(caller)
     document["jobs"]["chaos-gate"]["with"] = {"override-scenario": "leader-killed"}
     return yaml.safe_dump(document)
@@ -57,7 +57,7 @@ def asking(caller: str) -> str:
 
 @pytest.mark.parametrize("caller", CALLERS, ids=range(len(CALLERS)))
 def test_a_release_goes_out_when_the_gate_opens_and_not_when_it_blocks(caller: str) -> None:
-    """Without an override, with one that was approved, and with one that nobody approved."""
+    """The release follows the gate without an override and with an approved one. An unapproved override always skips it."""
     assert forge(opens=True).run(caller)["release"].result == "success"
     assert forge(opens=False).run(caller)["release"].result == "skipped"
     asked = asking(caller)
@@ -71,7 +71,7 @@ def test_a_release_goes_out_when_the_gate_opens_and_not_when_it_blocks(caller: s
 
 @pytest.mark.parametrize("caller", CALLERS, ids=range(len(CALLERS)))
 def test_after_a_rerun_the_release_does_what_the_gate_says_now(caller: str) -> None:
-    """A gate that blocked is asked again; one that opened keeps its word for a release that broke."""
+    """A rerun checks a blocked gate again, but keeps an open gate's result if only the release job failed."""
     for text in (caller, asking(caller)):
         blocked = forge(opens=False).run(text)
         assert forge(opens=False).run(text, before=blocked)["release"].result == "skipped"
@@ -96,7 +96,7 @@ CONDITIONS = [
 @pytest.mark.parametrize("condition", CONDITIONS)
 @pytest.mark.parametrize("needs", ["chaos-gate", "[build, chaos-gate]"])
 def test_the_check_finds_exactly_the_releases_that_would_be_skipped_and_its_hint_mends_them(condition: str, needs: str) -> None:
-    """The line that it says to write lets the release go out, and keeps the condition that was there."""
+    """The check reports exactly the releases that GitHub would skip, and the suggested condition makes them follow the gate."""
     line = f"    if: {condition}\n" if condition else ""
     text = CALLED + RELEASE.format(needs=needs, condition=line)
     goes = forge(opens=True).run(text)["release"].result == "success"
@@ -115,7 +115,7 @@ def test_the_check_finds_exactly_the_releases_that_would_be_skipped_and_its_hint
 def test_a_gate_is_known_by_what_it_does_whatever_its_file_is_called(
     own_state: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """Also where a workflow of one's own stands between. Without its condition the release would be skipped there as well."""
+    """A gate is recognised by its content, even through an intermediate workflow, where the release would also be skipped."""
     folder = own_state / ".github/workflows"
     folder.mkdir(parents=True)
     (folder / "may-it-go.yml").write_text(users_files()[GATE])
@@ -133,7 +133,7 @@ def test_a_gate_is_known_by_what_it_does_whatever_its_file_is_called(
 
 
 def test_what_comes_behind_the_release_is_found_too() -> None:
-    """The rule looks at all jobs before a job, not only at those that it needs."""
+    """The rule considers all upstream jobs, not only direct dependencies."""
     condition = f"    if: {CONDITIONS[-1]}\n"
     text = CALLED + RELEASE.format(needs="chaos-gate", condition=condition)
     text += "  announce:\n    needs: release\n    steps: [{run: ls}]\n"
@@ -143,7 +143,7 @@ def test_what_comes_behind_the_release_is_found_too() -> None:
 
 
 def test_a_gate_in_the_same_file_is_held_to_the_rule_as_well() -> None:
-    """The night's gate opens although a shard failed; the release behind it must be asked."""
+    """The gate can open although a shard failed, so the release job after it needs an explicit condition."""
     text = (
         "on: push\njobs:\n  chaos:\n    steps: [{run: make}]\n  gate:\n    needs: chaos\n    if: always()\n"
         "    steps: [{run: meshkit-chaos gate check}]\n  release:\n    needs: gate\n    steps: [{run: ls}]\n"
@@ -153,7 +153,7 @@ def test_a_gate_in_the_same_file_is_held_to_the_rule_as_well() -> None:
 
 
 def test_a_gate_that_does_not_say_that_it_opened_is_found() -> None:
-    """As the first version wrote it."""
+    """A gate workflow without the `open` output, as the first version generated it, is reported."""
     text = re.sub(r"    outputs:\n      open:\n        description:.*\n        value:.*\n", "", users_files()[GATE])
     (problem,) = find_pipeline_problems(read_definition(text.encode(), path=GATE))
     assert "MP110" in problem.rule

@@ -1,4 +1,4 @@
-"""A night on GitHub whose failed jobs are run again: the job `history` takes in what every attempt kept."""
+"""Tests that the `history` job on GitHub ingests the results of every attempt when failed jobs are rerun."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ POLICY = "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: al
 
 
 def attempt(folder: Path, artifact: str, *, limit: str) -> None:
-    """Run the simulated mesh, and put the results where the download puts them."""
+    """Run the simulated environment, and put the results where the artifact download would."""
     scenarios = folder / "chaos-scenarios.yaml"
     good = scenarios.read_text()
     scenarios.write_text(good.replace("within: 5s}", f"within: {limit}}}"))
@@ -30,7 +30,7 @@ def attempt(folder: Path, artifact: str, *, limit: str) -> None:
 
 
 def taken_in(folder: Path) -> str:
-    """Run the job's own step; gives what it said."""
+    """Run the history job's ingest step and return its output."""
     git(folder, "init", "--quiet", "--bare", "remote.git")
     step = step_of(NIGHTLY, "history", "Add the runs to the history")
     variables = {
@@ -50,7 +50,7 @@ def taken_in(folder: Path) -> str:
 def test_the_results_of_all_attempts_are_known_and_a_failure_stays_one(
     own_state: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The second attempt passed: the history has both, and the gate goes on blocking what failed once."""
+    """After a passing second attempt, the history has both results and the gate still blocks."""
     assert run(["init", "--simulated"]) == 0
     attempt(own_state, "collected/chaos-results-1-1", limit="500ms")
     attempt(own_state, "collected/chaos-results-1-2", limit="5s")
@@ -62,7 +62,7 @@ def test_the_results_of_all_attempts_are_known_and_a_failure_stays_one(
 
 
 def test_an_artifact_that_came_alone_is_taken_in_as_well(own_state: Path) -> None:
-    """The download puts it into the folder itself, without a folder of its name."""
+    """A single artifact is downloaded without its own subdirectory, and is still ingested."""
     assert run(["init", "--simulated"]) == 0
     attempt(own_state, "collected", limit="5s")
     assert "1 invocation" in taken_in(own_state)

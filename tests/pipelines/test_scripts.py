@@ -1,4 +1,4 @@
-"""What a script does with the exit code of meshkit-chaos: a table of ways to lose it, and of ways that keep it."""
+"""Tests for detecting shell scripts that swallow the exit code of meshkit-chaos."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ KEPT = {
 
 @pytest.mark.parametrize("script", LOST.values(), ids=LOST.keys())
 def test_a_lost_exit_code_is_found(script: str) -> None:
-    """Each of these scripts can end with 0 although meshkit-chaos failed."""
+    """Each of these scripts can exit with code 0 although meshkit-chaos failed."""
     found = list(find_swallowed_failures(script, errexit=True, pipefail=True))
     assert len(found) == 1
     assert found[0].explanation
@@ -65,13 +65,13 @@ def test_a_lost_exit_code_is_found(script: str) -> None:
 
 @pytest.mark.parametrize("script", KEPT.values(), ids=KEPT.keys())
 def test_a_kept_exit_code_is_left_alone(script: str) -> None:
-    """Each of these scripts ends with a failure when meshkit-chaos does."""
+    """Each of these scripts fails when meshkit-chaos does."""
     assert list(find_swallowed_failures(script, errexit=True, pipefail=True)) == []
 
 
 @pytest.mark.parametrize(("table", "green"), [(LOST, True), (KEPT, False)], ids=["lost", "kept"])
 def test_the_tables_are_what_bash_says(table: dict[str, str], green: bool, tmp_path: Path) -> None:
-    """Where meshkit-chaos always fails, every script of the first table is green in a real shell, and none of the second."""
+    """With a failing meshkit-chaos, real bash exits with 0 for every swallowing script and for no propagating one."""
     for name in ("meshkit-chaos", "python"):
         (tmp_path / name).write_text("#!/bin/sh\nexit 1\n")
         (tmp_path / name).chmod(0o755)
@@ -90,7 +90,7 @@ def test_the_tables_are_what_bash_says(table: dict[str, str], green: bool, tmp_p
 
 
 def test_a_pipe_keeps_the_exit_code_only_with_pipefail(golden) -> None:
-    """`| tee` is the commonest of them: GitHub's default shell has no pipefail, `shell: bash` has it."""
+    """`| tee` is the most common way to lose an exit code. GitHub's default shell has no pipefail, but `shell: bash` does."""
     script = "meshkit-chaos gate check | tee out.txt"
     assert [found.fix for found in find_swallowed_failures(script, errexit=True, pipefail=False)] == golden
     assert list(find_swallowed_failures(script, errexit=True, pipefail=True)) == []
@@ -98,7 +98,7 @@ def test_a_pipe_keeps_the_exit_code_only_with_pipefail(golden) -> None:
 
 
 def test_without_errexit_only_the_last_command_counts(golden) -> None:
-    """An Azure script goes on after a failure, unless it says otherwise."""
+    """An Azure script continues after a failure unless it sets errexit."""
     script = "meshkit-chaos run\necho done"
     assert [found.fix for found in find_swallowed_failures(script, errexit=False, pipefail=False)] == golden
     assert list(find_swallowed_failures(f"set -e\n{script}", errexit=False, pipefail=False)) == []
@@ -106,7 +106,7 @@ def test_without_errexit_only_the_last_command_counts(golden) -> None:
 
 
 def test_calls_are_seen_with_their_words() -> None:
-    """Every call on a line, and the line of the script that it stands on."""
+    """Every call on a line is found, with its arguments and line number."""
     found = list(find_tool_calls("echo a\nmeshkit-chaos lint x.yaml && meshkit-chaos run --out y\n"))
     assert [(call.line.number, call.words) for call in found] == [(1, "lint x.yaml"), (1, "run --out y")]
     assert found[0].is_command("lint")

@@ -1,4 +1,4 @@
-"""A job's token reaches the forge that gave it, and nobody else."""
+"""Tests that a job's token is sent only to the forge that issued it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ OTHERS = ["https://elsewhere.example/acme/mesh.git", "https://azure.example/othe
 
 @pytest.mark.parametrize("place", FILES)
 def test_git_sends_the_token_to_its_own_forge_only(place: str) -> None:
-    """Asked of git itself, with the lines that stand before each history command."""
+    """Real git, configured by the lines before each history command, has the header only for its own forge's URL."""
     lines = {line.strip() for line in FILES[place].splitlines() if re.search(r"^ +(export )?GIT_CONFIG_", line)}
     script = "\n".join([*sorted(lines, key=lambda line: "export" not in line), "export GIT_CONFIG_VALUE_0"])
     assert len(lines) <= 3
@@ -36,7 +36,7 @@ def test_git_sends_the_token_to_its_own_forge_only(place: str) -> None:
 
 @pytest.mark.parametrize("place", FILES)
 def test_no_token_is_on_a_command_line(place: str) -> None:
-    """Whoever may list a machine's processes would read it there; only the shell's own `printf` may have it."""
+    """A token on a command line is visible in the process list, so only the shell's built-in `printf` may receive it."""
     for line in FILES[place].splitlines():
         words = line.partition("<<<")[0]
         assert "$TOKEN" not in words or "GIT_CONFIG_VALUE_0=" in words, line

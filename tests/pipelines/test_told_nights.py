@@ -1,7 +1,8 @@
-"""Nights that tell people, run for real by `act`: one ticket for one cause, one message, a comment, and the end of it.
+"""Runs nightly workflows with notifications under `act`: one ticket and one message per failure cause, then updates and
+closure.
 
-The mesh is the simulated one, with a limit that it misses as the planted regression. GitHub's issues and the chat are fakes
-that check every request.
+The environment is simulated, and the planted regression is a limit that it misses. GitHub issues and Slack are fakes that
+validate every request.
 """
 
 from __future__ import annotations
@@ -65,14 +66,14 @@ RELEASE: dict[str, Any] = {"needs": "release-gate", "runs-on": "ubuntu-24.04", "
 
 @dataclass
 class Nights:
-    """A repository whose nights tell people, and what came to the fakes."""
+    """A repository whose nightly runs send notifications, and the fakes that receive them."""
 
     forge: Forge
     github: FakeGitHub
     slack: FakeSlack
 
     def limit(self, text: str) -> None:
-        """Plant a limit for the first objective: the simulated mesh needs a second or so."""
+        """Commit a new limit for the first objective. The simulated system needs about a second."""
         path = self.forge.repository / SCENARIOS
         path.write_text(self.limits.replace("within: 5s}", f"within: {text}}}", 1))
         self.forge.commit(f"a limit of {text}")
@@ -83,7 +84,7 @@ class Nights:
         return ended
 
     def lose_the_pages(self) -> None:
-        """From now on the export refuses its folder."""
+        """Make the dashboard export fail from now on, by pointing it at a directory that it rejects."""
         path = self.forge.repository / ".github/workflows/chaos-nightly.yml"
         text = path.read_text()
         assert "dashboard export chaos-dashboard " in text
@@ -96,7 +97,7 @@ class Nights:
         return found
 
     def release_with(self, tell: dict[str, Any]) -> None:
-        """Write a release's workflow, with the gate's own jobs: `act` ends everything with a called one that fails."""
+        """Write a release workflow with the gate's jobs inlined, because `act` aborts the run when a called workflow fails."""
         jobs = {**self.jobs("chaos-release-gate"), "chaos-tell": tell, "release": RELEASE}
         path = self.forge.repository / ".github/workflows/release.yml"
         path.write_text(json.dumps({"on": "workflow_dispatch", "permissions": {}, "jobs": jobs}))
@@ -132,7 +133,7 @@ def nights(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Nights]:
 
 
 def assert_shown(forge: Forge, verdict: str) -> None:
-    """The night's run is in the artifact and on GitHub Pages, with what it said, and the gate's decision beside it."""
+    """Assert that the artifact and GitHub Pages show the run with its findings, and that the gate's decision is included."""
     kept, deployed = forge.artifacts / "chaos-dashboard-1", forge.artifacts / "deployed"
     (result,) = [read_results(folder) for folder in forge.artifacts.glob("chaos-results-*")]
     assert verdict in {one.verdict for one in result.verdict.runs}
@@ -145,7 +146,7 @@ def assert_shown(forge: Forge, verdict: str) -> None:
 
 
 def test_a_failing_night_opens_one_ticket_the_next_one_comments_and_the_fixed_one_closes_it(nights: Nights) -> None:
-    """Each job begins with nothing but the branch of the history: what was told is known from there."""
+    """Each job starts with only the history branch, which records the notifications that were already sent."""
     nights.limit("500ms")
     assert nights.night().code != 0
     (ticket,) = nights.github.issues.values()
@@ -173,7 +174,7 @@ def test_a_failing_night_opens_one_ticket_the_next_one_comments_and_the_fixed_on
 
 
 def test_a_night_that_did_not_come_is_told_once_and_a_delivery_that_fails_is_red_and_made_good(nights: Nights) -> None:
-    """The watch has a schedule of its own. A chat that is down makes it red; the next one delivers, and nothing comes twice."""
+    """The watch workflow fails while Slack is down. Its next run delivers the message and duplicates nothing."""
     policy = nights.forge.repository / "chaos-gate.yaml"
     policy.write_text(policy.read_text() + 'nightly: {cron: "17 2 * * *", subject: {trigger: nightly}}\n')
     nights.forge.commit("when a night is expected")
@@ -192,7 +193,7 @@ def test_a_night_that_did_not_come_is_told_once_and_a_delivery_that_fails_is_red
 
 
 def test_a_release_that_is_blocked_is_told_by_the_workflow_that_is_called_beside_the_gate(nights: Nights) -> None:
-    """The gate's decision comes to it as an artifact of the same run; the release needs the gate and nothing else."""
+    """The notify workflow gets the gate's decision as an artifact of the same run, and the release depends only on the gate."""
     routes = nights.forge.repository / "chaos-notify.yaml"
     routes.write_text(routes.read_text().replace(OCCASIONS, "gate-blocked, gate-opened"))
     nights.release_with(TELL)

@@ -1,4 +1,4 @@
-"""A results folder that a secret leaked into, on its way to an artifact: the value stays behind, and nothing turns green."""
+"""Tests that publishing results with a leaked secret withholds the secret and does not succeed."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ VALUE = "plain-but-secret"
 
 @pytest.fixture
 def out(own_state: Path) -> Path:
-    """A run that passed."""
+    """The results directory of a run that passed."""
     return written(evidence_of(), own_state / "chaos-results")
 
 
 def leak(out: Path, file: str, *, text: str = VALUE) -> Path:
-    """Put the value into a file of the run, and let the journal tell it as a run does that found it."""
+    """Write the secret into a file of the run, and add the journal event that a run writes when it finds a leak."""
     (folder,) = (out / "runs").glob("*/*")
     place = folder / file
     place.parent.mkdir(exist_ok=True)
@@ -40,7 +40,7 @@ def holds(folder: Path) -> list[str]:
 def test_a_log_with_a_secret_is_withheld_and_the_rest_is_published(
     out: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """The file says why it is gone, the run is invalid, and publishing again changes nothing."""
+    """The log is replaced by an explanation, the run is invalid, and publishing again changes nothing."""
     place = leak(out, "logs/etcd-1.log")
     for _ in range(2):
         assert run(["pipelines", "publish", str(out), "--to", "github"]) == 2
@@ -56,7 +56,7 @@ def test_a_log_with_a_secret_is_withheld_and_the_rest_is_published(
 def test_a_record_that_holds_a_secret_is_put_aside_whole(
     out: Path, file: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """Nothing is left where the upload looks; nothing outside of the folder is touched."""
+    """The whole results directory is moved away from the upload path, and no file outside it is touched."""
     leak(out, file)
     assert run(["pipelines", "publish", str(out), "--to", "azure"]) == 2
     captured = capsys.readouterr()
@@ -69,7 +69,7 @@ def test_a_record_that_holds_a_secret_is_put_aside_whole(
 
 
 def test_a_file_that_is_not_where_it_was_told_is_not_taken_for_harmless(out: Path) -> None:
-    """Its name may hold the value: what cannot be found cannot be withheld."""
+    """A file that cannot be found cannot be withheld, and its name may contain the secret, so the results are moved aside."""
     leak(out, "logs/etcd-1.log").unlink()
     assert run(["pipelines", "publish", str(out), "--to", "github"]) == 2
     assert not out.exists()

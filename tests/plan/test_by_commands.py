@@ -1,4 +1,4 @@
-"""The levers that a plan takes for those of commands are the keys that an environment's document has for them."""
+"""Tests that the planner's list of command actions matches the keys of the environment file's schema."""
 
 from __future__ import annotations
 
@@ -7,5 +7,5 @@ from meshkit_chaos.scenario.kinds.attached.kind import COMMAND_LEVERS
 
 
 def test_a_hint_names_levers_that_can_be_written() -> None:
-    """Plans do not read the grammar, which takes long to build; they know its keys all the same."""
+    """The planner does not import the schema, which is slow to build, so its own list of the keys must match."""
     assert set(LeversText.model_fields) == COMMAND_LEVERS

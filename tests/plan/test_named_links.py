@@ -1,4 +1,4 @@
-"""Links that are named: the other side of a cut, a bridge, a port. What nobody has there is refused before the run."""
+"""Tests planning network faults that name peers, a bridge or a port. Unknown names are rejected before the run."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def planned(target: str, given: str, *, fault: str = "partition", environment: s
     ],
 )
 def test_names_of_members_clients_and_roles_can_be_planned(target: str, given: str) -> None:
-    """Whoever is there can be named, by a name or by a role that somebody will have."""
+    """Peers and bridges can be given as members, clients or roles."""
     planned(target, given)
 
 
@@ -42,13 +42,13 @@ def test_names_of_members_clients_and_roles_can_be_planned(target: str, given: s
     ],
 )
 def test_names_that_fit_nobody_are_refused(target: str, given: str, said: str) -> None:
-    """A name that nobody has is told with the nearest one, and a side on which nobody is left as what it is."""
+    """An unknown name is rejected with a suggestion, and an empty side of the partition with an explanation."""
     with pytest.raises(CannotRun, match=said):
         planned(target, given)
 
 
 def test_a_port_that_the_member_lacks_is_refused(golden) -> None:
-    """Ports are known by the names that the environment gives them."""
+    """A port must be one of the names that the environment defines."""
     planned("{names: [node-1]}", "{port: client}", fault="port-blocked")
     with pytest.raises(CannotRun) as raised:
         planned("{names: [node-1]}", "{port: clint}", fault="port-blocked")
@@ -64,7 +64,7 @@ def test_a_port_that_the_member_lacks_is_refused(golden) -> None:
     ],
 )
 def test_what_the_kernel_is_not_asked_for_is_refused_by_name(fault: str, given: str, said: str) -> None:
-    """Where the document chose netem, the plan says what it cannot do, not the run."""
+    """If the environment selects netem, unsupported options are rejected by the plan instead of failing in the run."""
     real = ENVIRONMENT.replace("kind: simulated", "kind: process\ncommand: [sleep, '9']\nnetwork: {backend: netem}")
     real = real.partition("simulated: {")[0]
     with pytest.raises(CannotRun, match=f"{said} is not supported with netem"):

@@ -1,4 +1,4 @@
-"""Scenario + environment + seed → plan: deterministic, or refused with every reason at once."""
+"""Tests that a scenario, an environment and a seed give a deterministic plan, or a rejection with all reasons."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ NAMES = st.sampled_from([f"node-{number}" for number in range(1, 13)])
 
 
 def with_target(target: Target, *, fault: str = "kill", members: int | None = 2) -> Scenario:
-    """A scenario whose one fault has this target; lint is not asked."""
+    """Return a scenario whose only fault has this target, without linting it."""
     scenario = read_file(document()).scenarios[0]
     step = FaultStep(id="it", fault=fault, target=target, hold=Duration(3 * SECOND))
     return msgspec.structs.replace(scenario, steps=(step,), blast_radius=BlastRadius(members=members))
@@ -61,13 +61,13 @@ def shape(plan: Plan) -> list[tuple[str, str, tuple[str, ...]]]:
 
 
 def test_equal_inputs_give_equal_plans() -> None:
-    """A plan depends on nothing but its inputs: equal ones give equal bytes."""
+    """A plan depends only on its inputs, so equal inputs give equal bytes."""
     assert encode(plan_of(seed=7)) == encode(plan_of(seed=7))
     assert plan_of(seed=7) != plan_of(seed=8)
 
 
 def test_a_held_fault_is_inject_hold_revert() -> None:
-    """A fault with a hold becomes three nodes, one after the other."""
+    """A fault with a hold becomes an inject, a hold and a revert node, in sequence."""
     assert shape(plan_of()) == [
         ("inject", "leader-dies", ()),
         ("hold", "leader-dies.hold", ("leader-dies",)),
@@ -76,13 +76,13 @@ def test_a_held_fault_is_inject_hold_revert() -> None:
 
 
 def test_a_momentary_fault_is_reverted_at_once() -> None:
-    """A restart is over once injected: its revert follows without a hold."""
+    """A restart is over once it is injected, so its revert follows without a hold."""
     plan = plan_of(document(scenario_text(steps="[{fault: restart, id: it, target: {count: 1}}, {wait: 1s, id: rest}]")))
     assert shape(plan) == [("inject", "it", ()), ("revert", "it.revert", ("it",)), ("hold", "rest", ("it.revert",))]
 
 
 def test_branches_begin_together_and_are_waited_for_together() -> None:
-    """Branches come after what stood before them, and what follows comes after the end of every branch."""
+    """Parallel branches start after the preceding step, and the next step waits for every branch."""
     branches = "{fault: pause, id: a, target: {names: [node-1]}, hold: 1s}, [{wait: 2s, id: b}, {wait: 3s, id: c}]"
     steps = f"[{{wait: 1s, id: first}}, {{parallel: [{branches}]}}, {{wait: 1s, id: last}}]"
     nodes = {name: after for _, name, after in shape(plan_of(document(scenario_text(steps=steps))))}
@@ -92,7 +92,7 @@ def test_branches_begin_together_and_are_waited_for_together() -> None:
 
 
 def test_a_revert_step_waits_for_its_injection() -> None:
-    """A revert in one branch of a fault in another comes after that fault, however the branches run."""
+    """A revert in one branch of a fault in another branch waits for that fault."""
     steps: tuple[Step, ...] = (
         ParallelStep(
             id="both",
@@ -107,7 +107,7 @@ def test_a_revert_step_waits_for_its_injection() -> None:
 
 
 def test_a_revert_of_nothing_is_refused(golden) -> None:
-    """A revert that stands before its fault, or names none, would wait for ever."""
+    """A revert that precedes its fault, or names an unknown one, would wait for ever."""
     step = FaultStep(id="it", fault="kill", target=Target(count=1))
     for steps in ((RevertStep(id="undo", revert="it"), step), (step, RevertStep(id="undo", revert="other"))):
         told = refusal(msgspec.structs.replace(with_target(Target(count=1)), steps=steps))
@@ -144,7 +144,7 @@ def built(drawn: object, numbers: list[int]) -> Step:
 
 @given(st.lists(STEPS, min_size=1, max_size=4))
 def test_nodes_come_behind_what_they_come_after(drawn: list[object]) -> None:
-    """Every compiled graph is in an order that can be executed, without a name twice or a name of nothing."""
+    """Every compiled graph is in an executable order, with unique ids and no unknown dependencies."""
     numbers: list[int] = []
     nodes = compile_steps(tuple(built(one, numbers) for one in drawn))
     seen: set[str] = set()
@@ -165,12 +165,12 @@ def test_nodes_come_behind_what_they_come_after(drawn: list[object]) -> None:
     ],
 )
 def test_what_cannot_be_hit_is_refused(target: Target, said: str) -> None:
-    """An unknown member or role and a target over the blast radius are refused with the nearest name."""
+    """An unknown member or role is rejected with a suggestion, and so is a target that exceeds the blast radius."""
     assert said in refusal(with_target(target))
 
 
 def test_a_missing_lever_is_refused(golden) -> None:
-    """An environment without a lever that the fault or its undo needs is refused by the lever's name."""
+    """If the environment lacks an action that the fault or its undo needs, the rejection names that action."""
     lacking = refusal(
         with_target(Target(count=1), fault="pause"),
         capabilities=lambda had: msgspec.structs.replace(had, levers=("kill", "start", "pause")),
@@ -179,7 +179,7 @@ def test_a_missing_lever_is_refused(golden) -> None:
 
 
 def test_all_reasons_come_at_once() -> None:
-    """Whoever is refused reads every reason, not only the first."""
+    """A rejection lists every reason, not only the first."""
     scenario = msgspec.structs.replace(
         with_target(Target(count=1)),
         steps=(
@@ -193,7 +193,7 @@ def test_all_reasons_come_at_once() -> None:
 
 
 def test_metrics_without_an_address_are_refused(golden) -> None:
-    """Indicators that read metrics cannot be measured where nothing says where metrics are."""
+    """Indicators that read metrics cannot be measured if the environment has no ``metrics`` section."""
     lab = msgspec.structs.replace(described(), metrics=None)
     with pytest.raises(CannotRun) as raised:
         make_plan(read_file(document()).scenarios[0], lab, capabilities_of(lab), seed=1)
@@ -202,7 +202,7 @@ def test_metrics_without_an_address_are_refused(golden) -> None:
 
 @given(st.lists(NAMES, min_size=1, max_size=12, unique=True), st.integers(0, 12), st.integers(0, 2**63 - 1))
 def test_a_draw_takes_so_many_of_the_candidates(candidates: list[str], count: int, seed: int) -> None:
-    """A draw gives as many as are wanted, in their declared order, and the same for the same seed and node."""
+    """The choice has the requested size and the declared order, and is the same for the same seed and node."""
     drawn = choose_targets(tuple(candidates), count=count, seed=seed, node="it")
     assert len(drawn) == min(count, len(candidates))
     assert list(drawn) == [name for name in candidates if name in drawn]
@@ -211,14 +211,14 @@ def test_a_draw_takes_so_many_of_the_candidates(candidates: list[str], count: in
 
 @given(st.permutations([f"node-{number}" for number in range(1, 8)]), st.integers(0, 1000))
 def test_a_draw_does_not_depend_on_the_order(candidates: list[str], seed: int) -> None:
-    """Who is drawn is decided by the names and the seed alone."""
+    """Only the names and the seed determine which members are chosen."""
     assert set(choose_targets(tuple(candidates), count=3, seed=seed, node="it")) == set(
         choose_targets(tuple(sorted(candidates)), count=3, seed=seed, node="it")
     )
 
 
 def test_seeds_reach_every_member() -> None:
-    """Over many seeds each member is drawn: none is spared by the way of drawing."""
+    """Over many seeds, every member is chosen at least once."""
     members = ("node-1", "node-2", "node-3")
     assert {choose_targets(members, count=1, seed=seed, node="it")[0] for seed in range(50)} == set(members)
 
@@ -238,7 +238,7 @@ def test_seeds_reach_every_member() -> None:
     ],
 )
 def test_a_share_is_rounded_up(share: float, of: int, expected: int) -> None:
-    """A share of the candidates is rounded up, and not by an error of floating point."""
+    """A share of the candidates is rounded up, without floating-point error adding a member."""
     assert requested_target_count(Target(share=Ratio(share)), of) == expected
 
 
@@ -255,12 +255,12 @@ def test_a_share_is_rounded_up(share: float, of: int, expected: int) -> None:
     ],
 )
 def test_the_blast_radius_is_a_minority_unless_said(radius: BlastRadius, members: int, expected: int) -> None:
-    """By default a minority, at least one; a share is rounded down; of two limits the smaller counts."""
+    """The default is a minority of at least one. A share is rounded down, and the smaller of two limits applies."""
     assert blast_limit(radius, members) == expected
 
 
 def test_a_deadline_comes_behind_the_planned_revert() -> None:
-    """A run on time is never cut off: the deadline lies behind the end of the hold, the slowest levers and the rollback."""
+    """The deadline allows for the hold, the slowest actions and the rollback, so a punctual run is never cut off."""
     (inject,) = [node for node in plan_of().nodes if isinstance(node, InjectNode)]
     (hold,) = [node for node in plan_of().nodes if isinstance(node, HoldNode)]
     assert inject.deadline > hold.lasting + Duration(5 * SECOND)
@@ -270,7 +270,7 @@ def test_a_deadline_comes_behind_the_planned_revert() -> None:
 
 
 def test_a_fault_that_only_the_rollback_undoes_is_held_through_the_observation() -> None:
-    """Its deadline lies behind everything that is watched while it is in force."""
+    """The deadline of a fault that only the rollback reverts is after everything that is observed while it is active."""
     plan = plan_of(
         document(
             scenario_text(
@@ -283,7 +283,7 @@ def test_a_fault_that_only_the_rollback_undoes_is_held_through_the_observation()
 
 
 def test_the_limit_of_a_run_holds_all_that_may_take_time() -> None:
-    """The watchdog cuts off no run that is within its own times: prerequisites, time-out, every revert, verification."""
+    """The limit covers prerequisites, the timeout, every revert and verification, so the watchdog ends no punctual run."""
     short = plan_of()
     waits = "prerequisites: [{indicator: one-leader, within: 50s}, {check: {tcp: {address: 'h:1'}}, within: 40s}]"
     asked = plan_of(document(scenario_text(more=waits)))
@@ -300,7 +300,7 @@ def test_the_limit_of_a_run_holds_all_that_may_take_time() -> None:
 
 
 def test_the_environments_ready_time_counts() -> None:
-    """A mesh that starts slowly has later deadlines."""
+    """A system that starts slowly gets later deadlines."""
     ready = ENVIRONMENT + "\nready: {tcp: {address: '${member.host}:${member.port.client}'}, within: 30s}\n"
     slow, quick = plan_of(environment=ready), plan_of()
     assert slow.limit > quick.limit
@@ -308,7 +308,7 @@ def test_the_environments_ready_time_counts() -> None:
 
 
 def test_the_plan_holds_what_it_was_made_of() -> None:
-    """A record needs nothing besides its plan: scenario, environment, capabilities and seed are in it."""
+    """A plan contains the scenario, environment, capabilities and seed, so a record needs nothing else."""
     lab = described()
     scenario = read_file(document(indicators=INDICATORS)).scenarios[0]
     plan = plan_for(scenario, lab, seed=3)
@@ -318,7 +318,7 @@ def test_the_plan_holds_what_it_was_made_of() -> None:
 
 
 def test_draining_is_refused_where_nothing_says_how(golden) -> None:
-    """``drain: first`` needs `drain` in the document of real members; a simulated mesh has nothing to hand on."""
+    """``drain: first`` requires ``drain`` in an environment of real members. A simulated system has nothing to drain."""
     steps = "[{fault: stop, id: it, target: {role: leader}, with: {drain: first}, hold: 2s}]"
     plan_of(document(scenario_text(steps=steps)))
     real = ENVIRONMENT.replace("kind: simulated", "kind: process\ncommand: [mesh]").partition("simulated: {")[0]

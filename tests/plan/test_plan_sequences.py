@@ -1,4 +1,4 @@
-"""Sequences as graphs: repetitions and ramps spelled out, chance drawn by the seed, the blast radius kept before the run."""
+"""Tests planning sequences: repeats and ramps are expanded, jitter is seeded, and the blast radius is checked in advance."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def shape(plan: Plan) -> dict[str, tuple[str, ...]]:
 
 
 def test_a_repetition_begins_when_it_is_due_and_the_one_before_is_over() -> None:
-    """Of ``every`` and the time before, the later one counts."""
+    """A repetition starts when ``every`` has elapsed and the previous one has ended, whichever is later."""
     steps = "[{repeat: 2, every: 5s, id: r, steps: [{fault: kill, id: k, target: {count: 1}, hold: 1s}]}]"
     nodes = shape(planned(steps))
     assert nodes["k.1"] == ()
@@ -55,7 +55,7 @@ def test_a_repetition_begins_when_it_is_due_and_the_one_before_is_over() -> None
 
 
 def test_repetitions_nest() -> None:
-    """A repeat in a repeat: every node has a name of its own that says which time it is, outer first."""
+    """In nested repeats, every node has a unique id with the iteration numbers, outermost first."""
     plan = planned("[{repeat: 2, steps: [{repeat: 2, steps: [{fault: restart, id: k, target: {count: 1}}]}]}]")
     injects = [node.id for node in plan.nodes if isinstance(node, InjectNode)]
     assert injects == ["k.1.1", "k.1.2", "k.2.1", "k.2.2"]
@@ -63,7 +63,7 @@ def test_repetitions_nest() -> None:
 
 
 def test_a_revert_in_a_repetition_is_of_that_one() -> None:
-    """Within one time, a revert undoes what that time injected."""
+    """A revert inside a repeat undoes the injection of the same iteration."""
     plan = planned("[{repeat: 2, steps: [{fault: kill, id: k, target: {count: 1}}, {wait: 1s}, {revert: k, id: undo}]}]")
     assert [(node.id, node.injection) for node in plan.nodes if isinstance(node, RevertNode)] == [
         ("undo.1", "k.1"),
@@ -72,7 +72,7 @@ def test_a_revert_in_a_repetition_is_of_that_one() -> None:
 
 
 def test_a_ramp_is_spelled_out() -> None:
-    """Each move of a ramp waits its share of the time, and the revert comes behind the last one and the hold."""
+    """Each ramp step waits for its share of the time, and the revert follows both the last step and the hold."""
     step = (
         "{fault: latency, id: slow, target: {role: leader}, with: {delay: 10ms}, hold: 4s,"
         " ramp: {parameter: delay, to: 40ms, over: 3s, steps: 3}}"
@@ -88,7 +88,7 @@ def test_a_ramp_is_spelled_out() -> None:
 
 @given(st.integers(0, 2**32), st.integers(1, 3000))
 def test_jitter_stays_within_what_it_may_be(seed: int, most: int) -> None:
-    """A drawn span is never negative and never more than the jitter, and whole milliseconds."""
+    """A random jitter is a whole number of milliseconds between zero and the limit."""
     span = seeded_jitter(Duration(most * 10**6), seed=seed, node="x")
     assert 0 <= span.ns <= most * 10**6
     assert span.ns % 10**6 == 0
@@ -96,7 +96,7 @@ def test_jitter_stays_within_what_it_may_be(seed: int, most: int) -> None:
 
 
 def test_jitter_is_in_the_plan() -> None:
-    """What chance decides stands in the plan: equal seeds give equal waits, others give others."""
+    """Random waits are fixed in the plan: the same seed gives the same wait, and other seeds give different ones."""
     steps = "[{wait: 1s, jitter: 2s, id: w}, {fault: kill, target: {count: 1}, hold: 1s}]"
 
     def waited(seed: int) -> Duration:
@@ -107,7 +107,7 @@ def test_jitter_is_in_the_plan() -> None:
 
 
 def test_a_rolling_restart_is_planned_member_by_member() -> None:
-    """Who comes when is known before the run, each once, with a pause between."""
+    """The plan lists each member once, in a fixed order, with a pause between them."""
     plan = planned("[{fault: rolling-restart, id: roll, target: {share: 100%}, with: {pause: 3s}}]", members=1)
     injects = [node for node in plan.nodes if isinstance(node, InjectNode)]
     assert sorted(node.step.target.names for node in injects) == [("node-1",), ("node-2",), ("node-3",)]
@@ -127,7 +127,7 @@ def test_a_rolling_restart_is_planned_member_by_member() -> None:
     ],
 )
 def test_what_surely_exceeds_the_blast_radius_is_refused(steps: str, golden) -> None:
-    """Members that are surely held at once are counted before the run, whoever they will be."""
+    """Members that are certain to be under a fault at once are counted before the run, whichever members they will be."""
     assert refused(steps, members=1) == golden
     assert planned(steps, members=2)
 
@@ -142,18 +142,18 @@ def test_what_surely_exceeds_the_blast_radius_is_refused(steps: str, golden) -> 
     ],
 )
 def test_what_may_keep_within_the_blast_radius_is_left_to_the_injection(steps: str) -> None:
-    """What is undone before, may meet the same member, or may not overlap is refused only if it comes to that."""
+    """Faults that are reverted first, may share a member or may not overlap are checked only at injection time."""
     assert planned(steps, members=1)
 
 
 def test_a_fault_that_cannot_be_aimed_is_refused_before_the_run(golden) -> None:
-    """A partition with more bridges than members is refused by the plan, in the words of the fault."""
+    """Planning rejects a partition with too many bridges, with the fault's own message."""
     steps = "[{fault: partition, id: p, target: {count: 1}, with: {bridges: 2}, hold: 1s}]"
     assert refused(steps, members=1) == golden
 
 
 def test_a_network_that_is_missing_is_told_with_what_to_write(golden) -> None:
-    """Processes on loopback have no links to shape; the refusal says how they come by some."""
+    """Processes on loopback have no links to shape, and the rejection explains how to configure them."""
     lab = described(
         ENVIRONMENT.replace("kind: simulated\n", "kind: process\ncommand: [sleep, '9']\n").partition("simulated:")[0]
     )
@@ -165,7 +165,7 @@ def test_a_network_that_is_missing_is_told_with_what_to_write(golden) -> None:
 
 
 def test_a_plan_with_every_kind_of_node_comes_back_as_it_was() -> None:
-    """A plan is written into the record and read again by whoever judges."""
+    """A plan is written into the record, and must decode unchanged for evaluation."""
     steps = """[{fault: latency, id: slow, target: {role: leader}, with: {delay: 10ms}, hold: 4s,
                  when: {until: one-leader, is: good, timeout: 5s}, ramp: {parameter: delay, to: 40ms, over: 3s}},
                 {repeat: 2, every: 4s, jitter: 1s, steps: [{fault: restart, target: {count: 1}}]}]"""

@@ -1,4 +1,4 @@
-"""When a run strikes: the seed alone decides, seeds in a row cover the window, and nothing changes where there is none."""
+"""Tests injection offsets: the seed alone determines them, consecutive seeds cover the window, and the default is zero."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _MILLISECOND = 10**6
 
 
 def gaps(moments: Sequence[Duration], window: Duration) -> list[int]:
-    """The stretches of the window that no strike fell into, its two ends being one: a cycle of the mesh knows no ends."""
+    """Return the gaps between injection offsets, with the window wrapping around like a periodic cycle of the system."""
     instants = sorted(moment.ns for moment in moments)
     return [later - earlier for earlier, later in zip(instants, [*instants[1:], instants[0] + window.ns], strict=True)]
 
@@ -29,7 +29,7 @@ def gaps(moments: Sequence[Duration], window: Duration) -> list[int]:
 @settings(max_examples=examples(300))
 @given(first=SEEDS, count=st.integers(1, 200), window=st.integers(1000, 3_600_000))
 def test_seeds_in_a_row_cover_the_window(first: int, count: int, window: int) -> None:
-    """Whatever the first seed, no stretch without a strike is longer than 1.9 even shares; to a millisecond."""
+    """For any first seed, no gap between offsets exceeds 1.9 even shares of the window, apart from rounding to milliseconds."""
     spread = Duration(window * _MILLISECOND)
     moments = [seeded_injection_offset(spread, seed=seed) for seed in range(first, first + count)]
     assert all(0 <= moment.ns < spread.ns for moment in moments)
@@ -39,7 +39,7 @@ def test_seeds_in_a_row_cover_the_window(first: int, count: int, window: int) ->
 @settings(max_examples=examples(200))
 @given(first=SEEDS, count=st.integers(2, 400), start=st.floats(0, 1), length=st.floats(0, 1))
 def test_any_stretch_gets_its_share_of_strikes(first: int, count: int, start: float, length: float) -> None:
-    """Of n strikes in a row every part of the window gets its share, give or take a few: they grow as the logarithm does."""
+    """Of n consecutive offsets, each part of the window gets its share, with an error that grows logarithmically."""
     end = min(1.0, start + length)
     shares = [seeded_injection_offset(WINDOW, seed=seed).ns / WINDOW.ns for seed in range(first, first + count)]
     hits = sum(start <= share < end for share in shares)
@@ -48,7 +48,7 @@ def test_any_stretch_gets_its_share_of_strikes(first: int, count: int, start: fl
 
 @pytest.mark.parametrize("repeats", [1, 3, 5])
 def test_nights_and_their_repeats_cover_the_window(repeats: int) -> None:
-    """After any of 30 nights no stretch without a strike is longer than 2.8 even shares; by chance it would be 4 to 6."""
+    """After each of 30 nightly runs, no gap exceeds 2.8 even shares of the window. Random offsets would give 4 to 6."""
     struck: list[Duration] = []
     for night in range(1, 31):
         struck += [seeded_injection_offset(WINDOW, seed=seed_of_night(night) + repeat) for repeat in range(repeats)]
@@ -57,7 +57,7 @@ def test_nights_and_their_repeats_cover_the_window(repeats: int) -> None:
 
 
 def test_the_seed_alone_decides_when_a_run_strikes() -> None:
-    """Another scenario or mesh strikes at the same moment with the same seed, and two seeds at two."""
+    """The same seed gives the same offset for another scenario or system, and different seeds give different offsets."""
     other = document(scenario_text(more="spread: 10s").replace("hold: 3s", "hold: 7s"))
     there = plan_of(other, environment=ENVIRONMENT.replace("count: 3", "count: 5"), seed=5)
     assert plan_of(SPREAD, seed=5).moment == there.moment == seeded_injection_offset(WINDOW, seed=5)
@@ -65,19 +65,19 @@ def test_the_seed_alone_decides_when_a_run_strikes() -> None:
 
 
 def test_the_time_of_a_run_counts_the_window() -> None:
-    """The deadline of a run has room for the whole window, so that no moment is cut short; the steps are as they were."""
+    """The run's limit allows for the whole window, so no offset is cut short. The steps are unchanged."""
     spread, plain = plan_of(SPREAD, seed=5), plan_of(seed=5)
     assert spread.limit == plain.limit + WINDOW
     assert spread.nodes == plain.nodes
 
 
 def test_without_a_window_the_plan_is_that_of_before() -> None:
-    """A document that knows no `spread` strikes right after the baseline, whatever the seed."""
+    """Without ``spread``, the fault is injected right after the baseline for any seed."""
     assert all(plan_of(seed=seed).moment == Duration(0) for seed in range(20))
 
 
 @pytest.mark.parametrize(("own", "expected"), [("", "10s"), ("spread: 0s", "0s"), ("spread: 4s", "4s")])
 def test_a_scenario_has_the_window_of_the_defaults_or_its_own(own: str, expected: str) -> None:
-    """`spread` may stand in `defaults`; a scenario's own one replaces it, zero too."""
+    """``spread`` can be set in ``defaults``, and a scenario's own value replaces it, even if that is zero."""
     text = document(scenario_text(more=own)).replace("version: 1\n", "version: 1\ndefaults: {spread: 10s}\n", 1)
     assert to_plain_data(plan_of(text).scenario)["spread"] == expected

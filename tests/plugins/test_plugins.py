@@ -1,4 +1,4 @@
-"""Plug-ins: the example package, installed from its own wheel, and packages that are broken."""
+"""Tests for plug-ins, using the example package installed from its wheel, and broken packages."""
 
 import json
 import os
@@ -64,7 +64,7 @@ def servers():
 
 
 def test_the_example_is_linted_planned_and_listed(installed):
-    """Its keys are checked like built-in ones. Without the package, its names are unknown."""
+    """The plug-in's keys are checked like built-in ones. Without the package, its names are unknown."""
     files = ("chaos-scenarios.yaml", "chaos-notify.yaml")
     assert [chaos(*words, site=[installed])[0] for words in (("lint", *files), ("plan",))] == [0, 0]
     faults = json.loads(chaos("list", "faults", "--format=json", site=[installed])[1])
@@ -102,7 +102,7 @@ def test_the_example_runs_notifies_and_passes_the_conformance_kit(installed):
 @pytest.mark.slow
 @pytest.mark.lab
 def test_the_watchdog_rolls_back_a_plugin_fault(installed):
-    """The command is killed while the fault is active on an environment that stays up."""
+    """If the command is killed during a plug-in's fault in a persistent environment, the watchdog reverts it."""
     assert chaos("env", "up", "web.yaml", site=[installed])[0] == 0
     try:
         Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("hold: 3s", "hold: 3m"))
@@ -134,7 +134,7 @@ def test_a_broken_plugin_is_an_error_only_in_a_file_that_names_it(source):
 
 
 def test_a_plugin_is_not_imported_unless_named_and_cannot_replace_a_built_in():
-    """Importing either package would leave a file behind."""
+    """A plug-in is imported only if a file names it, and cannot replace a built-in. An import would leave a file behind."""
     source = "open('imported', 'w').close()"
     site = [package(source, **GROUPS), package(source, "usurper", faults="kill", environments="simulated", channels="webhook")]
     for file in Path().glob("*.yaml"):
@@ -145,7 +145,7 @@ def test_a_plugin_is_not_imported_unless_named_and_cannot_replace_a_built_in():
 
 
 def test_an_environment_that_lacks_a_method_is_not_run(installed):
-    """The watchdog would need the method only after a fault was injected."""
+    """A missing method is rejected before the run, because the watchdog would otherwise need it only after an injection."""
     site = shutil.copytree(installed, Path("site").absolute())
     driver = site / "chaos_example/web_servers/driver.py"
     driver.write_text(driver.read_text().replace("def observe_each", "def forgotten"))
@@ -155,7 +155,7 @@ def test_an_environment_that_lacks_a_method_is_not_run(installed):
 
 
 def test_two_packages_cannot_provide_one_name(installed):
-    """Which of them would win depends on the order of installation."""
+    """A name conflict is an error, because the winner would otherwise depend on the order of installation."""
     code, output = chaos("lint", "web.yaml", site=[installed, package("", environments="web-servers")])
     assert code == 4
     assert "chaos-example-plugin 1.0.0 and broken 1.0" in output

@@ -1,6 +1,6 @@
-"""A real Prometheus on loopback, filled with given series: the referee of the differential test.
+"""A real Prometheus on loopback, filled with given series, as the reference for differential tests.
 
-Samples go in by remote write, because it keeps staleness markers, which no text format can carry.
+Samples are sent by remote write, which preserves staleness markers. No text format can carry those.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from meshkit_chaos.promql import Labels, Series
 _DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 Answer = float | dict[Labels, float] | None
-"""A scalar, a vector, or None where the server refuses to evaluate."""
+"""A scalar, a vector, or None if the server rejects the query."""
 
 Steps = dict[int, dict[Labels, float]]
 """The vector at each step of a range query, by nanosecond; steps without a sample are left out."""
@@ -76,7 +76,7 @@ class PrometheusServer:
         return {_labels(one): float(one["value"][1]) for one in result["result"]}
 
     def query_range(self, text: str, times_ns: range) -> Steps | None:
-        """The answers at the instants of ``times_ns``; None where the server refuses. A scalar is a vector without labels."""
+        """Return the results at ``times_ns``, or None if the server rejects the query. A scalar is a vector without labels."""
         fields = {"start": _seconds(times_ns[0]), "end": _seconds(times_ns[-1]), "step": _seconds(times_ns.step)}
         result = self._ask("query_range", {"query": text, **fields})
         if result is None:

@@ -1,4 +1,4 @@
-"""A storage made of literal series: ``{'x{a="1"}': [(0, 1.0), (15, 2.0)]}`` with times in seconds."""
+"""A PromQL storage built from literal series, such as ``{'x{a="1"}': [(0, 1.0), (15, 2.0)]}``, with times in seconds."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def every(interval: float, values: Sequence[float], *, start: float = 0) -> list
 
 
 def ask(text: str, storage: Recorded, at: float, settings: EvaluationSettings | None = None) -> float | dict[str, float]:
-    """The value at ``at`` seconds: a number for a scalar, else values by ``a=1,b=2`` (name first where it is kept)."""
+    """Evaluate a query at ``at`` seconds. Return a number for a scalar, or else values keyed by ``[name ]a=1,b=2``."""
     value = evaluate(parse(text), storage, round(at * SECOND), settings or EvaluationSettings())
     if not isinstance(value, Vector):
         return value.value

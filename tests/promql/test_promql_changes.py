@@ -1,4 +1,4 @@
-"""What is remembered of recorded series is what reading them again would give."""
+"""Tests that cached results for recorded series equal the results of reading them again."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def recorded(*members: dict[int, float]) -> Samples:
 def test_an_evaluator_that_is_kept_says_what_a_new_one_says(
     one: dict[int, float], other: dict[int, float], boundaries: Literal["closed", "left-open"]
 ) -> None:
-    """Across gaps longer than the lookback, staleness markers and zeros of both signs; also of another storage."""
+    """A reused evaluator matches a new one across long gaps, staleness markers, signed zeros and a change of storage."""
     settings = EvaluationSettings(lookback_ns=2, range_boundaries=boundaries)
     kept = Evaluator(QUERY, settings)
     for storage in (recorded(one, other), recorded(other)):
@@ -40,7 +40,9 @@ def test_an_evaluator_that_is_kept_says_what_a_new_one_says(
 
 
 def test_a_series_is_read_again_where_it_changes() -> None:
-    """And at the second look: one alone is not worth the search for changes."""
+    """A series is reread where its value changes, and on the second access, because one access is not worth indexing the
+    changes.
+    """
     storage, settings = recorded({at: float(at >= 50) for at in range(100)}), EvaluationSettings()
     read_at = ChangeCache("a", lambda _, at, __: at)
     assert {read_at.at(storage, at, settings) for at in range(100)} == {0, 1, 50}

@@ -1,4 +1,4 @@
-"""What is said about queries without data, and how results become one number."""
+"""Tests the static analysis of queries, and the conversion of results to a single number."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ from meshkit_chaos.slo import Band
     ],
 )
 def test_objectives_that_cannot_fail(query: str, band: str) -> None:
-    """A filter whose survivors are all in the band turns every bad case into nothing."""
+    """A filter that keeps only values within the threshold turns every bad case into an empty result."""
     said = explain_never_bad(parse(query), Band.parse(band))
     assert said is not None
     assert said.startswith("this objective cannot fail: ")
@@ -71,12 +71,12 @@ def test_objectives_that_cannot_fail(query: str, band: str) -> None:
     ],
 )
 def test_objectives_that_can_fail(query: str, band: str) -> None:
-    """No sound objective is called impossible."""
+    """A sound objective is never reported as unable to fail."""
     assert explain_never_bad(parse(query), Band.parse(band)) is None
 
 
 def test_objectives_that_cannot_hold() -> None:
-    """``absent(x) == 0`` and ``count(x == 0) == 0`` are never good: their good case is nothing at all."""
+    """``absent(x) == 0`` and ``count(x == 0) == 0`` are never good, because their good case is an empty result."""
     assert explain_never_good(parse("absent(x)"), Band.parse("== 0")) is not None
     assert explain_never_good(parse("count(x == 0)"), Band.parse("== 0")) is not None
     assert explain_never_good(parse("x == 1"), Band.parse("== 0")) is not None
@@ -85,7 +85,10 @@ def test_objectives_that_cannot_hold() -> None:
 
 
 def test_filters_are_described() -> None:
-    """A comparison without bool on top is named; with bool, inside an aggregation or between numbers it is not."""
+    """A top-level comparison without ``bool`` is reported.
+
+    One with ``bool``, inside an aggregation or between scalars is not.
+    """
     for text in ("x == 0", "x > y", "(x != 1) and y", "x <= 1 unless y"):
         assert "without bool" in (describe_filtering_comparison(parse(text)) or ""), text
     for text in ("x", "x == bool 0", "count(x == 0)", "1 == bool 1", "y and (x == 0)"):
@@ -93,7 +96,7 @@ def test_filters_are_described() -> None:
 
 
 def test_values_out_of_nothing_are_described() -> None:
-    """``or vector(0)`` and queries without a series are no evidence."""
+    """``or vector(0)`` and queries without any series are reported, because they are no evidence."""
     assert describe_default_value(parse("sum(x) or vector(0)")) is not None
     assert describe_default_value(parse("1 - (sum(x) or on () vector(0))")) is not None
     assert describe_default_value(parse("vector(1)")) is not None
@@ -126,7 +129,7 @@ def test_values_out_of_nothing_are_described() -> None:
     ],
 )
 def test_surely_one_element(text: str) -> None:
-    """Where the shape of the query admits one element at most, that is seen."""
+    """A query whose shape allows at most one series is recognised as such."""
     assert returns_at_most_one_series(parse(text))
 
 
@@ -146,12 +149,12 @@ def test_surely_one_element(text: str) -> None:
     ],
 )
 def test_perhaps_several_elements(text: str) -> None:
-    """Where several are possible, nothing is promised."""
+    """A query that can return several series is never reported as returning at most one."""
     assert not returns_at_most_one_series(parse(text))
 
 
 def test_windows_and_reach() -> None:
-    """Windows are listed outermost first; reach adds nested windows, offsets and the lookback."""
+    """Windows are listed outermost first. The maximum lookback adds up nested windows, offsets and the lookback setting."""
     query = parse("max_over_time(rate(x[1m])[5m:10s] offset 30s) + y")
     assert range_windows(query) == (300 * SECOND, 60 * SECOND)
     assert max_lookback_ns(query) == (30 + 300 + 60) * SECOND
@@ -162,7 +165,7 @@ def test_windows_and_reach() -> None:
 
 @pytest.mark.parametrize("number", [math.nan, math.inf, -math.inf])
 def test_what_is_not_finite_is_no_data(number: float) -> None:
-    """NaN and infinities never reach an assessment as numbers."""
+    """NaN and the infinities never reach a threshold comparison as numbers."""
     for value in (Scalar(number), Vector((Sample((), number),))):
         assert isinstance(to_single_number(value), NoData)
 
@@ -174,7 +177,7 @@ def test_one_finite_value_is_a_number() -> None:
 
 
 def test_an_empty_result_is_no_data() -> None:
-    """The reason says that nothing came back."""
+    """The reason states that the query returned nothing."""
     assert to_single_number(Vector(())) == NoData("the query returned nothing")
 
 
@@ -191,7 +194,7 @@ def test_many_series_are_named_with_a_way_out(golden) -> None:
 
 
 def test_label_sets_are_shown_as_promql_writes_them() -> None:
-    """With a name, without one, and empty."""
+    """Label sets are formatted in PromQL syntax with a metric name, without one, and when empty."""
     assert format_labels((("__name__", "x"), ("a", "b"))) == 'x{a="b"}'
     assert format_labels((("a", "b"),)) == '{a="b"}'
     assert format_labels((("__name__", "x"),)) == "x"

@@ -1,4 +1,4 @@
-"""The evaluator against a real Prometheus (version 2: closed ranges) on the same data and generated queries."""
+"""Differential test of the evaluator against a real Prometheus 2 (closed ranges), with generated data and queries."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def _buckets(dice: random.Random, member: str, times: list[int]) -> list[Series]
 
 
 def _broken(dice: random.Random, times: list[int]) -> list[tuple[int, float]]:
-    """Mostly what is not an ordinary number."""
+    """Return samples that are mostly not ordinary numbers."""
     odd = [math.nan, math.inf, -math.inf, 0.0, -0.0, STALE, -3.0, 2.0, 1e300]
     run = dice.choice(odd)
     return [(time, run if dice.random() < 0.4 else (run := dice.choice(odd))) for time in times]
@@ -89,7 +89,7 @@ def _restarting(dice: random.Random, times: list[int]) -> list[tuple[int, float]
 
 
 def _sparse(dice: random.Random) -> list[tuple[int, float]]:
-    """Samples about the lookback apart, on whole half minutes, some ended by a marker."""
+    """Return samples about one lookback apart, around whole half minutes, some of which are staleness markers."""
     time, points = 0, []
     while time < SPAN_S * 1000:
         points.append((BASE + time * 10**6, dice.choice([0.0, 1.0, 4.0, STALE, dice.uniform(0, 50)])))
@@ -125,7 +125,7 @@ def record(dice: random.Random) -> Recorded:
 
 
 class Author:
-    """Writes random queries of the subset, typed as Prometheus types them."""
+    """A generator of random queries in the supported subset, with types that Prometheus accepts."""
 
     def __init__(self, dice: random.Random) -> None:
         self.dice = dice
@@ -162,7 +162,7 @@ class Author:
         return f"{self.plain()}[{self.span()}]{self.offset()}"
 
     def nameless(self) -> str:
-        """Series that lose their names and then look alike, at the same steps or at different ones."""
+        """Return a query whose series lose their names and then have equal labels, at the same or at different steps."""
         more = self.pick("", ',zone=~"x|y"', ',zone="x"', ',member="a"')
         inner = f'{{__name__=~"once|sparse"{more}}}'
         name = self.pick("max_over_time", "rate", "last_over_time", "count_over_time", "changes", "present_over_time")
@@ -186,10 +186,10 @@ class Author:
         clause = self.clause()
         if op == "quantile":
             return f"quantile {clause}({self.pick('0', '0.5', '0.9', '1', '-1', '2', 'NaN')}, {self.vector(depth)})"
-        if op in {"topk", "bottomk"}:  # of values without ties: which of equals is kept is nobody's promise
+        if op in {"topk", "bottomk"}:  # values without ties: the choice among equal values is unspecified
             body = self.pick("load", "sum by (member) (load)", "-load", 'load{zone="x"}', "load offset 1m")
             return f"{op} {clause}({self.pick('0', '1', '2', '10')}, {body})"
-        if op in {"stddev", "stdvar"}:  # of finite values: version 2 calls the deviation of one NaN 0, version 3 NaN
+        if op in {"stddev", "stdvar"}:  # finite values only: the deviation of one NaN is 0 in version 2, NaN in 3
             body = self.pick("up", "rate(sent_total[1m])", "lost_total offset 30s", 'sent_total{zone="y"}', "changes(load[5m])")
             return f"{op} {clause}({body})"
         return f"{op} {clause}({self.vector(depth)})"
@@ -294,7 +294,7 @@ def agree(left: Answer, right: Answer) -> bool:
 
 
 def moment(dice: random.Random, recorded: Recorded) -> int:
-    """An instant about a sample, or one at which that sample enters or leaves a range or the lookback."""
+    """Return a time near a sample, or at which that sample enters or leaves a range or the lookback."""
     if dice.random() < 0.3:
         offset_ms = dice.choice([-1, 0, 300_000, 305_000, 600_000, 607_503, 900_000, 1_200_000, 1_499_999, 1_790_000])
         return BASE + offset_ms * 10**6
@@ -307,7 +307,7 @@ def written(author: Author, number: int) -> str:
 
 
 def test_generated_queries_agree(server: PrometheusServer, recorded: Recorded) -> None:
-    """Every generated query has the server's value, the server's labels and the server's refusal."""
+    """Every generated query gives the same values and labels as the server, or is rejected by both."""
     dice = random.Random(42)
     author = Author(dice)
     differing = []
@@ -324,10 +324,10 @@ def test_generated_queries_agree(server: PrometheusServer, recorded: Recorded) -
 
 
 def test_generated_range_queries_agree(server: PrometheusServer, recorded: Recorded) -> None:
-    """A range query has, at each of its steps, what the evaluator has at that instant, and nothing at other steps.
+    """At each step, a range query gives what the evaluator gives at that time, and it has no other steps.
 
-    The server refuses the whole range where one step is ambiguous, or where two series of different steps become one. Then
-    each step is asked for by itself.
+    The server rejects the whole range if one step is ambiguous, or if two series from different steps would merge. In that
+    case, each step is queried separately.
     """
     dice = random.Random(43)
     author = Author(dice)
@@ -356,9 +356,9 @@ def test_generated_range_queries_agree(server: PrometheusServer, recorded: Recor
 
 
 def test_a_subquery_refuses_two_series_that_become_one(server: PrometheusServer, recorded: Recorded) -> None:
-    """Series that lose their names inside a subquery and then look alike, at different steps, are not one series.
+    """Series that lose their names in a subquery and have equal labels at different steps are handled as in Prometheus.
 
-    The server refuses them after a range function and after a unary minus, and joins them elsewhere. So do we.
+    They are rejected after a range function or a unary minus, and merged elsewhere.
     """
     dice = random.Random(44)
     author = Author(dice)

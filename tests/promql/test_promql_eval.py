@@ -1,4 +1,4 @@
-"""Evaluation against values computed by hand from Prometheus's documented semantics."""
+"""Tests PromQL evaluation against values worked out from the documented semantics of Prometheus."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ MESH = recorded(
     ],
 )
 def test_scalars(text: str, value: float) -> None:
-    """Arithmetic between numbers is Go's: infinities and NaN instead of exceptions."""
+    """Scalar arithmetic follows Go, giving infinities and NaN instead of exceptions."""
     assert ask(text, MESH, 600) == pytest.approx(value, nan_ok=True)
 
 
@@ -131,7 +131,7 @@ def test_scalars(text: str, value: float) -> None:
     ],
 )
 def test_vectors(text: str, result: dict[str, float]) -> None:
-    """Values, labels and names are those that Prometheus gives."""
+    """Vector results have the same values, labels and names as in Prometheus."""
     assert ask(text, MESH, 600) == pytest.approx(result, nan_ok=True)
 
 
@@ -151,18 +151,18 @@ def test_vectors(text: str, result: dict[str, float]) -> None:
     ],
 )
 def test_ambiguity_is_an_error(text: str, said: str) -> None:
-    """Where Prometheus refuses, so does this, and both label sets are shown."""
+    """A query that Prometheus rejects as ambiguous is rejected too, with an explanation."""
     with pytest.raises(EvaluationError, match=said):
         evaluate(parse(text), MESH, 600 * SECOND)
 
 
 def test_an_empty_side_matches_nothing_and_refuses_nothing() -> None:
-    """Prometheus looks for ambiguity only where both sides have something."""
+    """Prometheus checks for ambiguity only if both sides have series."""
     assert ask("nothing + on () load", MESH, 600) == {}
 
 
 def test_lookback_and_its_boundary() -> None:
-    """A sample is seen for five minutes; at exactly five only by version 2."""
+    """A sample is visible for five minutes. At exactly five minutes, only Prometheus 2 still sees it."""
     data = recorded({"x": [(0, 5)]})
     assert ask("x", data, 299.999) == {"x": 5}
     assert ask("x", data, 300) == {}
@@ -175,7 +175,7 @@ def test_lookback_and_its_boundary() -> None:
 
 
 def test_range_boundaries() -> None:
-    """[30s] at 60 leaves out the sample at 30 since version 3, and takes it in before."""
+    """``[30s]`` at 60 excludes the sample at 30 in Prometheus 3, and includes it in Prometheus 2."""
     data = recorded({"x": every(15, [1, 2, 3, 4, 5])})
     assert ask("count_over_time(x[30s])", data, 60) == {"": 2}
     assert ask("count_over_time(x[30s])", data, 60, CLOSED) == {"": 3}
@@ -183,7 +183,7 @@ def test_range_boundaries() -> None:
 
 
 def test_a_staleness_marker_ends_a_series_at_once() -> None:
-    """After the marker there is no value, though the lookback is not over; in a range the marker is no sample."""
+    """After a staleness marker, there is no value even within the lookback. In a range, the marker is not a sample."""
     data = recorded({"x": [(0, 1), (15, 2), (30, STALE), (60, 4)]})
     assert ask("x", data, 29) == {"x": 2}
     assert ask("x", data, 30) == {}
@@ -196,7 +196,7 @@ def test_a_staleness_marker_ends_a_series_at_once() -> None:
 
 
 def test_nan_is_a_value_in_ranges_and_not_a_marker() -> None:
-    """An ordinary NaN is a sample; sums become NaN, min and max look past it."""
+    """An ordinary NaN is a sample. It makes sums NaN, and ``min`` and ``max`` skip it."""
     data = recorded({"x": [(15, 1), (30, NAN), (45, 3)]})
     assert ask("x", data, 30) == pytest.approx({"x": NAN}, nan_ok=True)
     assert ask("sum_over_time(x[1m])", data, 45) == pytest.approx({"": NAN}, nan_ok=True)
@@ -206,7 +206,7 @@ def test_nan_is_a_value_in_ranges_and_not_a_marker() -> None:
 
 
 def test_functions_over_time() -> None:
-    """Each reduces the samples of its window."""
+    """Each ``*_over_time`` function reduces the samples in its window."""
     data = recorded({"x": every(15, [9, 2, 4, 4, 5])})
     for name, value in {
         "avg_over_time": 3.75,
@@ -227,7 +227,7 @@ def test_functions_over_time() -> None:
 
 
 def test_timestamps() -> None:
-    """Of a selector, the sample's time; of anything else, the evaluation's."""
+    """``timestamp()`` gives the sample's time for a selector, and the evaluation time for any other expression."""
     data = recorded({"x": [(10, 1)]})
     assert ask("timestamp(x)", data, 60) == {"": 10}
     assert ask("timestamp((x))", data, 60) == {"": 10}
@@ -236,7 +236,7 @@ def test_timestamps() -> None:
 
 
 def test_subqueries_step_on_multiples_of_their_step() -> None:
-    """Steps are aligned to time, left-open since version 3; the default step is a setting."""
+    """Subquery steps are aligned to absolute time, and are left-open in Prometheus 3. The default step is a setting."""
     data = recorded({"x": every(1, [float(second) for second in range(200)])})
     assert ask("sum_over_time(x[30s:10s])", data, 105) == {"": 80 + 90 + 100}
     assert ask("sum_over_time(x[30s:10s])", data, 100) == {"": 80 + 90 + 100}
@@ -269,14 +269,17 @@ def test_subqueries_step_on_multiples_of_their_step() -> None:
     ],
 )
 def test_histogram_quantile(q: float, buckets: dict[str, float], value: float | None) -> None:
-    """Linear inside the bucket of the rank; no quantile without +Inf, observations, or with unknown counts."""
+    """The quantile is interpolated within its bucket.
+
+    It is NaN without a +Inf bucket, without observations or with a NaN count.
+    """
     data = recorded({f'took_bucket{{le="{le}"}}': [(0, count)] for le, count in buckets.items()})
     expected = {} if value is None else {"": value}
     assert ask(f"histogram_quantile({q}, took_bucket)", data, 10) == pytest.approx(expected, nan_ok=True)
 
 
 def test_topk_prefers_values_over_nan() -> None:
-    """NaN is the worst in both directions."""
+    """NaN ranks last in both ``topk`` and ``bottomk``."""
     data = recorded({'x{a="1"}': [(0, NAN)], 'x{a="2"}': [(0, 1)], 'x{a="3"}': [(0, 2)]})
     assert ask("topk(2, x)", data, 1) == {"x a=2": 1, "x a=3": 2}
     assert ask("bottomk(2, x)", data, 1) == {"x a=2": 1, "x a=3": 2}
@@ -293,7 +296,7 @@ def test_aggregations_do_not_hide_nan() -> None:
 
 
 def test_sums_are_compensated() -> None:
-    """1 is not lost between 1e100 and -1e100."""
+    """Compensated summation does not lose 1 between 1e100 and -1e100."""
     data = recorded({'x{a="1"}': [(0, 1)], 'x{a="2"}': [(0, 1e100)], 'x{a="3"}': [(0, 1)], 'x{a="4"}': [(0, -1e100)]})
     assert ask("sum(x)", data, 1) == {"": 2}
     huge = recorded({"x": every(1, [1e308, 1e308])})
@@ -308,7 +311,7 @@ def test_names_are_whole() -> None:
 
 
 class Growing:
-    """A storage whose series are replaced by longer ones in place, as a live run's are."""
+    """A storage whose series are replaced in place by longer ones, as in a live run."""
 
     def __init__(self) -> None:
         self.all: list[Series] = []
@@ -318,7 +321,7 @@ class Growing:
 
 
 def test_an_evaluator_follows_a_growing_storage() -> None:
-    """What it remembers of matching never hides new samples or new series."""
+    """The evaluator's cache of matches never hides new samples or new series."""
     storage = Growing()
     evaluator = Evaluator(parse('sum(x{m=~"a|b"})'))
     assert evaluator.at(storage, 0) == Vector(())
@@ -333,7 +336,7 @@ def test_an_evaluator_follows_a_growing_storage() -> None:
 
 
 def test_series_without_the_asked_name_are_not_taken() -> None:
-    """A storage that hands out more than was asked for does not change the result."""
+    """A storage that returns more series than requested does not change the result."""
     storage = Growing()
     storage.all = [series("x", [(0, 1)]), series("y", [(0, 2)])]
     assert ask("sum(x)", storage, 1) == {"": 1}  # type: ignore[arg-type]  # any storage will do
@@ -344,7 +347,7 @@ BOTH = '{__name__=~"x|y"}'
 
 @pytest.mark.parametrize("body", [f"max_over_time({BOTH}[1s])", f"-{BOTH} unless {BOTH} offset 1s", f"sum(-{BOTH})"])
 def test_what_becomes_alike_at_different_steps_is_refused(body: str, golden) -> None:
-    """A range function and a minus take the name away of whole series: two that were told apart by it are never joined."""
+    """A range function or a unary minus drops the names of whole series, and two series that then collide are never merged."""
     data = recorded({"x": [(2, 1), (3, STALE)], "y": [(5, 1), (6, STALE)]})
     assert ask(body, data, 2) == ask(body, data, 5) != {}
     with pytest.raises(EvaluationError) as raised:
@@ -353,7 +356,7 @@ def test_what_becomes_alike_at_different_steps_is_refused(body: str, golden) -> 
 
 
 def test_what_is_evaluated_step_by_step_may_become_alike() -> None:
-    """Arithmetic and plain functions look at one step at a time, as Prometheus has it; label_replace since 3 does not."""
+    """Arithmetic and plain functions work one step at a time, as in Prometheus. ``label_replace`` does not in version 3."""
     data = recorded({"x": [(2, 1), (3, STALE)], "y": [(5, 1), (6, STALE)]})
     for body in (f"{BOTH} * 2", f"abs({BOTH})", f'label_replace({BOTH}, "__name__", "z", "", "")'):
         assert len(ask(f"count_over_time(({body})[10s:1s])", data, 7, CLOSED)) == 1
@@ -362,7 +365,7 @@ def test_what_is_evaluated_step_by_step_may_become_alike() -> None:
 
 
 def test_steps_between_the_ranges_of_a_subquery_count_too(golden) -> None:
-    """A subquery inside another is evaluated over all the time between, so what is ambiguous there is refused."""
+    """A nested subquery is evaluated over the whole time span, so an ambiguity between its ranges is rejected too."""
     data = recorded({"x": [(7, 1), (8, STALE)], "y": [(9, 1), (10, STALE)]})
     with pytest.raises(EvaluationError) as raised:
         ask(f"count_over_time(count_over_time((-{BOTH})[1s:1s])[12s:6s])", data, 12)
@@ -370,7 +373,7 @@ def test_steps_between_the_ranges_of_a_subquery_count_too(golden) -> None:
 
 
 def test_work_is_bounded(golden) -> None:
-    """A query over too many samples is refused instead of hanging."""
+    """A query over too many samples is rejected instead of hanging."""
     data = recorded({"x": every(0.001, [1.0] * 6000)})
     with pytest.raises(EvaluationError) as raised:
         ask("sum_over_time(sum_over_time(x[10s])[10s:1ms])", data, 6)
@@ -385,7 +388,7 @@ def test_a_scalar_query_gives_a_scalar() -> None:
 
 
 def test_settings_are_checked() -> None:
-    """A wrong setting is an error at once."""
+    """An invalid setting raises an error immediately."""
     with pytest.raises(ValueError, match="range_boundaries"):
         EvaluationSettings(range_boundaries="open")  # type: ignore[arg-type]  # the error is the point
     with pytest.raises(ValueError, match="positive"):
@@ -397,7 +400,7 @@ def test_settings_are_checked() -> None:
     "text", ["sum(x)", "1 / x > bool 0", "count(x)", "x offset 30s", "x + time()", "timestamp(x)", "sum_over_time(x[1m])"]
 )
 def test_an_evaluator_that_is_kept_answers_as_a_new_one(text: str, settings: EvaluationSettings) -> None:
-    """What it remembers hides no change: of a zero's sign, from NaN to stale, or that a sample has grown too old."""
+    """The cache hides no change: neither the sign of a zero, nor NaN becoming stale, nor a sample leaving the lookback."""
     storage = recorded({"x": every(15, [1, 1, 0.0, -0.0, NAN, STALE, NAN, 2, 2])})
     kept = Evaluator(parse(text), settings)
     for at in range(0, 480 * SECOND, 15 * SECOND):

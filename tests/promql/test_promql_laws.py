@@ -1,4 +1,4 @@
-"""Laws that hold for any data."""
+"""Property tests of PromQL evaluation that hold for any data."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_the_rate_of_a_straight_counter_is_its_slope(start: int, slope: int, eve
 @settings(deadline=None)
 @given(_series(values=_values | _odd), _instants)
 def test_a_sum_is_the_sum_of_its_parts(data: Recorded, at: int) -> None:
-    """``sum`` of the sums of a partition, and count likewise, is that of the whole."""
+    """``sum``, ``count``, ``min``, ``max`` and ``group`` over a partition combine to the value for the whole."""
     for op in ("sum", "count"):
         whole, parts = ask(f"{op}(x)", data, at), ask(f"sum({op} by (z) (x))", data, at)
         assert parts == pytest.approx(whole, rel=1e-9, abs=1e-6, nan_ok=True)
@@ -78,7 +78,7 @@ def test_set_operators_are_those_of_sets(data: Recorded, at: int) -> None:
 @settings(deadline=None)
 @given(_series(values=_values | _odd), _instants)
 def test_absent_is_the_opposite_of_present(data: Recorded, at: int) -> None:
-    """``absent`` gives 1 exactly where the vector is empty, and so does its relative over time."""
+    """``absent`` and ``absent_over_time`` give 1 exactly if there are no series."""
     assert bool(ask("absent(x)", data, at)) == (ask("x", data, at) == {})
     assert bool(ask("absent_over_time(x[30s])", data, at)) == (ask("count_over_time(x[30s])", data, at) == {})
 
@@ -95,7 +95,7 @@ def test_a_marker_removes_a_series_until_its_next_sample(data: Recorded, at: int
 @settings(deadline=None)
 @given(st.lists(_values | st.just(math.nan), min_size=1, max_size=20))
 def test_changes_and_resets_are_counted(values: list[float]) -> None:
-    """Both agree with a count over neighbours."""
+    """``changes`` and ``resets`` agree with a direct count over adjacent samples."""
     data = Recorded((Series(make_labels("x", {}), tuple(range(1, len(values) + 1)), tuple(values)),))
     pairs = list(pairwise(values))
     changes = sum(1 for a, b in pairs if a != b and not (math.isnan(a) and math.isnan(b)))
@@ -106,7 +106,7 @@ def test_changes_and_resets_are_counted(values: list[float]) -> None:
 @settings(deadline=None)
 @given(_series(values=_values | _odd), st.floats(0, 1), _instants)
 def test_a_quantile_lies_between_the_extremes(data: Recorded, q: float, at: int) -> None:
-    """A quantile of finite values is inside their range; the ends are the extremes."""
+    """A quantile of finite values lies between their minimum and maximum."""
     found = evaluate(parse(f"quantile({q}, x)"), data, at * SECOND)
     values = [sample.value for sample in evaluate(parse("x"), data, at * SECOND).samples]
     if not values:
@@ -120,7 +120,7 @@ def test_a_quantile_lies_between_the_extremes(data: Recorded, q: float, at: int)
 @settings(deadline=None)
 @given(_series(values=_values | _odd), _instants)
 def test_no_samples_never_become_a_number(data: Recorded, at: int) -> None:
-    """Whatever is asked of series that are not there, the answer is no data."""
+    """Queries over series that do not exist give no data, never a number."""
     for text in (
         "sum(nothing)",
         "count(nothing)",
@@ -151,7 +151,7 @@ def test_an_offset_is_another_instant(data: Recorded, at: int, offset: int) -> N
 @settings(deadline=None)
 @given(_series(values=_values | _odd), _instants)
 def test_a_shifted_time_line_changes_nothing(data: Recorded, at: int) -> None:
-    """Only ``time()`` and aligned subquery steps know where zero is."""
+    """Shifting all samples and the query time by a day does not change the result."""
     day = 86_400
     moved = Recorded(tuple(Series(s.labels, tuple(t + day * SECOND for t in s.times), s.values) for s in data.series))
     for text in ("x", "rate(x[1m])", "deriv(x[1m])", "stddev_over_time(x[1m])", "max_over_time(sum(x)[1m:10s])"):

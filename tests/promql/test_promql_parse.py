@@ -1,4 +1,4 @@
-"""Reading queries: what they are made of, and what is refused by name."""
+"""Tests parsing queries: their structure, and the errors for invalid or unsupported syntax."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SECOND = 10**9
 
 
 def test_a_query_knows_its_selectors() -> None:
-    """Name, matchers, range and offset of each selector can be read, and the names they need."""
+    """A parsed query exposes its metric names, and the name, matchers, range and offset of each selector."""
     query = parse('sum(rate(sent{a="1",b!~"x.*"}[5m] offset 1m)) / scalar(up offset 30s)')
     sent, up = query.selectors
     assert (sent.metric, sent.range_ns, sent.offset_ns) == ("sent", 300 * SECOND, 60 * SECOND)
@@ -26,14 +26,14 @@ def test_a_query_knows_its_selectors() -> None:
 
 
 def test_equal_texts_give_equal_queries() -> None:
-    """Queries are values."""
+    """Parsed queries are hashable values that compare equal."""
     text = 'x{a=~"b|c"} == bool 1'
     assert parse(text) == parse(text)
     assert hash(parse(text)) == hash(parse(text))
 
 
 def test_the_name_may_be_a_matcher() -> None:
-    """``{__name__="x"}`` names the metric; a regular expression over names names none."""
+    """``{__name__="x"}`` names the metric, but a regular expression over names does not."""
     assert parse('{__name__="x",a="b"}').metric_names == ("x",)
     assert parse('{__name__=~"x|y"}').metric_names == ()
     assert parse("x").plain_selector is not None
@@ -41,21 +41,21 @@ def test_the_name_may_be_a_matcher() -> None:
 
 
 def test_raw_strings_and_comments() -> None:
-    """Backslashes in a raw string stand for themselves; comments and brackets in strings do not count."""
+    """Backslashes in a raw string are literal, and comment signs and brackets inside strings are not syntax."""
     assert parse(r"x{a=~`\d+`}").selectors[0].matchers[0].value == r"\d+"
     assert parse('x{a=`q"t`}').selectors[0].matchers[0].value == 'q"t'
     assert parse('x{a="(((#"} # ((( `').selectors[0].matchers[0].value == "(((#"
 
 
 def test_precedence_is_that_of_prometheus() -> None:
-    """``-2 ^ 2`` is -4 and ``2 ^ 3 ^ 2`` is 2 ^ 9, as the tree shows."""
+    """``^`` is right-associative, so ``2 ^ 3 ^ 2`` parses as ``2 ^ (3 ^ 2)``."""
     root = parse("2 ^ 3 ^ 2").root
     assert isinstance(root, Binary)
     assert isinstance(root.right, Binary)
 
 
 def test_matching_is_read() -> None:
-    """on, ignoring, group_left and group_right reach the tree."""
+    """``on``, ``ignoring``, ``group_left`` and ``group_right`` appear in the syntax tree."""
     root = parse("x * on (a) group_left (b) y").root
     assert isinstance(root, Binary)
     assert root.matching == Matching("many-to-one", True, ("a",), ("b",))
@@ -65,7 +65,7 @@ def test_matching_is_read() -> None:
 
 
 def test_aggregation_without_a_clause_is_by_nothing() -> None:
-    """``sum(x)`` and ``sum by () (x)`` are one query."""
+    """``sum(x)`` and ``sum by () (x)`` parse to the same tree."""
     root = parse("sum(x)").root
     assert isinstance(root, Aggregation)
     assert root == parse("sum by () (x)").root
@@ -125,7 +125,7 @@ def test_outside_the_subset_is_refused_by_name(text: str, construct: str) -> Non
     ],
 )
 def test_what_is_wrong_is_said(text: str, said: str) -> None:
-    """A syntax error says what was found and what was expected."""
+    """A syntax error states what was found or what was expected."""
     with pytest.raises(PromQLError, match=said):
         parse(text)
 
@@ -145,13 +145,13 @@ def test_what_is_wrong_is_said(text: str, said: str) -> None:
     ],
 )
 def test_hostile_text_is_an_error(text: str) -> None:
-    """Long and deep text is refused before it can exhaust the parser's native stack."""
+    """Very long or deeply nested text is rejected before it can exhaust the parser's native stack."""
     with pytest.raises(PromQLError):
         parse(text)
 
 
 def test_the_deepest_text_parses_on_a_small_stack() -> None:
-    """The most operators and brackets that are allowed parse in a thread of one megabyte."""
+    """The deepest allowed query parses in a thread with a 1 MB stack."""
     done: list[Query] = []
     before = threading.stack_size(1024 * 1024)
     try:

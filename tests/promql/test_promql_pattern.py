@@ -1,4 +1,4 @@
-"""Regular expressions of matchers: RE2's syntax, whole-value matching, linear time."""
+"""Tests regular expressions in matchers: RE2 syntax, whole-value matching and linear time."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ from meshkit_chaos.promql.label_regex import Pattern, PatternError
     ],
 )
 def test_whole_values_match(pattern: str, yes: str, no: str | None) -> None:
-    """A pattern matches a whole value or nothing of it."""
+    """A pattern must match the whole value."""
     compiled = Pattern.compile(pattern)
     assert compiled.matches(yes)
     assert no is None or not compiled.matches(no)
@@ -52,7 +52,7 @@ def test_whole_values_match(pattern: str, yes: str, no: str | None) -> None:
     "pattern", ["(?=a)", "(?<!a)b", r"(a)\1", "a++", "(a", "a)", "[a", "[b-a]", "*", "a{2000}", "\\", "(?x)a"]
 )
 def test_invalid_patterns_are_rejected(pattern: str, capfd: pytest.CaptureFixture[str]) -> None:
-    """Whatever RE2 does not have is an error, and the library prints nothing itself."""
+    """Syntax that RE2 does not support is an error, and the library itself prints nothing."""
     with pytest.raises(PatternError, match="RE2"):
         Pattern.compile(pattern)
     assert capfd.readouterr().err == ""
@@ -61,7 +61,7 @@ def test_invalid_patterns_are_rejected(pattern: str, capfd: pytest.CaptureFixtur
 @pytest.mark.timeout(10)
 @pytest.mark.parametrize("pattern", ["(a+)+b", "(a|a)*b", "(a|aa)+b", "(.*)(.*)(.*)(.*)(.*)x", "((a*)*)*b", "(a?){30}a{30}c"])
 def test_catastrophic_patterns_are_linear(pattern: str) -> None:
-    """Patterns that take a backtracking engine years are answered at once."""
+    """Patterns that would take a backtracking engine years are matched immediately."""
     assert not Pattern.compile(pattern).matches("a" * 300)
 
 
@@ -106,7 +106,7 @@ _patterns = st.recursive(
 @given(_patterns, st.text(alphabet="ab1 \n", max_size=6))
 @example("(?:^)*", "")
 def test_matches_agree_with_another_engine(pattern: str, value: str) -> None:
-    """On the syntax that both share, a match is a match for Python's engine too."""
+    """For syntax that both support, the result is the same as that of Python's ``re``."""
     theirs = re.compile(pattern.replace("$", r"\Z"), re.DOTALL | re.ASCII).fullmatch(value)
     assert Pattern.compile(pattern).matches(value) == (theirs is not None)
 

@@ -1,4 +1,4 @@
-"""Rates and their extrapolation, by hand."""
+"""Tests rate functions and their extrapolation against worked examples."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_a_window_full_of_samples_is_extrapolated_to_its_ends() -> None:
 
 
 def test_far_ends_get_half_a_spacing() -> None:
-    """Samples at 60, 75 and 90 in (0, 120] cover 30 s, and 7.5 s more on each side."""
+    """Samples at 60, 75 and 90 in (0, 120] cover 30 s, and are extrapolated by 7.5 s on each side."""
     data = recorded({"x": [(60, 1000), (75, 1010), (90, 1020)]})
     assert ask("increase(x[2m])", data, 120) == pytest.approx({"": 20 * 45 / 30})
 
@@ -38,14 +38,16 @@ def test_a_counter_is_not_extrapolated_below_zero() -> None:
 
 
 def test_the_zero_point_rule_changed() -> None:
-    """With a far start and a zero point between half a spacing and 1.1, version 3 adds half a spacing, version 2 more."""
+    """With a distant window start and a zero point 0.5–1.1 spacings away, version 3 adds half a spacing and version 2 adds
+    more.
+    """
     data = recorded({"x": [(105, 8), (120, 18)]})  # zero 12 s before the first sample, spacing 15
     assert ask("increase(x[2m])", data, 120) == pytest.approx({"": 10 * (15 + 7.5) / 15})
     assert ask("increase(x[2m])", data, 120, CLOSED) == pytest.approx({"": 10 * (15 + 12) / 15})
 
 
 def test_counter_resets_are_added_back() -> None:
-    """5, 8, 2, 4 is an increase of 3 + 2 + 2; delta takes it as it is."""
+    """5, 8, 2, 4 is an increase of 3 + 2 + 2, whereas ``delta`` ignores the reset."""
     data = recorded({"x": [(15, 5), (30, 8), (45, 2), (60, 4)]})
     assert ask("increase(x[1m])", data, 60) == pytest.approx({"": 7 * 60 / 45})
     assert ask("delta(x[1m])", data, 60) == pytest.approx({"": -1 * 60 / 45})
@@ -61,7 +63,7 @@ def test_one_sample_has_no_rate() -> None:
 
 
 def test_instant_rates_use_the_last_two_samples() -> None:
-    """irate knows resets, idelta does not, and neither extrapolates."""
+    """``irate`` handles resets, ``idelta`` does not, and neither extrapolates."""
     data = recorded({"x": [(15, 100), (30, 7), (40, 12)]})
     assert ask("irate(x[1m])", data, 60) == pytest.approx({"": 0.5})
     assert ask("irate(x[1m])", data, 35) == pytest.approx({"": 7 / 15})
@@ -69,7 +71,7 @@ def test_instant_rates_use_the_last_two_samples() -> None:
 
 
 def test_deriv_is_a_regression() -> None:
-    """The slope of 0, 2, 1 at 0, 10 and 20 s is 0.05 per second; a constant has none."""
+    """The slope of 0, 2, 1 at 10 s intervals is 0.05 per second, and that of a constant is zero."""
     data = recorded({"x": [(10, 0), (20, 2), (30, 1)], "flat": every(10, [7, 7, 7, 7]), "top": every(10, [math.inf] * 4)})
     assert ask("deriv(x[1m])", data, 30) == pytest.approx({"": 0.05})
     assert ask("deriv(flat[1m])", data, 30) == {"": 0}
@@ -84,7 +86,7 @@ def test_staleness_markers_are_no_samples() -> None:
 
 
 def test_a_wide_window_hides_a_recovery() -> None:
-    """Why lint looks at windows: 20 s of errors read as errors for almost five minutes by rate[5m]."""
+    """With ``rate[5m]``, 20 s of errors stay visible for almost five minutes, which is why lint checks windows."""
     data = recorded({"bad": every(15, [100, 100, 120, 120] + [120] * 40)})
     assert ask("rate(bad[5m]) > bool 0", data, 310) == {"": 1}
     assert ask("rate(bad[1m]) > bool 0", data, 110) == {"": 0}

@@ -1,4 +1,4 @@
-"""Prints what docs/compatibility.md promises, one name a line, of whichever version of the package is imported."""
+"""Prints the public names that docs/compatibility.md guarantees, one per line, for the imported version of the package."""
 
 import inspect
 import json
@@ -26,7 +26,7 @@ def commands(command, path):
 
 
 def keys(schema, root, path, inside=()):
-    """Every key and every word that a document may have, with the keys that lead to it."""
+    """Yield every key and enum value that a schema allows, with its path."""
     if not isinstance(schema, dict):
         return
     if (target := schema.get("$ref")) and target not in inside:

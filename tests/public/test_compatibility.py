@@ -1,4 +1,4 @@
-"""What docs/compatibility.md promises, held against the real source of earlier releases."""
+"""Checks the guarantees of docs/compatibility.md against the real source of earlier releases."""
 
 import os
 import subprocess
@@ -14,6 +14,7 @@ ROOT = HERE.parents[1]
 
 
 def printed(version, folder, program, *arguments):
+    """Run a program against the source tree ``version``, and return the set of its output lines."""
     variables = {**os.environ, "PYTHONPATH": str(version / "src"), "MESHKIT_CHAOS_STATE": str(folder / "state")}
     done = subprocess.run(
         [sys.executable, HERE / program, *arguments], cwd=folder, env=variables, capture_output=True, text=True, check=False
@@ -23,14 +24,14 @@ def printed(version, folder, program, *arguments):
 
 
 def test_no_public_name_is_lost(released, tmp_path):
-    """Every command, option, key of a document and Python name of an earlier release is still there."""
+    """Every command, option, YAML key and Python name of an earlier release still exists."""
     before = printed(released, tmp_path, "surface.py")
     assert {"meshkit-chaos gate check --format json", "environment.kind = attached", "conformance.Case.open"} <= before
     assert sorted(before - printed(ROOT, tmp_path, "surface.py")) == []
 
 
 def test_a_users_program_goes_on_working(released, tmp_path):
-    """What it stored and started under an earlier release, it uses under this one."""
+    """A user's program can use, with this version, what it stored and started with an earlier release."""
     printed(released, tmp_path, "users_program.py", "store")
     assert list(tmp_path.glob("state/environments/sleepers"))
     printed(ROOT, tmp_path, "users_program.py", "use")

@@ -1,4 +1,4 @@
-"""A realistic record of a killed etcd leader, and verdicts about it, for the tests of the reports."""
+"""Builds a realistic record of a killed etcd leader, and verdicts for it, for the report tests."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ SUBJECT = {"version": "3.5.1", "commit": "9f2c1e7a", "branch": "release-3.5"}
 
 
 def at(seconds: float) -> int:
+    """Return the timestamp in nanoseconds for a time in seconds since the start of the run."""
     return T0 + round(seconds * 1e9)
 
 
@@ -132,7 +133,7 @@ def _started(of: Plan, run: str) -> ev.RunStarted:
 
 
 def happenings(of: Plan, *, run: str) -> list[tuple[float, ev.AnyEvent]]:
-    """The events of a whole run, in seconds since its start."""
+    """Return the events of a whole run, each with its time in seconds since the start."""
     up = tuple(
         ev.MemberUp(
             name=name,
@@ -204,7 +205,7 @@ Shape = Callable[[float], float | None]
 
 
 def points(shape: Shape, band: Band, *, every: float = 0.2, until: float = 20.2) -> tuple[Point, ...]:
-    """Rounds from the end of the deployment; ``shape`` gives the value at seconds since the run's start."""
+    """Return samples from the end of the deployment. ``shape`` gives the value for a time in seconds since the start."""
     out: list[Point] = []
     for n in count():
         tick = 2.6 + n * every
@@ -253,7 +254,10 @@ def plots(*, back: float = 9.8, latency_back: float = 15.8) -> tuple[Plot, ...]:
 
 
 def measured(lo: float, hi: float | None, *, limit: float, start: float, acked: float | None = None) -> Measurement:
-    """``start``: the intent of the act it counts from; the recovery instant follows from the interval."""
+    """Return a measurement that counts from ``start``, the time of the action's intent.
+
+    The interval gives the recovery time.
+    """
     a0, a1 = start, acked if acked is not None else start
     return Measurement(
         lo=s(lo),
@@ -269,7 +273,7 @@ def measured(lo: float, hi: float | None, *, limit: float, start: float, acked: 
 
 
 def passing(run: str = "01JD0000000000000000000001", identity: str = "leader-killed") -> RunReport:
-    """A run whose objectives were met."""
+    """Return a run whose objectives were met."""
     the_plan = plan(scenario(identity))
     record = record_of(happenings(the_plan, run=run))
     evidence = (seq_of(record, ev.FaultIntended), seq_of(record, ev.FaultInjected))
@@ -343,7 +347,7 @@ def _verdict(run: str, identity: str, findings: tuple[Finding, ...]) -> Verdict:
 
 
 def failing(run: str = "01JD0000000000000000000002", identity: str = "leader-killed-under-load") -> RunReport:
-    """A run whose convergence came too late."""
+    """Return a run that converged too late."""
     good = passing(run, identity)
     missed = Finding(
         about="objective",
@@ -361,7 +365,7 @@ def failing(run: str = "01JD0000000000000000000002", identity: str = "leader-kil
 
 
 def inconclusive(run: str = "01JD0000000000000000000003", identity: str = "leader-paused") -> RunReport:
-    """A run whose interval straddles its limit and whose environment was left dirty."""
+    """Return a run whose interval straddles its limit, and whose environment was left dirty."""
     good = passing(run, identity)
     straddling = Finding(
         about="objective",
@@ -414,7 +418,9 @@ def all_passed() -> InvocationReport:
 
 
 def mixed() -> InvocationReport:
-    """One of everything: pass, fail, inconclusive with a dirty environment, and a scenario that never started."""
+    """Return an invocation with a pass, a failure, an inconclusive run with a dirty environment, and a scenario that never
+    started.
+    """
     good, bad, unsure = passing(), failing(), inconclusive()
     never = Repetition(
         scenario="shard-split",

@@ -1,4 +1,4 @@
-"""Verdicts of any shape, with any text in them."""
+"""Hypothesis strategies for verdicts of any structure, with arbitrary text."""
 
 from __future__ import annotations
 

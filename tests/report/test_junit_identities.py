@@ -1,4 +1,4 @@
-"""A CI identifies a JUnit case by classname and name: results from different places must not replace each other."""
+"""Tests that JUnit cases from different environments do not replace each other. CI identifies a case by classname and name."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where one may look closer: at faults, at recoveries, and round the first injection; never outside what is drawn."""
+"""Tests for the zoom presets: faults, recoveries and the first injection, always within the axis."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def recovery(start: float, end: float | None, name: str = "r") -> PlotMark:
 
 
 def test_a_fault_and_its_recovery_have_a_button() -> None:
-    """Each with some air round it, and five seconds on both sides of the injection."""
+    """The fault and its recovery each get a padded range, and another range covers five seconds around the injection."""
     found = find_zoom_ranges([fault(20, 30)], [recovery(20, 22)], axis=AXIS)
     assert [(part.name, part.start, part.end) for part in found] == [
         ("fault", "-1.500", "11.500"),
@@ -38,7 +38,7 @@ def test_a_fault_and_its_recovery_have_a_button() -> None:
 
 
 def test_several_are_told_apart() -> None:
-    """By number and by name; what never came back has no button of its own."""
+    """Faults are numbered and recoveries are named. A recovery that never happened has no range."""
     marks = [recovery(20, 22, "one"), recovery(40, 43, "two"), recovery(40, None, "never")]
     found = find_zoom_ranges([fault(20, 30), fault(40, None)], marks, axis=AXIS)
     assert [part.name for part in found] == ["fault 1", "fault 2", "one", "two", "±5 s"]
@@ -46,13 +46,13 @@ def test_several_are_told_apart() -> None:
 
 
 def test_a_run_without_a_fault_has_none() -> None:
-    """There is only the whole."""
+    """Without a fault, only the whole run can be shown."""
     assert find_zoom_ranges([], [], axis=AXIS) == ()
 
 
 @given(st.lists(st.tuples(st.floats(-50, 150), st.floats(0, 100)), max_size=9), st.booleans())
 def test_no_part_leaves_the_axis(spans: list[tuple[float, float]], marked: bool) -> None:
-    """Whatever the faults, each part has a length and lies within what is drawn."""
+    """For any faults, each range is ordered and lies within the axis."""
     faults = [fault(start, start + took) for start, took in spans]
     marks = [recovery(start, start + took) for start, took in spans] if marked else []
     for part in find_zoom_ranges(faults, marks, axis=AXIS):

@@ -1,4 +1,4 @@
-"""Progress lines, the verdict table and the live view."""
+"""Tests for the progress lines, the verdict table and the live view."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def lines_of(entries: tuple[ev.Entry, ...]) -> list[str]:
 
 
 def test_a_run_is_told_in_a_few_lines(golden) -> None:
-    """One line for each thing that matters, with seconds since the start."""
+    """Each significant event gets one line, with the seconds since the start."""
     assert lines_of(build.passing().record.entries) == golden
 
 
@@ -49,23 +49,23 @@ def test_a_run_is_told_in_a_few_lines(golden) -> None:
     ],
 )
 def test_bad_news_is_marked(event: ev.AnyEvent, expected: str) -> None:
-    """What went wrong has a sign of its own, and no control character reaches the terminal."""
+    """Problems have their own marker, and no control character reaches the terminal."""
     assert ProgressFormatter().line(ev.Entry(seq=0, t=5, event=event)) == f"   0.0s {expected}"
 
 
 def test_every_kind_of_event_can_be_told() -> None:
-    """No event of the closed set is without words."""
+    """Every event type has a function that describes it."""
     assert set(event_descriptions._DESCRIBERS) == set(ev.AnyEvent.__args__)
 
 
 def test_a_metric_that_only_others_have_is_not_said_to_be_missing_everywhere(golden) -> None:
-    """Who looks for it learns who has it, and what to write if that is the mesh's own."""
+    """The message says which targets have the metric, and what to write if they belong to the system under test."""
     missing = ev.MetricMissing(source="scrape", metric="synced", near=(), others="a:1 of the job b has it; …")
     assert lines_of((ev.Entry(seq=0, t=5, event=missing),))[0] == golden
 
 
 def test_the_table_shows_verdict_interval_and_limit_in_words_and_signs() -> None:
-    """The last word of an invocation, without colour."""
+    """The final table of an invocation conveys everything in words and symbols, without colour."""
     report = build.mixed()
     table = format_verdict_table(
         report.invocation, colour=False, width=110, reports=[("report.html", "out/report.html")], recover=report.recover
@@ -79,7 +79,7 @@ def test_the_table_shows_verdict_interval_and_limit_in_words_and_signs() -> None
 
 
 def test_what_did_not_pass_is_told_with_where_to_look(golden) -> None:
-    """The hint stands below the reason; where it belongs to another finding, with what that one says."""
+    """The hint appears below the reason. If it belongs to another finding, that finding's text is included."""
     report = build.mixed()
     table = " ".join(format_verdict_table(report.invocation, colour=False, width=110).split())
     assert table == golden
@@ -105,7 +105,7 @@ def test_colour_changes_nothing_but_colour() -> None:
 @settings(deadline=None, max_examples=examples(80))
 @given(invocations(), st.integers(40, 140))
 def test_the_table_keeps_to_its_width_and_to_plain_characters(invocation: InvocationVerdict, width: int) -> None:
-    """No line is wider than the terminal and no text can move its cursor."""
+    """No line is wider than the terminal, and no text contains control characters."""
     table = format_verdict_table(invocation, colour=False, width=width)
     for line in table.split("\n"):
         assert len(line) <= width
@@ -114,7 +114,7 @@ def test_the_table_keeps_to_its_width_and_to_plain_characters(invocation: Invoca
 
 @pytest.mark.parametrize("width", range(40, 81, 5))
 def test_what_people_would_copy_stays_on_one_line(width: int) -> None:
-    """A setting or a command in a sentence is not broken at its blanks, however wide the terminal is."""
+    """A setting or command that users would copy stays on one line at any terminal width."""
     invocation = build.mixed().invocation
     shown = next(run for run in invocation.runs if run.verdict == "fail")
     sentence = next(found.sentence for found in shown.findings if found.verdict == "fail")
@@ -126,7 +126,7 @@ def test_what_people_would_copy_stays_on_one_line(width: int) -> None:
 
 
 def test_an_empty_invocation_is_not_a_pass() -> None:
-    """Nothing judged says exit 2."""
+    """The table of an invocation that evaluated nothing shows exit code 2."""
     empty = structs.replace(
         build.all_passed().invocation, verdict="inconclusive", sentence="nothing was judged", scenarios=(), runs=()
     )
@@ -134,7 +134,7 @@ def test_an_empty_invocation_is_not_a_pass() -> None:
 
 
 def test_progress_holds_the_faults_that_are_in_force() -> None:
-    """A fault is there from its intent until its revert is done; time never goes back."""
+    """A fault is listed from its intent until its revert is done, and the clock never goes backwards."""
     progress, seen = Progress(), []
     for entry in build.passing().record.entries:
         progress = apply_entry(progress, entry)
@@ -147,7 +147,7 @@ def test_progress_holds_the_faults_that_are_in_force() -> None:
 
 
 def test_without_a_terminal_the_live_view_gives_plain_lines() -> None:
-    """The same lines as the plain reader's."""
+    """Without a terminal, the live view prints the same lines as the plain formatter."""
     out: list[str] = []
     with LiveView(echo=out.append) as view:
         for entry in build.passing().record.entries:
@@ -156,7 +156,7 @@ def test_without_a_terminal_the_live_view_gives_plain_lines() -> None:
 
 
 def test_on_a_terminal_the_live_view_draws_phase_fault_and_indicators() -> None:
-    """One block a scenario, redrawn at each entry."""
+    """On a terminal, each scenario has a block that is redrawn for each entry."""
     screen = io.StringIO()
     console = Console(file=screen, force_terminal=True, width=100, height=30, color_system=None)
     with LiveView(echo=pytest.fail, console=console) as view:
@@ -170,7 +170,7 @@ def test_on_a_terminal_the_live_view_draws_phase_fault_and_indicators() -> None:
 
 
 def test_without_the_drawing_library_the_live_view_gives_plain_lines(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A terminal alone is not enough; the view goes on in plain lines."""
+    """If rich cannot be imported, the live view falls back to plain lines even on a terminal."""
     console = Console(file=io.StringIO(), force_terminal=True)
     monkeypatch.setitem(sys.modules, "rich.live", None)
     out: list[str] = []

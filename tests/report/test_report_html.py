@@ -1,4 +1,4 @@
-"""report.html: self-contained, safe, whole."""
+"""Tests that report.html is self-contained, safe and complete."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _VOID = frozenset({"meta", "br", "img", "input", "link", "hr"})
 
 @dataclass
 class Page(HTMLParser):
-    """What a page is made of: its elements with their attributes, in order, and what did not close."""
+    """A parsed page: its elements with their attributes in order, its text, and its unclosed tags."""
 
     elements: list[tuple[str, dict[str, str]]] = field(default_factory=list)
     words: list[str] = field(default_factory=list)
@@ -75,7 +75,7 @@ def test_every_element_is_closed_and_every_link_leads_somewhere() -> None:
 
 
 def test_nothing_is_loaded_from_anywhere() -> None:
-    """No element has a source or an address outside the page, and the styles load nothing."""
+    """No element refers to anything outside the page, and the styles load nothing."""
     document = render_html_report(build.mixed())
     for tag, attributes in read(document).elements:
         assert "src" not in attributes
@@ -97,7 +97,9 @@ def test_the_policy_allows_exactly_what_is_inside() -> None:
 
 
 def test_the_page_says_what_one_needs_to_know() -> None:
-    """Verdict, subject, class, seed, digests, queries, the command to repeat it, and the command that cleans up."""
+    """The page shows the verdict, build, class, seed, digests and queries, and the commands to repeat the run
+    and to recover.
+    """
     document = " ".join(" ".join(read(render_html_report(build.mixed())).words).split())
     for expected in (
         "1 of 4 scenarios failed",
@@ -117,14 +119,14 @@ def test_the_page_says_what_one_needs_to_know() -> None:
 
 
 def test_verdicts_are_told_by_word_and_form() -> None:
-    """Each verdict that is shown has its word and its own sign."""
+    """Each verdict is shown with its word and its own symbol."""
     document = render_html_report(build.mixed())
     for verdict, word in (("pass", "Pass"), ("fail", "Fail"), ("inconclusive", "Inconclusive"), ("not-run", "Not run")):
         assert f'href="#sign-{verdict}"/></svg>{word}</span>' in document
 
 
 def test_nothing_judged_is_said_and_is_not_a_pass() -> None:
-    """An invocation without scenarios is a page that says so."""
+    """The page of an invocation without scenarios says that nothing was evaluated."""
     empty = InvocationVerdict(
         invocation="x",
         verdict="inconclusive",
@@ -140,7 +142,7 @@ def test_nothing_judged_is_said_and_is_not_a_pass() -> None:
 
 
 def test_a_run_without_its_record_is_told_in_words() -> None:
-    """A verdict whose record is not at hand is still shown, without drawings."""
+    """A verdict whose record is unavailable is still shown, without charts."""
     report = replace(build.mixed(), runs=())
     document = render_html_report(report)
     assert "The record of this run is not available" in document
@@ -149,7 +151,7 @@ def test_a_run_without_its_record_is_told_in_words() -> None:
 
 @pytest.mark.parametrize("length", range(1, 28))
 def test_a_record_cut_anywhere_gives_a_page(length: int) -> None:
-    """A crashed run's record, cut after any event, can be shown."""
+    """The record of a crashed run renders, whichever event it was cut after."""
     report = build.all_passed()
     run = report.runs[0]
     cut = replace(run, record=Record(entries=run.record.entries[:length], damage=("the last line is incomplete",)))
@@ -181,7 +183,7 @@ def test_an_event_of_a_newer_version_is_shown_as_it_is() -> None:
 
 
 def test_a_record_and_a_verdict_make_a_report_with_every_indicator() -> None:
-    """The series come from the judge; without samples each plot is there and says that it has no data."""
+    """The series come from the evaluator. Without samples, each plot is still present and says that it has no data."""
     run = build.passing()
     made = build_run_report(run.record, run.verdict)
     assert [plot.indicator for plot in made.plots] == ["leaders", "failed-proposals", "probe-latency"]
@@ -190,7 +192,7 @@ def test_a_record_and_a_verdict_make_a_report_with_every_indicator() -> None:
 
 @pytest.mark.parametrize("hostile", HOSTILE)
 def test_a_hostile_text_adds_no_element(hostile: str) -> None:
-    """Wherever a text from a document stands, the page keeps its shape."""
+    """The page has the same elements whether its texts are hostile or plain."""
 
     def with_text(content: str) -> InvocationReport:
         report = build.all_passed()
@@ -237,6 +239,6 @@ def test_any_invocation_gives_a_whole_page(invocation: InvocationVerdict) -> Non
 
 
 def test_an_undefined_name_in_the_template_is_an_error() -> None:
-    """The template engine refuses what it was not given."""
+    """The template engine raises an error for an undefined variable."""
     with pytest.raises(UndefinedError):
         html_module._jinja_environment().from_string("{{ nobody_gave_this }}").render()

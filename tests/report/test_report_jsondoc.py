@@ -1,4 +1,4 @@
-"""verdict.json and its schema."""
+"""Tests for verdict.json and its schema."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
 
 
 def test_the_published_schema_is_current() -> None:
-    """The schema in the documentation is the one of this code (``make golden`` writes it)."""
+    """The schema in the documentation matches the code. ``make golden`` regenerates it."""
     check_golden(REFERENCE / "verdict.schema.json", verdict_schema_json())
 
 
@@ -30,20 +30,20 @@ def test_the_schema_is_itself_valid() -> None:
 
 
 def test_both_documents_are_written_as_in_the_golden_files() -> None:
-    """A run's and an invocation's verdict give the bytes that were reviewed."""
+    """The verdicts of a run and of an invocation match their golden files byte for byte."""
     report = build.mixed()
     check_golden(Path(__file__).parent / "golden/verdict.json", encode_verdict(report.invocation))
     check_golden(Path(__file__).parent / "golden/run.verdict.json", encode_verdict(report.runs[1].verdict))
 
 
 def test_a_document_of_another_version_is_refused_by_the_schema() -> None:
-    """The schema number is part of the schema."""
+    """The schema fixes the version number, so a verdict of another version is invalid."""
     document = {**json.loads(encode_verdict(build.passing().verdict)), "schema": 2}
     assert not jsonschema.Draft202012Validator(verdict_schema()).is_valid(document)
 
 
 def test_documents_read_back_equal() -> None:
-    """What is written can be read back as the same value."""
+    """An encoded verdict decodes to an equal value."""
     report = build.mixed()
     assert decode(encode_verdict(report.invocation), InvocationVerdict) == report.invocation
     assert decode(encode_verdict(report.runs[0].verdict), Verdict) == report.runs[0].verdict
@@ -52,7 +52,7 @@ def test_documents_read_back_equal() -> None:
 @settings(deadline=None, max_examples=examples(80))
 @given(invocations())
 def test_every_document_keeps_to_the_schema(invocation: InvocationVerdict) -> None:
-    """Whatever text is in a verdict, the document is UTF-8 JSON that the schema accepts, and the same each time."""
+    """Any verdict encodes deterministically to UTF-8 JSON that the schema accepts."""
     validator = jsonschema.Draft202012Validator(verdict_schema())
     documents: tuple[Verdict | InvocationVerdict, ...] = (invocation, *invocation.runs)
     for value in documents:

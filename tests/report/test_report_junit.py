@@ -1,4 +1,4 @@
-"""The JUnit report against an independent reader, and its laws."""
+"""Tests for the JUnit report, using an independent parser and property tests."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def read(invocation: InvocationVerdict) -> JUnitXml:
 
 
 def problems(invocation: InvocationVerdict) -> dict[str, list[str]]:
-    """Every case that is not a pass, with what it is called there."""
+    """Return every case that did not pass, with its JUnit result types."""
     return {
         f"{suite.name} / {case.name}": [type(result).__name__ for result in case.result]
         for suite in read(invocation)
@@ -33,13 +33,13 @@ def problems(invocation: InvocationVerdict) -> dict[str, list[str]]:
 
 
 def test_the_mixed_invocation_is_written_as_in_the_golden_file() -> None:
-    """One of each verdict gives the document that was reviewed, with real times."""
+    """An invocation with one of each verdict and real durations matches the golden file."""
     report = build.mixed()
     check_golden(Path(__file__).parent / "golden/junit.xml", junit_xml(report.invocation, durations=run_durations(report.runs)))
 
 
 def test_an_independent_reader_counts_what_the_attributes_say() -> None:
-    """The counts of each suite and of the whole are those of its cases."""
+    """The total counts of tests, failures and errors match the cases that an independent parser finds."""
     whole = read(build.mixed().invocation)
     cases = [case for suite in whole for case in suite]
     assert whole.tests == len(cases)
@@ -58,14 +58,14 @@ def test_a_miss_is_a_failure_and_everything_else_that_is_not_a_pass_an_error() -
 
 
 def test_a_pass_has_no_failure_and_no_error() -> None:
-    """An invocation in which all passed is green, and its informational miss is told beside it."""
+    """A passing invocation is green, and an informational miss is only mentioned."""
     document = junit_xml(build.all_passed().invocation)
     assert problems(build.all_passed().invocation) == {}
     assert b"informational, does not affect the verdict: few-failures: fail" in document
 
 
 def test_times_are_those_of_the_runs() -> None:
-    """The time of a suite is that of its runs, carried by the case of the outcome."""
+    """A suite's time is that of its runs, and is attached to the outcome case."""
     report = build.all_passed()
     root = ET.fromstring(junit_xml(report.invocation, durations=run_durations(report.runs)))
     assert root.get("time") == "21.400"
@@ -73,7 +73,7 @@ def test_times_are_those_of_the_runs() -> None:
 
 
 def test_an_empty_invocation_is_an_error() -> None:
-    """Nothing judged is a suite with one error, not an empty green document."""
+    """An invocation that evaluated nothing gives a suite with one error, not an empty green report."""
     empty = InvocationVerdict(
         invocation="x", verdict="inconclusive", environment="untouched", sentence="nothing", subject={}, scenarios=(), runs=()
     )
@@ -81,7 +81,7 @@ def test_an_empty_invocation_is_an_error() -> None:
 
 
 def test_an_announced_run_without_a_result_is_an_error() -> None:
-    """A run that is named and has no verdict is a case of its own."""
+    """An announced run without a verdict gets its own error case."""
     report = build.all_passed().invocation
     lost = structs.replace(report.scenarios[0], runs=(*report.scenarios[0].runs, "01LOST"))
     found = problems(structs.replace(report, scenarios=(lost,)))
@@ -89,7 +89,7 @@ def test_an_announced_run_without_a_result_is_an_error() -> None:
 
 
 def test_repeats_are_one_case_and_the_plan_decides() -> None:
-    """Three runs, one failed, joined to a pass: one green case that still tells of the failure."""
+    """Repeats that pass overall give one green case, which still mentions the failed run."""
     base = build.all_passed()
     bad = build.failing("01JD0000000000000000000009", "leader-killed").verdict
     joined = structs.replace(base.invocation.scenarios[0], runs=(base.runs[0].verdict.run, bad.run), flaky=True)
@@ -101,7 +101,7 @@ def test_repeats_are_one_case_and_the_plan_decides() -> None:
 
 
 def test_a_broken_assumption_is_an_error_of_its_own_name() -> None:
-    """A fault that did not bite is named as the assumption that broke."""
+    """A fault that did not take effect is an error case named after that assumption."""
     base = build.all_passed()
     broken = Finding(about="assumption", id="fault-bit", verdict="invalid", sentence="the same process is still running")
     run = structs.replace(base.runs[0].verdict, verdict="invalid", findings=(broken,))
@@ -111,7 +111,7 @@ def test_a_broken_assumption_is_an_error_of_its_own_name() -> None:
 
 
 def test_an_objective_that_rests_on_a_broken_assumption_says_which() -> None:
-    """Its own finding is a pass, yet it is an error, and the message is what broke."""
+    """An objective whose own finding passed is still an error, with the broken assumption as its message."""
     base = build.all_passed()
     broken = Finding(about="assumption", id="fault-bit", verdict="invalid", sentence="the same process is still running")
     verdict = base.runs[0].verdict
@@ -122,7 +122,7 @@ def test_an_objective_that_rests_on_a_broken_assumption_says_which() -> None:
 
 
 def test_an_objective_without_any_finding_is_never_green() -> None:
-    """Even if the plan's summary calls it a pass, no evidence is an error."""
+    """An objective without a finding is an error, even if the scenario's summary calls it a pass."""
     base = build.all_passed().invocation
     ghost = structs.replace(base.scenarios[0], objectives={"ghost": "pass"})
     assert problems(structs.replace(base, scenarios=(ghost,))) == {"leader-killed / objective: ghost": ["Error"]}
@@ -131,7 +131,7 @@ def test_an_objective_without_any_finding_is_never_green() -> None:
 @settings(deadline=None, max_examples=examples(150))
 @given(invocations())
 def test_any_text_gives_a_document_that_keeps_the_laws(invocation: InvocationVerdict) -> None:
-    """Always well-formed, nothing skipped, names unique in a suite, counts right, and red where the verdict is not a pass."""
+    """The XML is well-formed, skips nothing, has unique names and correct counts, and is red unless the verdict is a pass."""
     root = ET.fromstring(junit_xml(invocation))
     assert not list(root.iter("skipped"))
     bad_suites = 0
@@ -152,7 +152,7 @@ def test_any_text_gives_a_document_that_keeps_the_laws(invocation: InvocationVer
 @settings(deadline=None, max_examples=examples(60))
 @given(invocations())
 def test_every_failure_says_all_in_its_first_line(invocation: InvocationVerdict) -> None:
-    """The message is one line, never empty, and is where the text begins."""
+    """A failure's message is one non-empty line, and its text starts with that message."""
     for case in ET.fromstring(junit_xml(invocation)).iter("testcase"):
         for problem in (*case.findall("failure"), *case.findall("error")):
             message = problem.get("message") or ""
@@ -162,7 +162,7 @@ def test_every_failure_says_all_in_its_first_line(invocation: InvocationVerdict)
 
 
 def test_names_hold_no_measured_number() -> None:
-    """The same objective has the same name whether it took long or not."""
+    """An objective's case has the same name whatever its measured time."""
     good = {case.name for suite in read(build.all_passed().invocation) for case in suite}
     slow = build.failing("01JD0000000000000000000001", "leader-killed")
     scenario = Repetition(

@@ -1,4 +1,4 @@
-"""summary.md, read back by an independent Markdown parser."""
+"""Tests for summary.md, using an independent Markdown parser."""
 
 from __future__ import annotations
 
@@ -30,26 +30,26 @@ def tokens(document: str) -> list[Token]:
 
 
 def test_the_mixed_invocation_is_written_as_in_the_golden_file() -> None:
-    """One of each verdict gives the document that was reviewed."""
+    """An invocation with one of each verdict matches the golden file."""
     report = build.mixed()
     check_golden(Path(__file__).parent / "golden/summary.md", render_summary(report.invocation, recover=report.recover))
 
 
 def test_the_headline_is_the_verdict_and_its_meaning(golden) -> None:
-    """The first line says the verdict in words, and the exit code is explained."""
+    """The first line states the verdict in words, and the exit code is explained."""
     document = render_summary(build.all_passed().invocation)
     assert document == golden
 
 
 def test_a_dirty_environment_is_said_with_the_command_that_cleans_it() -> None:
-    """The banner names the recover command."""
+    """The banner for a dirty environment names the recover command."""
     assert "> Run `meshkit-chaos recover out` first. Until" in render_summary(
         build.mixed().invocation, recover="meshkit-chaos recover out"
     )
 
 
 def test_nothing_judged_is_not_a_pass(golden) -> None:
-    """An empty invocation says so and has no table."""
+    """The summary of an empty invocation states that nothing was evaluated, and has no table."""
     empty = InvocationVerdict(
         invocation="x",
         verdict="inconclusive",
@@ -65,7 +65,7 @@ def test_nothing_judged_is_not_a_pass(golden) -> None:
 
 
 def test_a_flaky_pass_is_shown_with_its_failures() -> None:
-    """A pass that contains failures has details like a failure has."""
+    """A pass that contains failed runs is marked as flaky and shows details, as a failure does."""
     base = build.all_passed().invocation
     flaky = structs.replace(base.scenarios[0], flaky=True)
     document = render_summary(structs.replace(base, scenarios=(flaky,)))
@@ -74,7 +74,7 @@ def test_a_flaky_pass_is_shown_with_its_failures() -> None:
 
 
 def test_too_much_is_cut_from_the_least_urgent_end_and_counted() -> None:
-    """Of a thousand scenarios, the failed one stays and the passes are counted."""
+    """Of a thousand scenarios, the failed one stays and the omitted passes are counted."""
     base = build.mixed().invocation
     passes = tuple(structs.replace(base.scenarios[0], scenario=f"pass-{index}") for index in range(1_000))
     document = render_summary(structs.replace(base, scenarios=(*passes, base.scenarios[1])), budget=10_000)
@@ -84,7 +84,7 @@ def test_too_much_is_cut_from_the_least_urgent_end_and_counted() -> None:
 
 
 def test_a_budget_too_small_is_refused(golden) -> None:
-    """Below the smallest budget nothing useful can be said."""
+    """A size budget below the minimum is rejected, because no useful summary would fit."""
     with pytest.raises(ValueError) as raised:
         render_summary(build.mixed().invocation, budget=10)
     assert str(raised.value) == golden
@@ -93,7 +93,7 @@ def test_a_budget_too_small_is_refused(golden) -> None:
 @settings(deadline=None, max_examples=examples(120))
 @given(invocations(), st.integers(MIN_BUDGET, 20_000))
 def test_no_text_can_make_markup(invocation: InvocationVerdict, budget: int) -> None:
-    """No HTML, link, image or further heading comes out of a text, every row has five cells, and the budget holds."""
+    """No text produces HTML, links, images or extra headings, every row has five cells, and the size budget holds."""
     document = render_summary(invocation, budget=budget)
     assert len(document) <= budget
     found = tokens(document)
@@ -108,7 +108,7 @@ def test_no_text_can_make_markup(invocation: InvocationVerdict, budget: int) -> 
 
 @given(text)
 def test_running_text_is_read_back_as_it_was_meant(content: str) -> None:
-    """Escaped text renders as plain text and breaks, and cannot mention, link or number anything."""
+    """Escaped text renders as plain text, without mentions, links or issue references."""
     kinds = {token.type for token in tokens("x " + escape_markdown(content))}
     assert kinds <= {"paragraph_open", "paragraph_close", "inline", "text", "text_special"}
     rendered = "".join(token.content for token in tokens("x " + escape_markdown(content)) if token.type.startswith("text"))
@@ -117,14 +117,14 @@ def test_running_text_is_read_back_as_it_was_meant(content: str) -> None:
 
 @pytest.mark.parametrize("content", [*HOSTILE, "`", "``", "a``b", "", "plain"])
 def test_a_code_span_stays_one(content: str) -> None:
-    """Back quotes inside do not end the span."""
+    """Backticks inside the content do not end the span."""
     kinds = [token.type for token in tokens(f"x {markdown_code(content)} y") if token.type not in ("text", "inline")]
     assert kinds == ["paragraph_open", "code_inline", "paragraph_close"]
 
 
 AS_WRITTEN = (
     "\U0001f3f4\u200d\u2620\ufe0f takes the leader",  # a pirate flag
-    "\U0001f3f4\U000e0067\U000e0062\U000e0073\U000e0063\U000e0074\U000e007f leads",  # Scotland's
+    "\U0001f3f4\U000e0067\U000e0062\U000e0073\U000e0063\U000e0074\U000e007f leads",  # the flag of Scotland
     "\u0645\u06cc\u200c\u0631\u0648\u062f",  # a Persian verb, whose parts do not join
     "\u05d4\u05de\u05e0\u05d4\u05d9\u05d2 (A)\u200f",  # Hebrew, with the mark that keeps the bracket where it belongs
     "\u0915\u094d\u200d\u0937",  # Hindi
@@ -133,15 +133,15 @@ AS_WRITTEN = (
 
 @pytest.mark.parametrize("written", AS_WRITTEN)
 def test_what_people_write_stays_as_they_wrote_it(written: str) -> None:
-    """Joined emoji and the letters of other scripts reach every output whole: reports, lint, chats and mails."""
+    """Joined emoji and other scripts reach reports, lint, chat and mail unchanged."""
     assert escape_unprintable(written) == written
     assert sanitise_text(written) == written
-    assert sanitise_for_terminal(written) == written or "\U000e007f" in written  # an excerpt shows a dot for what is not seen
+    assert sanitise_for_terminal(written) == written or "\U000e007f" in written  # an excerpt shows invisible characters as dots
     assert escape_markdown(written).replace("\\", "") == written
 
 
 @pytest.mark.parametrize("hostile", ["\u202egnp.exe", "a\u2066b", "a\U000e0061b", "\U0001f3f4\U000e0061", "a\u200bb"])
 def test_what_turns_or_hides_others_is_seen(hostile: str) -> None:
-    """Direction overrides, and letters that are not seen outside a flag, are written as codes."""
+    """Direction overrides, and invisible characters outside a flag emoji, are written as escape codes."""
     assert escape_unprintable(hostile).isprintable()
     assert "\\" in escape_unprintable(hostile)

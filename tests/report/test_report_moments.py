@@ -1,4 +1,4 @@
-"""The drawing of strikes: a mark for each at its moment, the limit, and what was left out."""
+"""Tests for the chart of recovery time by injection offset: the marks, the limit and the untested offsets."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def drawn(*runs: Verdict) -> str:
 
 
 def test_each_strike_stands_at_its_moment() -> None:
-    """Passes and failures are told apart, later moments stand further right, longer times higher."""
+    """Passes and failures look different, later offsets are further right, and longer times are higher."""
     drawing = drawn(strike(2, took=7), strike(7, took=3))
     marks = re.findall(r'<rect x="([\d.]+)%" width="0.9%" y="([\d.]+)" [^>]*class="mark (\w+) block"', drawing)
     assert [mark[2] for mark in marks] == ["fail", "pass"]
@@ -31,13 +31,13 @@ def test_each_strike_stands_at_its_moment() -> None:
 
 
 def test_a_time_without_an_end_is_open_to_the_top() -> None:
-    """Of a mesh that was not seen to come back, nobody knows how long it took."""
+    """If no recovery was observed, the time is unknown and its mark extends to the top."""
     drawing = drawn(strike(2, took=7, seen=False), strike(7, took=3))
     assert re.search(r'y="8" height="[\d.]+" class="mark fail block"', drawing)
 
 
 def test_without_times_there_is_nothing_to_draw(golden) -> None:
-    """Objectives of the kind `stay` have no time to converge."""
+    """Objectives of type `stay` have no recovery time, so there is no chart."""
     run = strike(2, took=7)
     found = summarize_injections(
         [structs.replace(run, findings=tuple(structs.replace(one, measured=None) for one in run.findings))]

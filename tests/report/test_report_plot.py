@@ -1,4 +1,4 @@
-"""The drawings: axes, thinning, and robustness against any data."""
+"""Tests for the charts: axes, downsampling, and robustness against any data."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def made(shown: list[float | None], band: Band, *, every: int = 10**8, start: in
 def test_any_data_gives_a_drawing_without_a_broken_number(
     shown: list[float | None], band: Band, spans: list[tuple[int, int, int | None]]
 ) -> None:
-    """Nothing, one value, equal values, NaN, infinities and instants off the axis are all drawn as finite numbers."""
+    """Empty data, equal values, NaN, infinities and times outside the axis all give finite coordinates."""
     marks = [
         PlotMark(
             name="m",
@@ -81,20 +81,20 @@ def test_any_data_gives_a_drawing_without_a_broken_number(
 
 
 def test_the_drawing_says_in_words_what_it_shows(golden) -> None:
-    """Bad and unknown stretches are named with their times."""
+    """The description lists the bad and unknown periods with their times."""
     plot = made([1, 1, 0, 0, None, 1], Band.parse("== 1"), every=10**9)
     assert describe_plot(plot, axis=AXIS) == golden
     assert "no data" in describe_plot(made([], Band.parse("== 1")), axis=AXIS)
 
 
 def test_no_data_is_written_into_the_drawing() -> None:
-    """An empty plot says so instead of looking good."""
+    """An empty plot is labelled as having no data, and is not drawn as good."""
     assert "no data in this period" in str(draw_indicator(made([], Band.parse("== 1")), axis=AXIS))
     assert "ribbon good" not in str(draw_indicator(made([], Band.parse("== 1")), axis=AXIS))
 
 
 def test_very_many_points_stay_a_small_drawing() -> None:
-    """Half a million points give at most four a column, and the extremes survive."""
+    """A very long series is reduced to at most four points per column, and its extremes survive."""
     band = Band.parse("<= 50")
     shown: list[float | None] = [float(index % 7) for index in range(100_000)]
     shown[54_321] = 99.0
@@ -120,12 +120,12 @@ def test_thinning_keeps_every_extreme_of_every_column(shown: list[float], every:
                 found.setdefault(int(AXIS.at(point.tick) * MAX_COLUMNS / 100), []).append(point.value or 0.0)
         return {column: (several[0], min(several), max(several), several[-1]) for column, several in found.items()}
 
-    assert columns(kept) == columns(plot.points)  # type: ignore[arg-type]  # the builder's points go through unchanged
+    assert columns(kept) == columns(plot.points)  # type: ignore[arg-type]  # the builder's points pass through unchanged
 
 
 @given(st.lists(st.sampled_from([1.0, 0.0, None]), max_size=60))
 def test_stretches_cover_the_time_without_gap_or_overlap(shown: list[float | None]) -> None:
-    """From the first point to the end of the last one, in alternating states."""
+    """The periods run from the first point to the end of the last, and neighbours have different states."""
     plot = made(list(shown), Band.parse("== 1"))
     found = find_state_periods(plot.points)
     assert all(one.end == other.start and one.state != other.state for one, other in pairwise(found))
@@ -134,7 +134,7 @@ def test_stretches_cover_the_time_without_gap_or_overlap(shown: list[float | Non
 
 
 def test_a_short_bad_stretch_is_never_hidden() -> None:
-    """Bad for one point among very many good ones is still drawn bad; of many short ones the worst state is."""
+    """One bad point among very many good ones is still drawn, and merged short periods take the worst state."""
     plot = made([*[1.0] * 50_000, 0.0, *[1.0] * 50_000], Band.parse("== 1"), every=10**5)
     assert [one.state for one in simplify_periods(find_state_periods(plot.points), AXIS)] == ["good", "bad", "good"]
     flickering = made([1.0, 0.0] * 50_000, Band.parse("== 1"), every=10**5)
@@ -144,14 +144,14 @@ def test_a_short_bad_stretch_is_never_hidden() -> None:
 
 
 def test_a_line_goes_on_to_the_edge_of_a_close_up() -> None:
-    """A value speaks until the next point, even where that point lies beyond the axis."""
+    """A value holds until the next point, even if that point is beyond the axis."""
     plot = made([1.0] * 100, Band.parse("== 1"), every=10**9)
     drawing = str(draw_indicator(plot, axis=TimeAxis(start=5 * 10**8, end=25 * 10**8, zero=0)))
     assert re.search(r'd="M0 [\d.]+H\d+V[\d.]+H\d+V[\d.]+H10000', drawing)
 
 
 def test_a_gap_breaks_the_line() -> None:
-    """Where there is no value there is no line."""
+    """A missing value splits the line into two segments."""
     assert len(split_step_segments(made([1, 1, None, 1], Band.parse("== 1")).points)) == 2
 
 
@@ -167,7 +167,7 @@ def test_steps_are_round_and_few(span: float, wanted: int) -> None:
 
 @given(st.lists(st.floats(allow_nan=True, allow_infinity=True), max_size=8).map(tuple))
 def test_every_value_has_its_place_within_the_axis(shown: tuple[float, ...]) -> None:
-    """All finite values, the greatest possible too, stand between top and bottom, in their order."""
+    """All finite values, however large, are placed between the top and the bottom in order."""
     axis = fit_value_axis(shown, top=10, bottom=100)
     places = [axis.at(value) for value in sorted(value for value in shown if math.isfinite(value))]
     assert all(10 <= place <= 100 for place in places)
@@ -175,7 +175,7 @@ def test_every_value_has_its_place_within_the_axis(shown: tuple[float, ...]) -> 
 
 
 def test_a_fault_that_was_never_undone_is_drawn_to_the_end() -> None:
-    """An open window reaches the end of the axis and is called so."""
+    """A fault window without a revert is labelled as never reverted."""
     record = build.passing().record
     cut = build.record_of([(t, e) for t, e in build.happenings(build.plan(), run="01X000000000") if t < 14])
     axis = TimeAxis(start=build.at(3), end=build.at(14), zero=build.at(8.21))
@@ -186,7 +186,7 @@ def test_a_fault_that_was_never_undone_is_drawn_to_the_end() -> None:
 
 
 def test_an_interval_bar_says_its_numbers_in_words() -> None:
-    """Who does not see the bar reads the interval, the limit and the verdict."""
+    """The bar's label gives the interval, the limit and the verdict for screen readers."""
     bar = str(
         draw_interval_bar(
             [(build.measured(1.33, 1.6, limit=5, start=8), "pass"), (build.measured(6, None, limit=5, start=8), "fail")]

@@ -1,4 +1,4 @@
-"""Results of scenario tests as text and JUnit: nothing is lost, and no name can break a format."""
+"""Tests the text and JUnit output of scenario tests: nothing is lost, and no name can break either format."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def rehearsal(
 
 
 def test_the_text_says_all(golden) -> None:
-    """Every test has its line, every difference its own below it, and the sum is right."""
+    """Every test has a line with its differences below it, and the totals are correct."""
     told = format_test_results(
         rehearsal(result(), result("b", "one", "two"), untested=(UntestedObjective(scenario="s", objective="o"),))
     )
@@ -40,7 +40,7 @@ def test_the_text_says_all(golden) -> None:
 
 
 def test_strictness_decides_whether_an_unseen_objective_counts() -> None:
-    """An objective that no test makes fail is a failure only with strict."""
+    """An objective that no test makes fail is a failure only in strict mode."""
     missing = (UntestedObjective(scenario="s", objective="o"),)
     assert rehearsal(result(), untested=missing).ok
     strict = rehearsal(result(), untested=missing, strict=True)
@@ -51,7 +51,7 @@ def test_strictness_decides_whether_an_unseen_objective_counts() -> None:
 
 @given(st.text(max_size=60), st.text(min_size=1, max_size=60))
 def test_no_name_breaks_a_format(name: str, difference: str) -> None:
-    """Whatever a test is called, the text keeps its lines, and the XML can be read with as many cases as there are tests."""
+    """For any test name, the text keeps its line count and the XML parses with the right number of cases."""
     one = rehearsal(result(name or "x", difference), result(), untested=(UntestedObjective(scenario=name, objective=name),))
     assert len(format_test_results(one).splitlines()) == 7
     root = ET.fromstring(results_to_junit((one, one)))

@@ -1,4 +1,4 @@
-"""Command lines as people give them, run in this process: exit code, standard output, standard error."""
+"""Runs CLI commands in the test process, and captures the exit code, stdout and stderr."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from meshkit_chaos.cli import app
 
 @dataclass(frozen=True)
 class Ended:
-    """``code`` is what the process would have ended with."""
+    """The exit code, stdout and stderr of a command."""
 
     code: int
     out: str
@@ -33,7 +33,7 @@ def command(*arguments: object) -> Ended:
 
 
 def write_documents(folder: Path, text: str | None = None, *, environment: str = ENVIRONMENT) -> Path:
-    """Put a scenario document and its environment into a folder; give the scenario document's path."""
+    """Write a scenario file and its environment file to ``folder``, and return the path of the scenario file."""
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "lab.yaml").write_text(environment, encoding="utf-8")
     file = folder / "chaos-scenarios.yaml"

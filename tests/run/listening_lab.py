@@ -1,4 +1,4 @@
-"""A standing environment of the simplest real members: each listens on a port and never answers. Starts within moments."""
+"""A fast-starting environment of minimal real members, each of which listens on a port and never responds."""
 
 from __future__ import annotations
 
@@ -39,6 +39,6 @@ OBJECTIVES = "[{recover: all-there, within: 3s, settle: 200ms}]"
 
 
 def one_killed(*, within: str = "3s", more: str = "") -> str:
-    """A document whose one scenario kills node-2 for a moment."""
+    """Return a scenario file whose only scenario briefly kills node-2."""
     objectives = OBJECTIVES.replace("3s", within)
     return f"{INDICATORS.strip()}\nscenarios:\n{scenario_text(steps=STEPS, objectives=objectives, head=HEAD, more=more)}"

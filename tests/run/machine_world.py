@@ -1,7 +1,7 @@
-"""A world around the machine in which everything may take any time and go wrong in any way, without any clock or I/O.
+"""A fake engine for the run's state machine, without a clock or I/O, in which anything can be delayed or fail.
 
-Takes a plan and a way to choose; carries out commands as the engine would (one queue of inputs, acts that end when they like),
-and keeps every command in order. What the machine must never do is checked on that list.
+It takes a plan and a choice function, and executes commands as the engine would, with one input queue and operations that
+finish in any order. It keeps every command in order, so that tests can check the state machine's invariants on that list.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from meshkit_chaos.run.state_machine import State, step
 
 LEADER = frozenset({"node-1"})
 Choose = Callable[[int], int]
-"""Choose one of so many: a number from 0."""
+"""A function that chooses one of n options, and returns its index from 0."""
 Act = Iterator[do.Input]
 
 
 @dataclass
 class World:
-    """``mischief``: inputs that may come at any moment, each at most once. ``in_turn``: what is due first happens first."""
+    """A fake engine. Each input in ``mischief`` may arrive once at any time. With ``in_turn``, things happen in due order."""
 
     plan: Plan
     choose: Choose
@@ -49,7 +49,7 @@ class World:
         return any(isinstance(one, do.Finish) for _, one in self.done)
 
     def run(self, *, steps: int = 600) -> None:
-        """Let things happen until the machine says it is finished."""
+        """Run until the state machine finishes."""
         for _ in range(steps):
             if self.over:
                 return
@@ -89,7 +89,7 @@ class World:
     def _mischief(self) -> None:
         self.queue.append(self.mischief.pop(self.choose(len(self.mischief))))
 
-    def _perform(self, command: do.Command) -> None:  # noqa: PLR0912  # one case a command
+    def _perform(self, command: do.Command) -> None:  # noqa: PLR0912  # one case per command
         match command:
             case do.Deploy():
                 self.acting.append(iter([ev.DeployDone(members=())] if self.choose(8) else [ev.DeployFailed(reason="no")]))
@@ -125,7 +125,7 @@ class World:
                 pass
 
     def _inject(self, command: do.Inject) -> Act:
-        """As the actor does it: refuse, or write the intent, pull, look."""
+        """Simulate an injection: reject it, or record the intent, run the action and verify the effect."""
         node = next(node for node in self.plan.nodes if node.id == command.node)
         assert isinstance(node, InjectNode)
         everyone = self.plan.capabilities.members

@@ -1,6 +1,6 @@
-"""A simulated mesh whose levers have moods: they fail, lie or act late, a number of times or for ever.
+"""A simulated system in virtual time whose actions can fail, falsely report success or take effect late.
 
-Takes for each lever what its pulls do, one after the other; the last one goes on for ever. In virtual time.
+Each action has a list of behaviours for its successive calls. The last behaviour repeats for ever.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ ATTACHED_LAG = Duration.parse("30s")
 
 @dataclass(frozen=True, kw_only=True)
 class Mood:
-    """``says``: how the command ends; ``acts``: after how many seconds what it asked for happens, None for never."""
+    """How one call behaves. ``says`` is the command's result, and ``acts`` the seconds until its effect, or None for never."""
 
     says: Literal["well", "failed", "nothing"] = "well"
     acts: float | None = 0.0
@@ -44,13 +44,13 @@ LIES = Mood(acts=None)
 
 @dataclass(frozen=True, kw_only=True)
 class Deploy:
-    """Somebody else rolls out another build, to these members."""
+    """A rollout of another build to these members by a third party."""
 
     members: tuple[str, ...]
 
 
 class MoodyMesh(SimulatedEnvironment):
-    """Implements ``Environment`` and remembers every pull."""
+    """A simulated ``Environment`` with scripted action behaviours, which records every call."""
 
     def __init__(self, plan: Plan, clock: VirtualClock, moods: Mapping[LeverName, tuple[Mood, ...]]) -> None:
         super().__init__(plan.environment, clock, marker=RUN)
@@ -99,7 +99,7 @@ class MoodyMesh(SimulatedEnvironment):
 
 
 def attached(plan: Plan) -> Plan:
-    """The same plan for a mesh that others run, whose levers are commands that may act late."""
+    """Return the same plan for an attached environment, whose actions are commands that may take effect late."""
     lab = structs.replace(plan.environment, kind="attached", lever_lag=ATTACHED_LAG, lever_timeout=Duration.parse("2s"))
     return structs.replace(plan, environment=lab)
 
@@ -112,7 +112,7 @@ def run_on_moody(
     meddle: Mapping[float, LeverCall | Deploy] | None = None,
     before: tuple[LeverCall, ...] = (),
 ) -> tuple[Ran, MoodyMesh]:
-    """Run a scenario on it, as on a mesh that is up already. ``meddle``: what somebody else does, after so many seconds."""
+    """Run a scenario on an ``UnreliableMesh`` that is already up. ``meddle`` maps seconds to changes by a third party."""
     plan = attached(plan_of(text))
     loop = VirtualTimeLoop()
     clock = VirtualClock(loop)

@@ -1,4 +1,4 @@
-"""What "not a pass" means: in the verdict, in JUnit, in the summary, in every verdict.json and in the exit code alike."""
+"""Checks that a result is not a pass in the verdict, JUnit, the summary, every verdict.json and the exit code."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from virtual_runs import Invoked
 
 
 def check_not_a_pass(invoked: Invoked, *, code: int, verdict: str, scenarios: tuple[str, ...] = ()) -> dict[str, object]:
-    """Check every document of an invocation, then that judging it again says the same; give the joined verdict.
+    """Check every output file of an invocation, check that ``judge`` gives the same result, and return the combined verdict.
 
-    ``code`` is the expected exit code, ``verdict`` that of the (worst) run.
+    ``code`` is the expected exit code, and ``verdict`` is that of the worst run.
     """
     assert invoked.code == code, invoked.printed
     document = json.loads((invoked.out / "verdict.json").read_bytes())
@@ -32,7 +32,7 @@ def check_not_a_pass(invoked: Invoked, *, code: int, verdict: str, scenarios: tu
 
 
 def _check_junit(path: Path, scenarios: tuple[str, ...]) -> None:
-    """Each scenario that did not pass has a failure or an error, and nothing is skipped: CI counts that as harmless."""
+    """Check that each scenario has a failure or an error, and that nothing is skipped, which CI would treat as harmless."""
     root = ET.parse(path).getroot()
     assert int(root.get("failures", "0")) + int(root.get("errors", "0")) > 0
     assert not list(root.iter("skipped"))
@@ -43,7 +43,7 @@ def _check_junit(path: Path, scenarios: tuple[str, ...]) -> None:
 
 
 def _check_summary(path: Path, scenarios: tuple[str, ...]) -> None:
-    """The headline does not say that it passed, and what did not pass is named."""
+    """Check that the headline does not report a pass, and that the scenarios are named."""
     text = path.read_text(encoding="utf-8")
     headline = text.splitlines()[0].lower()
     assert "pass" not in headline.replace("did not pass", ""), headline
@@ -52,7 +52,7 @@ def _check_summary(path: Path, scenarios: tuple[str, ...]) -> None:
 
 
 def _check_runs(out: Path, document: dict[str, object]) -> None:
-    """Every run's own verdict.json agrees with the joined one."""
+    """Check that each run's verdict.json agrees with the combined verdict."""
     runs = document["runs"]
     assert isinstance(runs, list)
     for run in runs:

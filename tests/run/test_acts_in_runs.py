@@ -1,4 +1,4 @@
-"""Levers of the operator, and faults of one process of a member, in whole virtual runs."""
+"""Tests custom actions, and faults that target one process of a member, in full virtual runs."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ OPTIONAL = "[{converge: one-leader, within: 5s, disturbance: optional}]"
 
 def run(folder: Path, step: str, *, objectives: str = OPTIONAL, environment: str = MESH, **named: object) -> Ran:
     text = document(scenario_text(steps=f"[{step}]", objectives=objectives))
-    return run_virtual(folder / "run", text, environment=environment, **named)  # type: ignore[arg-type]  # handed through
+    return run_virtual(folder / "run", text, environment=environment, **named)  # type: ignore[arg-type]  # passed through
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def run(folder: Path, step: str, *, objectives: str = OPTIONAL, environment: str
     ],
 )
 def test_a_slow_election_is_noticed(tmp_path: Path, step: str) -> None:
-    """The leader is lost by it, as a scenario is to see: one that is replaced in time passes, another one fails."""
+    """Each of these faults removes the leader. The run passes if the election is fast enough, and fails otherwise."""
     seen = OPTIONAL.replace("optional", "required")
     ran = run(tmp_path / "soon", step, objectives=seen)
     assert ran.verdict.verdict == "pass", [found.sentence for found in ran.verdict.findings if found.verdict != "pass"]
@@ -55,7 +55,7 @@ def test_a_slow_election_is_noticed(tmp_path: Path, step: str) -> None:
 
 
 def test_what_is_done_and_undone_stands_in_the_record_by_name(tmp_path: Path) -> None:
-    """An undo is a typed call that names the lever's layer, never a command."""
+    """The recorded undo is a typed call that names the action's layer, never a command line."""
     ran = run(tmp_path, "{fault: lever, id: it, target: {names: [node-2]}, with: {name: watched}, hold: 1s}")
     ((_, intent),) = ran.record.of(ev.FaultIntended)
     (call,), (undo,) = intent.calls, intent.undo
@@ -67,7 +67,7 @@ def test_what_is_done_and_undone_stands_in_the_record_by_name(tmp_path: Path) ->
 
 @pytest.mark.parametrize("lies", ["named-lever", "lift"])
 def test_a_lever_that_lies_is_no_pass(tmp_path: Path, lies: str) -> None:
-    """One that does nothing proves nothing; one that is not undone leaves the mesh dirty."""
+    """An action without an effect proves nothing, and an undo without an effect leaves the environment dirty."""
     step = "{fault: lever, id: it, target: {names: [node-2]}, with: {name: drained}, hold: 1s}"
     ran = run(tmp_path, step, staged=Staged(misbehaviour={lies: "lies"}))  # type: ignore[dict-item]  # one of the names
     assert ran.verdict.verdict != "pass"
@@ -89,7 +89,7 @@ def test_a_lever_that_lies_is_no_pass(tmp_path: Path, lies: str) -> None:
     ],
 )
 def test_a_lever_that_does_not_fit_is_refused_before_anything_runs(step: str, reason: str) -> None:
-    """By name, with what to write instead."""
+    """The rejection names the action and suggests what to write instead."""
     lab = described(MESH)
     loaded = load_scenarios(document(scenario_text(steps=f"[{step}]")).encode(), path="chaos-scenarios.yaml")
     assert loaded.value is not None, loaded.problems
@@ -109,13 +109,13 @@ def test_a_lever_that_does_not_fit_is_refused_before_anything_runs(step: str, re
     ],
 )
 def test_the_report_says_what_was_done(tmp_path: Path, step: str, told: str) -> None:
-    """Not only to whom."""
+    """The description of an injection names the action or process as well as the member."""
     ran = run(tmp_path, step)
     assert [describe_event(event).text for _, event in ran.record.of(ev.FaultIntended)] == [told]
 
 
 def test_an_attached_mesh_cannot_hit_one_process(golden) -> None:
-    """It knows its members by commands alone; the plan says so, by name."""
+    """An attached environment controls its members only through commands, so the fault is rejected by name."""
     lab = described(ATTACHED)
     text = document(scenario_text(steps="[{fault: kill, target: {}, with: {process: meshd}, hold: 1s}]"))
     loaded = load_scenarios(text.encode(), path="chaos-scenarios.yaml")
@@ -126,7 +126,7 @@ def test_an_attached_mesh_cannot_hit_one_process(golden) -> None:
 
 @pytest.mark.parametrize("given", ["{process: /bin/sh}", "{arguments: '('}", "{process: 5}"])
 def test_what_names_no_process_is_told_at_its_place(given: str) -> None:
-    """A program is a name, and a pattern must be one."""
+    """``process`` must be a program name, and ``arguments`` must be a valid pattern."""
     text = document(scenario_text(steps=f"[{{fault: kill, target: {{}}, with: {given}, hold: 1s}}]"))
     problems = load_scenarios(text.encode(), path="chaos-scenarios.yaml").problems
     assert [problem.rule for problem in problems if problem.severity == "error"] == ["MC117"]

@@ -1,4 +1,4 @@
-"""A healthy mesh on a machine that is kept busy, stolen from or swapping is never blamed, and the reason is named."""
+"""Tests that a healthy system is not blamed for CPU load, steal time or swapping, and that the cause is named."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def study() -> ModuleType:
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules["busy_machines"] = module  # where dataclasses look for the annotations of their module
+    sys.modules["busy_machines"] = module  # dataclasses resolve annotations through sys.modules
     spec.loader.exec_module(module)
     return module
 
 
 def test_the_machine_is_not_the_mesh(study: ModuleType) -> None:
-    """Whatever the machine does to a healthy mesh, it does not fail; and a run without a decision names the machine."""
+    """Machine load never makes a healthy system fail, and a run that does not pass names the machine as the cause."""
     runs = study.healthy(range(examples(60)))
     assert [one for one in runs if one.verdict == "fail"] == []
     assert [one for one in runs if one.verdict != "pass" and not one.named] == []
@@ -35,13 +35,13 @@ def test_the_machine_is_not_the_mesh(study: ModuleType) -> None:
 
 
 def test_a_slow_mesh_never_passes_on_a_busy_machine(study: ModuleType) -> None:
-    """What is excused is no decision."""
+    """Excusing a failure because of machine load makes the run inconclusive, never a pass."""
     assert [one for one in study.sick(range(examples(30))) if one.verdict == "pass"] == []
 
 
 @pytest.mark.slow
 @pytest.mark.nightly
 def test_the_page_is_what_was_generated(study: ModuleType) -> None:
-    """The table in the docs is that of today's code, whole."""
+    """The table in the docs matches what the current code generates."""
     runs, ill = study.healthy(range(study.RUNS)), study.sick(range(study.SICK))
     assert study.written() == study.made(runs, ill), "run: python bench/busy_machines.py --write"

@@ -1,4 +1,4 @@
-"""While an indicator is bad its probe asks more often: an interval around the limit becomes an answer."""
+"""Tests that a probe runs more often while its indicator is bad, which gives a verdict for recoveries near the limit."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LOOKS_BACK = """
 
 
 def run(folder: Path, *, election: str = "2300ms", within: str = "5s", more: str = "") -> Ran:
-    """The leader is killed, and writes fail until there is another one."""
+    """Run a scenario that kills the leader, so that writes fail until another is elected."""
     objectives = f"[{{converge: writes, within: {within}}}" + (", {stay: mostly, during: settle}]" if more else "]")
     head = SCENARIO.replace("{for: 1s, indicators: [one-leader]}", "{for: 2s, indicators: [writes]}")
     text = document(scenario_text(head=head, objectives=objectives), indicators=INDICATORS.rstrip() + PROBED + more)
@@ -32,7 +32,7 @@ def run(folder: Path, *, election: str = "2300ms", within: str = "5s", more: str
 
 
 def gaps(ran: Ran, state: str) -> set[int]:
-    """The times between rounds of the probe, in ms, where nobody or somebody answered in the first of them."""
+    """Return the gaps in ms after the probe rounds that had the given state."""
     rounds = ran.record.samples.rounds_of("writes")
     series = [dict(zip(one.times, one.values, strict=True)) for one in ran.record.samples.named("probe_success")]
     bad = {one.tick for one in rounds if not any(values.get(one.tick) == 1 for values in series)}
@@ -47,7 +47,7 @@ def measured(ran: Ran) -> Measurement:
 
 
 def test_a_bad_indicator_is_looked_at_more_closely(tmp_path: Path) -> None:
-    """Eight times as often while it is bad, as the document says otherwise; the recovery is known as much better."""
+    """The probe runs eight times as often as configured while the indicator is bad, so the recovery time is more precise."""
     ran = run(tmp_path / "run")
     assert ran.verdict.verdict == "pass", ran.verdict.findings
     assert min(gaps(ran, "bad")) == 62, "half of the 16 checks that may be outstanding, each up to 500 ms"
@@ -59,10 +59,10 @@ def test_a_bad_indicator_is_looked_at_more_closely(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("within", "verdict"), [("2200ms", "fail"), ("2500ms", "pass")])
 def test_a_recovery_near_its_limit_is_an_answer(tmp_path: Path, within: str, verdict: str) -> None:
-    """With rounds of half a second both would be across the limit."""
+    """At the configured 500 ms interval, both measurements would straddle the limit."""
     assert run(tmp_path / "run", within=within).verdict.verdict == verdict
 
 
 def test_a_probe_that_is_looked_back_on_keeps_its_schedule(tmp_path: Path) -> None:
-    """An average over time would lean to the time in which more was asked."""
+    """Extra samples would bias an average over time towards the bad period."""
     assert gaps(run(tmp_path / "run", more=LOOKS_BACK), "bad") == {500}

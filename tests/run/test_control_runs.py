@@ -1,4 +1,4 @@
-"""The control arm in whole virtual invocations: the same runs without their faults, which tell whose doing a failure is."""
+"""Tests control runs in full virtual invocations: runs without their faults, which show whether a fault caused a failure."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ STRICT = "[{converge: one-leader, within: 1s}]"
 
 
 def flapping(_: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
-    """Nobody leads for three seconds of every six, from the fourth on, whatever is done to the mesh."""
+    """Hide the leader for three of every six seconds, starting at second four, regardless of any fault."""
     if path != "/metrics" or seconds < 4 or seconds % 6 < 3:
         return answer
     return httpx2.Response(200, text=answer.text.replace("etcd_server_is_leader 1", "etcd_server_is_leader 0"))
@@ -42,7 +42,7 @@ def found(out: Path) -> dict[str, Any]:
 
 
 def test_what_only_the_fault_does_is_blamed_on_it(tmp_path: Path) -> None:
-    """Three failures with the fault and none without it are no chance: every document says so."""
+    """Three failures with the fault and none without it are significant, and every report states that."""
     ran = invoke(tmp_path / "out", document(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
     assert ran.code == 1
     (blame,) = found(ran.out)["blame"]
@@ -54,7 +54,10 @@ def test_what_only_the_fault_does_is_blamed_on_it(tmp_path: Path) -> None:
 
 
 def test_what_the_mesh_does_anyway_is_never_the_faults_doing(tmp_path: Path, golden) -> None:
-    """A mesh that flaps by itself fails with and without the fault: the verdict stays, the blame does not."""
+    """A system that flaps by itself fails with and without the fault.
+
+    The verdict is still a failure, but the fault is not blamed.
+    """
     text = document(
         scenario_text(
             steps="[{fault: latency, id: slow, target: {names: [node-2]}, with: {delay: 1ms}, hold: 7s}]",
@@ -71,7 +74,7 @@ def test_what_the_mesh_does_anyway_is_never_the_faults_doing(tmp_path: Path, gol
 
 
 def test_one_failure_tells_nothing_and_says_what_would(tmp_path: Path) -> None:
-    """One run with and one without are too few to blame anybody."""
+    """One run with the fault and one without are too few to attribute the failure."""
     ran = invoke(tmp_path / "out", document(scenario_text(objectives=STRICT)), control=True)
     (blame,) = found(ran.out)["blame"]
     assert blame["doing"] == "open"
@@ -80,7 +83,7 @@ def test_one_failure_tells_nothing_and_says_what_would(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("objectives", [STRICT, "[{converge: one-leader, within: 5s}]"])
 def test_control_runs_count_nowhere_as_runs(tmp_path: Path, objectives: str) -> None:
-    """With a control arm, verdict, runs, objectives and history are those of the same invocation without one."""
+    """The verdict, runs, objectives and history values are the same with and without control runs."""
     text = document(scenario_text(objectives=objectives, more=REPEATS))
     with_it, without = (invoke(tmp_path / name, text, control=name == "with") for name in ("with", "without"))
     assert with_it.code == without.code
@@ -96,7 +99,7 @@ def test_control_runs_count_nowhere_as_runs(tmp_path: Path, objectives: str) -> 
 
 
 def test_a_control_run_does_nothing_at_the_same_instants() -> None:
-    """No injection, no revert; every wait and every instant from which an objective counts is there."""
+    """A control plan has no injections, but keeps every wait and every point from which an objective is measured."""
     plan = plan_of()
     control = without_faults(plan)
     assert control.control
@@ -107,7 +110,7 @@ def test_a_control_run_does_nothing_at_the_same_instants() -> None:
 
 
 def test_control_runs_travel_with_their_invocation(tmp_path: Path) -> None:
-    """What is kept in history and read there again says the same blame."""
+    """Evidence that is stored in the history and read back gives the same blame."""
     ran = invoke(tmp_path / "out", document(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
     for name, data in collect_evidence(ran.out).items():
         (tmp_path / "again" / name).parent.mkdir(parents=True, exist_ok=True)
@@ -116,7 +119,7 @@ def test_control_runs_travel_with_their_invocation(tmp_path: Path) -> None:
 
 
 def test_no_distortion_is_tried_on_a_control_run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Without its faults a run has nothing that an objective could fail to notice."""
+    """A run without faults has no disturbance that an objective could fail to detect."""
     ran = invoke(tmp_path / "out", control=True)
     run(["mutate", str(ran.out), "--format", "json"])
     tried = {Path(one["run"]).name for one in json.loads(capsys.readouterr().out)["mutants"]}
@@ -124,7 +127,7 @@ def test_no_distortion_is_tried_on_a_control_run(tmp_path: Path, capsys: pytest.
 
 
 def test_a_ticket_says_whose_doing_it_is(tmp_path: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
-    """What would be told to a tracker holds the same sentence as the reports."""
+    """The ticket preview contains the same blame sentence as the reports."""
     ran = invoke(tmp_path / "out", document(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
     (tmp_path / "notify.yaml").write_text(ROUTES, encoding="utf-8")
     history = str(tmp_path / "no-history")
@@ -133,7 +136,7 @@ def test_a_ticket_says_whose_doing_it_is(tmp_path: Path, capsys: pytest.CaptureF
 
 
 def test_a_control_run_that_leaves_the_mesh_dirty_is_not_passed_over(tmp_path: Path) -> None:
-    """It counts for no verdict, but whoever uses the environment next must know."""
+    """A control run does not affect the verdict, but the next user of the environment must know that it is dirty."""
     results = read_results(invoke(tmp_path / "out", control=True).out)
     dirty = [structs.replace(one, environment="dirty") for one in results.verdict.controls]
     joined = build_invocation_verdict("i", results.started.scenarios, results.verdict.runs, subject={}, controls=dirty)

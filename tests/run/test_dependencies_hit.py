@@ -1,4 +1,4 @@
-"""Faults on a backing service of the mesh: they bite and are undone, and none of them counts against the members."""
+"""Tests faults on dependencies: they take effect and are reverted, and do not count against the members."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def step(fault: str, more: str = "") -> str:
 
 
 def plan_of_unlinted(steps: str) -> None:
-    """Plan for a mesh that the document was not linted with."""
+    """Build a plan for an environment that the scenario file was not linted with."""
     lab = described(MESH)
     loaded = load_scenarios(document(scenario_text(steps=steps, objectives=STAYS)).encode(), path="s.yaml", environment=None)
     assert loaded.value is not None, loaded.problems
@@ -37,7 +37,7 @@ def plan_of_unlinted(steps: str) -> None:
 
 @pytest.mark.parametrize("fault", sorted(CATALOGUE.keys() - set(ONLY_MEMBERS)))
 def test_a_service_is_hit_and_comes_back(tmp_path: Path, fault: str) -> None:
-    """Whatever can hit it bites, names it, and leaves it as it was."""
+    """Every fault that can target a dependency takes effect on it, names it, and leaves the environment clean."""
     example = re.sub(r"target: \{[^}]*\}", "target: {dependency: store}", CATALOGUE[fault].example)
     steps = textwrap.indent(f"\n{example}\n- {{wait: 1s}}", "  ")
     ran = run_virtual(tmp_path, document(scenario_text(steps=steps, objectives=STAYS)), environment=MESH)
@@ -51,7 +51,7 @@ def test_a_service_is_hit_and_comes_back(tmp_path: Path, fault: str) -> None:
 
 
 def test_a_service_is_outside_the_blast_radius(tmp_path: Path) -> None:
-    """With two services away, the one member that may be hit is hit besides; of all members, none is a service."""
+    """With two dependencies down, one member can still be targeted. Dependencies are never candidates for a member target."""
     steps = "[{fault: kill, id: s, target: {dependency: store}}, {fault: pause, id: b, target: {dependency: bus}}, "
     steps += "{fault: kill, id: m, target: {share: 30%}, hold: 2s}]"
     ran = run_virtual(tmp_path, document(scenario_text(steps=steps, objectives=STAYS)), environment=MESH)
@@ -62,7 +62,7 @@ def test_a_service_is_outside_the_blast_radius(tmp_path: Path) -> None:
 
 
 def test_a_service_that_does_not_come_back_is_told(tmp_path: Path) -> None:
-    """An undo that lies leaves the environment dirty, and it is said who is down."""
+    """If the revert falsely reports success, verification names the dependency that is down."""
     text = document(scenario_text(steps=f"[{step('kill')}]", objectives=STAYS, more="rollback: {within: 1s}"))
     text = text.replace("    rollback: {within: 5s, verify: [one-leader]}\n", "")
     ran = run_virtual(tmp_path, text, environment=MESH, staged=Staged(misbehaviour={"start": "lies"}, deployed=False))
@@ -71,7 +71,7 @@ def test_a_service_that_does_not_come_back_is_told(tmp_path: Path) -> None:
 
 
 def test_two_faults_do_not_take_one_service_twice(golden) -> None:
-    """What was killed and not brought back cannot be killed again: the plan says so."""
+    """Planning rejects a second kill of a dependency that was not restarted."""
     steps = "[{fault: kill, id: a, target: {dependency: store}}, {fault: kill, id: b, target: {dependency: store}, hold: 1s}]"
     with pytest.raises(CannotRun) as raised:
         plan_of_unlinted(steps)
@@ -80,28 +80,28 @@ def test_two_faults_do_not_take_one_service_twice(golden) -> None:
 
 @pytest.mark.parametrize("fault", ONLY_MEMBERS)
 def test_what_only_members_can_suffer_is_refused(fault: str, golden) -> None:
-    """The plan says why."""
+    """Planning rejects a fault that applies only to members, and gives the reason."""
     with pytest.raises(CannotRun) as raised:
         plan_of_unlinted(f"[{step(fault, WITH.get(fault, ''))}]")
     assert str(raised.value) == golden
 
 
 def test_what_a_service_does_not_have_is_refused(golden) -> None:
-    """It is not drained as members are."""
+    """Unlike a member, a dependency cannot be drained."""
     with pytest.raises(CannotRun) as raised:
         plan_of_unlinted(f"[{step('stop', ', with: {drain: first}')}]")
     assert str(raised.value) == golden
 
 
 def test_an_unknown_service_has_near_names(golden) -> None:
-    """Both the plan and lint tell what is there."""
+    """The error for a misspelt dependency lists the names that exist."""
     with pytest.raises(CannotRun) as raised:
         plan_of_unlinted("[{fault: kill, target: {dependency: stor}, hold: 1s}]")
     assert str(raised.value) == golden
 
 
 def test_a_service_is_down_until_it_is_started(tmp_path: Path) -> None:
-    """What undoes its kill is a start of its own."""
+    """The revert of a kill starts the dependency itself."""
     plan = plan_of(document(scenario_text(steps=f"[{step('kill')}]", objectives=STAYS)), environment=MESH)
     assert plan.blast_radius == 1
     ran = run_virtual(tmp_path, document(scenario_text(steps=f"[{step('kill')}]", objectives=STAYS)), environment=MESH)
@@ -112,7 +112,10 @@ def test_a_service_is_down_until_it_is_started(tmp_path: Path) -> None:
     ("hold", "fault", "verdict"), [("2s", "kill", "pass"), ("20s", "kill", "fail"), ("20s", "partition", "fail")]
 )
 def test_leases_outlast_a_store_that_is_away_for_less(tmp_path: Path, hold: str, fault: str, verdict: str) -> None:
-    """A leader leads on without the store until its lease ends, and nobody does from then on until the store is back."""
+    """The leader keeps leading without the store until its lease expires.
+
+    After that, there is no leader until the store returns.
+    """
     leased = MESH.replace("election: 1500ms", "lease: {for: 8s, renewed: 5s, in: store}")
     steps = f"[{{fault: {fault}, target: {{dependency: store}}, hold: {hold}}}]"
     ran = run_virtual(tmp_path, document(scenario_text(steps=steps, objectives=STAYS)), environment=leased)

@@ -1,4 +1,4 @@
-"""How soon a guard rail acts, by the clock: from the sample that shows the breach to the abort and to the undo."""
+"""Tests in real time how soon a guard rail aborts and reverts after the sample that shows the breach."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ GUARD = "guard_rails: [{indicator: all-there, bad_for: 300ms}]"
 
 
 def aborted_run(folder: Path) -> Record:
-    """A real run on three listening processes, of which one is killed for longer than the guard rail allows."""
+    """Return the record of a real run on three processes, one of which is killed for longer than the guard rail allows."""
     scenario = scenario_text(steps=STEPS, objectives=OBJECTIVES, head=HEAD, more=GUARD)
     (folder / "lab.yaml").write_text(LISTENERS, encoding="utf-8")
     (folder / "chaos-scenarios.yaml").write_text(f"{INDICATORS.strip()}\nscenarios:\n{scenario}", encoding="utf-8")
@@ -31,7 +31,7 @@ def aborted_run(folder: Path) -> Record:
 
 
 def delays(record: Record) -> tuple[int, int]:
-    """From the end of the round that showed the breach to the abort, and to the intent to undo; in ns."""
+    """Return the ns from the end of the breaching round to the abort, and to the revert intent."""
     tripped, aborted, undone = (record.first(kind) for kind in (ev.GuardTripped, ev.AbortDecided, ev.RevertIntended))
     assert tripped is not None
     assert aborted is not None
@@ -43,7 +43,7 @@ def delays(record: Record) -> tuple[int, int]:
 
 
 def test_a_guard_rail_aborts_soon_after_the_sample_that_shows_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Abort and undo begin within 250 ms of the breaching sample, with threefold slack for a loaded machine."""
+    """The abort and the revert start within 250 ms of the breaching sample, with threefold slack for a loaded machine."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     to_abort, to_undo = delays(aborted_run(tmp_path))
     assert 0 <= to_abort <= to_undo <= SLACK * PROMISED_NS, (

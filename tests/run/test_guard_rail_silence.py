@@ -1,4 +1,4 @@
-"""A guard rail when nobody answers, in whole virtual runs."""
+"""Tests guard rails in full virtual runs in which no member responds."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ STEPS = "[{fault: kill, id: it, target: {role: leader}, hold: 14s}]"
 
 
 def silenced(folder: Path, *, seconds: float, steps: str = STEPS) -> Ran:
-    """A run in which no member answers for some time, from three seconds after the injection on."""
+    """Run a scenario in which no member responds for ``seconds``, starting three seconds after the injection."""
     begun: list[float] = []
 
     def remember(run: Staged, entry: ev.Entry) -> None:
@@ -32,7 +32,7 @@ def silenced(folder: Path, *, seconds: float, steps: str = STEPS) -> Ran:
 
 
 def test_silence_of_free_members_ends_the_run(tmp_path: Path, golden) -> None:
-    """Nobody answers for ten seconds: the fault is undone after three of them, and the reason is told."""
+    """If no member responds for ten seconds, the fault is reverted after three of them and the reason is reported."""
     ran = silenced(tmp_path, seconds=10)
     aborted, undone = ran.record.first(ev.AbortDecided), ran.record.first(ev.RevertIntended)
     assert aborted is not None
@@ -45,5 +45,5 @@ def test_silence_of_free_members_ends_the_run(tmp_path: Path, golden) -> None:
 
 @pytest.mark.parametrize("seconds", [0, 2.5])
 def test_a_short_silence_does_not(tmp_path: Path, seconds: float) -> None:
-    """The silence of the killed member itself, and a short one of the others, end nothing."""
+    """Neither the silence of the killed member nor a short silence of the others trips the guard rail."""
     assert silenced(tmp_path, seconds=seconds).verdict.outcome == "completed"

@@ -1,4 +1,4 @@
-"""``converge`` says whether the mesh healed itself, or only once the fault was undone."""
+"""Tests that ``converge`` reports whether the system recovered by itself or only after the revert."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ ONLY = (
     ],
 )
 def test_a_recovery_that_the_undo_brought_is_told(tmp_path: Path, step: str, by_undo: bool) -> None:
-    """Two of three members are missing until they are started again: a pass, as documented, that says what it shows."""
+    """If two of three members stay down until the revert, the run passes as documented, and the finding notes
+    that limitation.
+    """
     scenario = scenario_text(
         steps=f"[{{{step}}}]", objectives="[{converge: one-leader, within: 9s}]", more="blast_radius: {members: 2}"
     )
@@ -31,7 +33,7 @@ def test_a_recovery_that_the_undo_brought_is_told(tmp_path: Path, step: str, by_
 
 
 def test_a_recovery_that_is_too_late_anyway_needs_no_longer_hold(tmp_path: Path) -> None:
-    """Held for longer than the limit, the mesh had its chance: the sentence says that it was too late, and no more."""
+    """If the fault was held for longer than the limit, the finding reports only that the recovery was too late."""
     steps, objectives = "[{fault: kill, target: {count: 2}, hold: 9s}]", "[{converge: one-leader, within: 3s}]"
     scenario = scenario_text(steps=steps, objectives=objectives, more="blast_radius: {members: 2}")
     ran = run_virtual(tmp_path / "run", document(scenario))

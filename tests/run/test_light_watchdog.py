@@ -1,4 +1,4 @@
-"""Every run starts a watchdog: what it has to load is the time that a run waits for it."""
+"""Tests that the watchdog has few imports, because every run waits for it to start."""
 
 from __future__ import annotations
 
@@ -9,6 +9,6 @@ _LOADED = "import sys, meshkit_chaos.run.watchdog_main; print({'pydantic', 'yaml
 
 
 def test_a_watchdog_needs_no_grammar() -> None:
-    """It undoes what stands in a record, and reads no document that people write."""
+    """The watchdog reverts from a record and reads no YAML, so it imports none of pydantic, yaml, jinja2 and httpx2."""
     done = subprocess.run([sys.executable, "-c", _LOADED], capture_output=True, text=True, check=False)
     assert (done.stdout, done.stderr) == ("set()\n", "")

@@ -1,4 +1,4 @@
-"""The machine: every rule of timing, abort and rollback, without any clock or I/O."""
+"""Tests the run's state machine without a clock or I/O: timing, abort and rollback."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ PLANS = {
 
 
 def fed(state: State, *inputs: do.Input, now: int = 0) -> tuple[State, list[do.Command]]:
-    """Feed inputs one after the other; all commands that came of it."""
+    """Feed the inputs to the state machine in order, and return the new state and all resulting commands."""
     out: list[do.Command] = []
     for one in inputs:
         state, commands = step(state, one, now)
@@ -60,14 +60,17 @@ def fed(state: State, *inputs: do.Input, now: int = 0) -> tuple[State, list[do.C
 
 
 def at_steps(plan: Plan, *, deploys: bool = True) -> State:
-    """The machine at the moment when the first step has begun."""
+    """Return the state just after the first step has started."""
     state = State(plan=plan, deploys=deploys)
     begun = (do.Begin(), ev.DeployDone(members=())) if deploys else (do.Begin(),)
     return fed(state, *begun, do.PrerequisitesResult(held=True), do.SteadyStateResult(held=True), BEFORE)[0]
 
 
 def test_a_dead_member_is_the_judges_and_a_dead_network_ends_the_run(golden) -> None:
-    """A mesh must cope with a member that dies, and is watched doing so; without its network it is not what is tested."""
+    """The system must cope with a dead member, so the run continues.
+
+    Without its network, it is no longer the system under test.
+    """
     begun = at_steps(PLANS["held"])
     state, _ = fed(begun, ev.MemberDied(member="node-2", detail="gone"))
     assert state.abort == ""
@@ -84,7 +87,7 @@ def injected(node: str, *members: str) -> tuple[do.Input, ...]:
 
 
 def test_phases_come_in_their_order() -> None:
-    """A run that nothing disturbs goes through its phases in the one order, and each begins once."""
+    """An undisturbed run enters each phase once, in the fixed order."""
     state = State(plan=PLANS["held"], deploys=True)
     _, out = fed(
         state,
@@ -122,7 +125,7 @@ def test_phases_come_in_their_order() -> None:
     ids=lambda value: type(value).__name__ if not isinstance(value, str) else "",
 )
 def test_whatever_ends_a_run_rolls_it_back(given_: do.Input, said: str) -> None:
-    """Every reason to stop is written once, stops what acts, and then everything is reverted, newest first."""
+    """The abort reason is recorded once, active operations are stopped, and then all faults are reverted, newest first."""
     state, _ = fed(at_steps(PLANS["until the rollback"]), *injected("first", "node-1"), intended("second", "node-2"))
     state, out = fed(state, given_)
     expected = said.replace("60s", "1m")
@@ -140,7 +143,7 @@ def test_whatever_ends_a_run_rolls_it_back(given_: do.Input, said: str) -> None:
 
 @pytest.mark.parametrize("inputs", range(5))
 def test_an_abort_before_the_first_step_touches_nothing(inputs: int) -> None:
-    """Until a step has begun there is nothing to roll back or to verify; what was deployed is taken down."""
+    """Before the first step, there is nothing to roll back or verify, and the deployment is torn down."""
     all_inputs = (do.Begin(), ev.DeployDone(members=()), do.PrerequisitesResult(held=True), do.TimerFired("baseline"))
     state, _ = fed(State(plan=PLANS["held"], deploys=True), *all_inputs[:inputs])
     _, out = fed(state, ev.SignalReceived(signal="SIGINT"), do.ActingStopped(), ev.TeardownDone(left=()))
@@ -150,7 +153,7 @@ def test_an_abort_before_the_first_step_touches_nothing(inputs: int) -> None:
 
 
 def test_a_standing_environment_is_never_torn_down() -> None:
-    """Where the run did not deploy, it neither deploys nor tears down."""
+    """A run on a persistent environment neither deploys it nor tears it down."""
     state = State(plan=PLANS["held"], deploys=False)
     _, out = fed(state, do.Begin(), do.PrerequisitesResult(held=False), do.ActingStopped())
     assert out[-1] == do.Finish("aborted")
@@ -158,7 +161,7 @@ def test_a_standing_environment_is_never_torn_down() -> None:
 
 
 def test_an_intent_written_in_the_instant_of_the_abort_is_undone() -> None:
-    """A fault whose intent is told only after the abort was decided is reverted like every other."""
+    """A fault whose intent arrives only after the abort decision is reverted like any other."""
     state = at_steps(PLANS["held"])
     _, out = fed(state, ev.SignalReceived(signal="SIGTERM"), intended("leader-dies", "node-1"), do.ActingStopped())
     assert do.Revert("leader-dies", at_once=True) in out
@@ -166,7 +169,7 @@ def test_an_intent_written_in_the_instant_of_the_abort_is_undone() -> None:
 
 
 def test_targets_are_resolved_one_at_a_time() -> None:
-    """Of two faults that begin at once, the second is resolved when the first is known, and may not hit the same member."""
+    """If two faults start together, the second target is resolved after the first is known, and excludes that member."""
     plan = PLANS["two at once"]
     first, second = [node.id for node in plan.nodes if isinstance(node, InjectNode)]
     state, out = fed(
@@ -191,7 +194,7 @@ def test_targets_are_resolved_one_at_a_time() -> None:
     ],
 )
 def test_settle_lasts_as_long_as_every_objective_needs(objectives: str, least: int) -> None:
-    """Injected at 0 s and reverted at 30 s, each objective has been watched to its end when the settle phase is over."""
+    """With an injection at 0 s and a revert at 30 s, the settle phase lasts until every objective has been fully observed."""
     state, _ = fed(at_steps(plan_with("[{fault: kill, id: it, target: {count: 1}, hold: 30s}]", objectives=objectives)))
     state, _ = fed(state, *injected("it", "node-1"))
     state, _ = fed(state, do.TimerFired("hold:it.hold"), now=30 * SECOND)
@@ -203,7 +206,9 @@ def test_settle_lasts_as_long_as_every_objective_needs(objectives: str, least: i
 
 
 def test_a_fault_without_revert_is_watched_before_the_rollback() -> None:
-    """A fault that only the rollback undoes stays until every convergence has been watched for long enough."""
+    """A fault that only the rollback reverts stays active until every ``converge`` objective has been
+    observed for long enough.
+    """
     plan = plan_with("[{fault: kill, id: it, target: {count: 1}}]", objectives="[{converge: one-leader, within: 9s}]")
     state, out = fed(at_steps(plan), *injected("it", "node-1"), now=5 * SECOND)
     (timer,) = [one for one in out if isinstance(one, do.SetTimer)]
@@ -223,7 +228,7 @@ def test_a_revert_under_way_is_waited_for() -> None:
 
 
 def test_a_condition_that_is_not_met_ends_the_run_unless_it_may_go_on() -> None:
-    """``until`` aborts at its time-out; with ``or_go_on`` the next step begins."""
+    """``until`` aborts the run at its timeout. With ``or_go_on``, the next step starts instead."""
     for may, expected in ((False, True), (True, False)):
         until = f"{{until: one-leader, id: see, timeout: 5s, or_go_on: {str(may).lower()}}}"
         state = at_steps(plan_with(f"[{until}, {{fault: kill, target: {{count: 1}}, hold: 1s}}]"))
@@ -271,7 +276,7 @@ ANYTHING = st.one_of(
     "by a step", False, [(ev.DeployFailed(reason="no"), 0), (do.Begin(), 0), (do.PrerequisitesResult(True), 0), (BEFORE, 0)]
 )
 def test_any_sequence_of_inputs_is_survived(name: str, deploys: bool, inputs: list[tuple[do.Input, int]]) -> None:
-    """Whatever comes in whatever order raises nothing, and no fault is injected once an abort was decided."""
+    """No sequence of inputs raises an exception, and no fault is injected after an abort decision."""
     state = State(plan=PLANS[name], deploys=deploys)
     aborted = False
     for one, now in inputs:
@@ -296,8 +301,9 @@ MISCHIEF = [
 def test_every_fault_is_undone_whatever_happens(
     data: st.DataObject, name: str, mischief: list[do.Input], deploys: bool
 ) -> None:
-    """However long things take and whatever fails, the run ends, every intent was reverted or its failure recorded, and no
-    fault comes after an abort."""
+    """For any delays and failures, the run ends, every intent is reverted or its failure recorded, and no fault follows an
+    abort.
+    """
     world = World(PLANS[name], lambda ways: data.draw(st.integers(0, ways - 1)), list(mischief), deploys)
     world.run()
     intents = {one.node for one in world.seen(ev.FaultIntended)}
@@ -317,7 +323,7 @@ def test_every_fault_is_undone_whatever_happens(
 
 
 def _check_order(commands: list[do.Command | do.Input]) -> None:
-    """The rollback reverts newest first, one after the other."""
+    """Check that the rollback reverts faults newest first."""
     start = next(
         (
             place
@@ -332,7 +338,7 @@ def _check_order(commands: list[do.Command | do.Input]) -> None:
 
 
 def test_a_quiet_world_completes() -> None:
-    """Where everything goes well, every plan within its blast radius completes."""
+    """If nothing goes wrong, every plan within its blast radius completes."""
     for name in PLANS.keys() - {"over the radius"}:
         world = World(PLANS[name], lambda ways: ways - 1, in_turn=True)
         world.run()
@@ -340,7 +346,7 @@ def test_a_quiet_world_completes() -> None:
 
 
 def test_a_plan_without_nodes_goes_on_to_settle() -> None:
-    """A plan in which nothing is to be done does not hang."""
+    """A plan without steps proceeds to the settle phase instead of hanging."""
     plan = PLANS["held"]
     empty = msgspec.structs.replace(plan, nodes=())
     assert at_steps(empty).stage == "settling"

@@ -1,4 +1,4 @@
-"""The machine as a witness: a mesh is not blamed for what others did to its machine, and answers for what it did itself."""
+"""Tests that a system is not blamed for machine load from others, but stays responsible for its own load."""
 
 from __future__ import annotations
 
@@ -23,13 +23,14 @@ BY_MEMBERS = Load(others=0.1, members=0.9)
 ALWAYS = (-99.0, 99.0)
 NEVER = (99.0, 99.0)
 LATE = (1.3, 12.0)
-"""Nobody is seen to lead for so long after the strike that the limit of 5 s is missed."""
+"""A period without a visible leader that lasts long enough after the injection to miss the 5 s limit."""
 
 
 def run_on(folder: Path, load: Load, *, spell: tuple[float, float], bad: tuple[float, float], **machine: bool) -> Ran:
-    """A leader is killed 1 s after the baseline began. ``bad``: when else nobody is seen to lead; ``spell``: of the load.
+    """Run a scenario that kills the leader 1 s after the baseline starts, on a fake machine.
 
-    Both in seconds from the beginning of the baseline.
+    ``spell`` is the period of the load, and ``bad`` is an extra period without a visible leader. Both are in seconds from the
+    start of the baseline.
     """
     begun: list[float] = []
 
@@ -54,14 +55,14 @@ def run_on(folder: Path, load: Load, *, spell: tuple[float, float], bad: tuple[f
 
 
 def test_an_idle_machine_leaves_a_failure_as_it_is(tmp_path: Path, golden) -> None:
-    """The assumption is told by its name, and the mesh has failed."""
+    """The run fails, and the machine resources assumption is reported under its own id."""
     ran = run_on(tmp_path / "run", IDLE, spell=ALWAYS, bad=LATE)
     assert ran.verdict.verdict == "fail"
     assert ran.said(MACHINE_RESOURCES_ID) == golden
 
 
 def test_waiting_for_memory_where_there_is_plenty_excuses_nothing(tmp_path: Path) -> None:
-    """As for a file that is read again: the kernel counts it, and no member is held up by it."""
+    """The kernel also counts rereading a file as memory pressure, although that delays no member."""
     ran = run_on(tmp_path / "run", READ_AGAIN, spell=ALWAYS, bad=LATE)
     assert ran.verdict.verdict == "fail"
 
@@ -75,7 +76,7 @@ def test_waiting_for_memory_where_there_is_plenty_excuses_nothing(tmp_path: Path
     ],
 )
 def test_what_others_do_to_the_machine_is_not_blamed_on_the_mesh(tmp_path: Path, load: Load, reason: str) -> None:
-    """A failure while others took the machine is no decision, and the reason is named."""
+    """A failure while other processes or the host overload the machine is inconclusive, and the reason is named."""
     ran = run_on(tmp_path / "run", load, spell=ALWAYS, bad=LATE)
     assert ran.verdict.verdict == "inconclusive"
     assert reason in ran.said("converge-one-leader")
@@ -83,53 +84,53 @@ def test_what_others_do_to_the_machine_is_not_blamed_on_the_mesh(tmp_path: Path,
 
 
 def test_what_the_members_do_to_the_machine_excuses_nothing(tmp_path: Path, golden) -> None:
-    """Their own processor time tells that it was they."""
+    """The members' CPU time shows that they caused the load themselves, so the failure stands."""
     ran = run_on(tmp_path / "run", BY_MEMBERS, spell=ALWAYS, bad=LATE)
     assert ran.verdict.verdict == "fail"
     assert ran.said(MACHINE_RESOURCES_ID) == golden
 
 
 def test_a_short_spell_excuses_no_long_outage(tmp_path: Path, golden) -> None:
-    """Once the mesh had all the time that it is granted, and a machine to itself, a failure is its own."""
+    """The failure stands if the system had its full time limit on an unloaded machine."""
     ran = run_on(tmp_path / "run", BY_OTHERS, spell=(2, 4), bad=(1.3, 14.0))
     assert ran.verdict.verdict == "fail"
     assert ran.said(MACHINE_RESOURCES_ID) == golden
 
 
 def test_a_pass_on_a_busy_machine_is_a_pass(tmp_path: Path) -> None:
-    """What was seen to work with little, works."""
+    """A system that meets its objectives despite scarce resources passes."""
     ran = run_on(tmp_path / "run", BY_OTHERS, spell=ALWAYS, bad=NEVER)
     assert ran.verdict.verdict == "pass"
 
 
 def test_a_baseline_on_a_busy_machine_names_the_machine(tmp_path: Path) -> None:
-    """A steady state that does not hold is no decision anyway; now it says why."""
+    """A steady state that does not hold makes the run invalid, and the machine finding explains the likely cause."""
     ran = run_on(tmp_path / "run", BY_OTHERS, spell=ALWAYS, bad=(0.3, 0.7))
     assert ran.verdict.verdict == "invalid"
     assert "steady-state-held-one-leader" in ran.said(MACHINE_RESOURCES_ID)
 
 
 def test_what_the_kernel_does_not_tell_is_told(tmp_path: Path) -> None:
-    """Without `/proc/pressure` a processor that was never idle must do, and its absence stands in the verdict."""
+    """Without ``/proc/pressure``, a CPU that was never idle counts as overloaded, and the verdict mentions the missing data."""
     assert run_on(tmp_path / "busy", BY_OTHERS, spell=ALWAYS, bad=LATE, has_pressure=False).verdict.verdict == "inconclusive"
     ran = run_on(tmp_path / "idle", IDLE, spell=ALWAYS, bad=LATE, has_pressure=False)
     assert "it does not report pressure on processor" in ran.said(MACHINE_RESOURCES_ID)
 
 
 def test_of_a_mesh_that_others_run_only_the_host_is_known(tmp_path: Path) -> None:
-    """Where nobody knows which processes are the mesh's, load is no excuse: it may be its own. What the host takes is."""
+    """If the members' processes are unknown, the load may be their own and excuses nothing. Steal time still does."""
     assert run_on(tmp_path / "load", BY_OTHERS, spell=ALWAYS, bad=LATE, knows_members=False).verdict.verdict == "fail"
     assert run_on(tmp_path / "host", BY_HOST, spell=ALWAYS, bad=LATE, knows_members=False).verdict.verdict == "inconclusive"
 
 
 def test_a_busy_machine_that_lets_the_members_through_excuses_nothing(tmp_path: Path) -> None:
-    """Others use all that is left over, and no member waits for it: a failure is the mesh's own."""
+    """If other processes use only the spare CPU time and members do not wait for it, the failure stands."""
     ran = run_on(tmp_path / "run", Load(others=0.9, members=0.1, held_up=0.05), spell=ALWAYS, bad=LATE)
     assert ran.verdict.verdict == "fail"
 
 
 def test_the_report_draws_the_machine(tmp_path: Path) -> None:
-    """What others took stands below the indicators, and what nobody waited for does not."""
+    """Machine plots appear below the indicators. Memory and disk are plotted only if processes waited for them."""
     ran = run_on(tmp_path / "run", SWAPPING, spell=ALWAYS, bad=LATE)
     names = [plot.indicator for plot in machine_plots(ran.record)]
     assert names == ["machine: CPU", "machine: memory", "machine: disk"]

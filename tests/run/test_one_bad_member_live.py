@@ -1,4 +1,4 @@
-"""What the engine sees while a run goes on: a member that leaves something out hides from it no more than from the judge."""
+"""Tests that the engine, like the evaluator, notices during a run when one member omits a metric."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MORE = "guard_rails: [{indicator: all-follow, bad_for: 30s}]"
 
 
 def ran(tmp_path: Path, instead: bytes, *, missing: str = "") -> Ran:
-    """A run in which node-3's line about its leader becomes another one from four seconds on, when the mesh is well again."""
+    """Run a scenario in which node-3's leader metric line is replaced from second four, after the system has recovered."""
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
         if member != "node-3" or path != "/metrics" or seconds < 4:
@@ -43,7 +43,7 @@ def ran(tmp_path: Path, instead: bytes, *, missing: str = "") -> Ran:
     ],
 )
 def test_the_engine_sees_what_the_judge_sees(tmp_path: Path, instead: bytes, told: str) -> None:
-    """From the same round on both call the indicator unknown, for the same reason, and the run is no pass."""
+    """Both treat the indicator as unknown for the same reason, and the run does not pass."""
     run = ran(tmp_path, instead)
     live = [event for _, event in run.record.of(ev.IndicatorChanged) if event.indicator == "all-follow"]
     assert (live[-1].state, live[-1].detail.startswith(told)) == ("unknown", True)
@@ -54,14 +54,14 @@ def test_the_engine_sees_what_the_judge_sees(tmp_path: Path, instead: bytes, tol
 
 
 def test_an_indicator_may_say_that_series_come_and_go(tmp_path: Path) -> None:
-    """With ``missing: skip`` the other members speak for the mesh, live and afterwards."""
+    """With ``missing: skip``, the other members determine the indicator's live state."""
     run = ran(tmp_path, b"", missing="skip")
     live = [event for _, event in run.record.of(ev.IndicatorChanged) if event.indicator == "all-follow"]
     assert live[-1].state == "good"
 
 
 def test_a_restarted_member_may_have_counted_nothing_yet(tmp_path: Path) -> None:
-    """A killed member comes back without a counter: neither a condition nor the judge waits for it."""
+    """If a restarted member does not export a counter yet, neither a condition nor the evaluator waits for it."""
     restarted: set[str] = set()
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:

@@ -1,4 +1,4 @@
-"""Whoever undoes alone goes on trying, less and less often, and says where it stands."""
+"""Tests that an unattended rollback retries with increasing pauses, and reports its status."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SECOND = 10**9
 
 
 def tried(works_at: int | None, *, lasting: Duration = RETRY_DURATION) -> tuple[bool, list[float], list[RetryStatus]]:
-    """Whether it was done, when each attempt came (seconds), and what was said of those that failed."""
+    """Return whether the retries succeeded, the time of each attempt in seconds, and the status after each failure."""
     loop = VirtualTimeLoop()
     clock = VirtualClock(loop)
     began = clock.monotonic_ns()
@@ -30,7 +30,7 @@ def tried(works_at: int | None, *, lasting: Duration = RETRY_DURATION) -> tuple[
 
 
 def test_pauses_grow_until_it_works() -> None:
-    """Soon at first, for most failures are short, and once a minute in the end."""
+    """Retries are frequent at first, because most failures are brief, and slow down to once a minute."""
     done, at, said = tried(10)
     assert done
     pauses = [later - earlier for earlier, later in itertools.pairwise(at)]
@@ -39,7 +39,7 @@ def test_pauses_grow_until_it_works() -> None:
 
 
 def test_it_ends_at_its_limit_and_says_so() -> None:
-    """Behind the last try none is promised; until then each says when the next one comes."""
+    """Each status gives the time of the next attempt, except the last one, which announces none."""
     done, at, said = tried(None, lasting=Duration.parse("10m"))
     assert not done
     assert at[-1] <= 600

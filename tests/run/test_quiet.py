@@ -1,4 +1,4 @@
-"""Scenarios without a fault, in whole virtual runs: what a mesh does that nobody touches."""
+"""Tests scenarios without faults in full virtual runs, which observe what a system does by itself."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def quiet(*, steps: str = QUIET, objectives: str = STAYS, more: str = "") -> str
 
 
 def flaps(*, first: float, lasting: float, every: float = 10.0) -> Staged:
-    """A mesh in which nobody leads for a while, again and again."""
+    """Return a run setup in which the system periodically has no leader."""
 
     def pages(_: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
         leaderless = path == "/metrics" and seconds >= first and (seconds - first) % every < lasting
@@ -42,7 +42,7 @@ def flaps(*, first: float, lasting: float, every: float = 10.0) -> Staged:
 
 
 def test_a_mesh_that_nobody_touches_passes_for_what_it_does_by_itself(tmp_path: Path, golden) -> None:
-    """A quiet pass says for how long nothing was done, and claims no fault."""
+    """The pass states how long the system was observed, and claims no fault."""
     ran = run_virtual(tmp_path / "run", quiet())
     assert ran.verdict.verdict == "pass", ran.verdict.findings
     assert ran.said("left-alone") == golden
@@ -53,7 +53,9 @@ def test_a_mesh_that_nobody_touches_passes_for_what_it_does_by_itself(tmp_path: 
 
 
 def test_a_mesh_that_flaps_by_itself_fails_and_is_never_invalid(tmp_path: Path, golden) -> None:
-    """An unsteady baseline is what a quiet scenario asks about: the run goes on, and says how much of the time was bad."""
+    """An unsteady system is what a scenario without faults tests for, so the run completes and reports the
+    share of bad time.
+    """
     ran = run_virtual(tmp_path / "run", quiet(), staged=flaps(first=0.5, lasting=4.0))
     assert ran.verdict.verdict == "fail"
     assert ran.verdict.outcome == "completed"
@@ -61,7 +63,7 @@ def test_a_mesh_that_flaps_by_itself_fails_and_is_never_invalid(tmp_path: Path, 
 
 
 def test_a_guard_rail_does_not_end_what_is_only_watched(tmp_path: Path) -> None:
-    """A guard rail undoes a fault; without one, the whole time is watched."""
+    """A guard rail exists to revert faults, so a run without any is observed to its end."""
     rail = "guard_rails: [{indicator: one-leader, bad_for: 2s}]"
     ran = run_virtual(tmp_path / "run", quiet(more=rail), staged=flaps(first=20, lasting=5.0))
     assert (ran.verdict.outcome, ran.verdict.verdict) == ("completed", "fail")
@@ -69,7 +71,7 @@ def test_a_guard_rail_does_not_end_what_is_only_watched(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("deployed", [True, False])
 def test_a_member_that_ends_by_itself_is_no_pass_and_leaves_nothing_to_undo(tmp_path: Path, deployed: bool, golden) -> None:
-    """Nobody touched the mesh, so it is not dirty; but a member was lost, so it is no clean pass either."""
+    """No fault was injected, so the environment is clean. A member was lost, so the run does not pass."""
 
     def die(run: Staged, entry: ev.Entry) -> None:
         if isinstance(entry.event, ev.PhaseEntered) and entry.event.phase == "hold":
@@ -82,14 +84,14 @@ def test_a_member_that_ends_by_itself_is_no_pass_and_leaves_nothing_to_undo(tmp_
 
 
 def test_quiet_runs_are_repeated_and_joined_as_any_other(tmp_path: Path) -> None:
-    """Three quiet runs that all fail make one failed scenario, with exit code 1."""
+    """Repeated failing runs without faults make one failed scenario, with exit code 1."""
     invoked = invoke(tmp_path / "out", quiet(more="repeats: {up_to: 3, fail_at: 2}"), staged=flaps(first=5, lasting=4.0))
     assert invoked.code == 1
     assert invoked.told.count("judged by-itself fail") == 2
 
 
 def test_an_unsteady_baseline_says_for_how_long_and_which_scenario_would_show_it(tmp_path: Path) -> None:
-    """The invalid run names the share of time; the scenario that it and the console write down lints where it is pasted."""
+    """The invalid run reports the share of bad time, and the suggested scenario passes lint when pasted into the file."""
     text = document()
     invoked = invoke(tmp_path / "out", text, staged=flaps(first=2.0, lasting=0.5, every=1.0))
     results = read_results(invoked.out)
@@ -106,7 +108,7 @@ def test_an_unsteady_baseline_says_for_how_long_and_which_scenario_would_show_it
 
 
 def test_every_report_says_that_nothing_was_done(tmp_path: Path) -> None:
-    """Console, Markdown and HTML tell for how long the mesh was left alone, and speak of no rollback."""
+    """The console, Markdown and HTML reports state how long the system was observed, and mention no rollback."""
     invoked = invoke(tmp_path / "out", quiet())
     assert invoked.code == 0
     shown = format_verdict_table(read_results(invoked.out).verdict, colour=False, width=200)

@@ -1,4 +1,4 @@
-"""What the watchdog and ``recover`` do with the members of a dead run, in virtual time and with levers that have moods."""
+"""Tests how the watchdog and ``recover`` restore the members of a dead run, in virtual time and with unreliable actions."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ UP = {"node-1": "up", "node-2": "up", "node-3": "up"}
 
 
 def cut(folder: Path, text: str, last: type) -> Record:
-    """The record of a run that died right behind the first event of a kind."""
+    """Return the record of a run that died right after the first event of type ``last``."""
     record = run_on_moody(folder, text, {})[0].record
     end = next(place for place, entry in enumerate(record.entries) if isinstance(entry.event, last))
     return Record(entries=record.entries[: end + 1])
@@ -29,7 +29,7 @@ def cut(folder: Path, text: str, last: type) -> Record:
 def restored(
     record: Record, broken: tuple[LeverCall, ...], moods: dict[LeverName, tuple[Mood, ...]], *, later: LeverCall | None = None
 ) -> tuple[tuple[str, ...], MoodyMesh, list[ev.AnyEvent]]:
-    """Try once on a mesh on which ``broken`` was done; ``later`` comes true 12 s after the try began."""
+    """Try once to restore a system to which the ``broken`` calls were applied. ``later`` takes effect 12 s into the attempt."""
     plan = attached(plan_of(KILL))
     loop = VirtualTimeLoop()
     clock = VirtualClock(loop)
@@ -52,13 +52,13 @@ def restored(
 @pytest.mark.parametrize(("text", "broken"), [(KILL, Kill("node-2")), (PAUSE, Pause("node-2"))], ids=["down", "frozen"])
 @pytest.mark.parametrize("last", [ev.EffectObserved, ev.RevertDone], ids=["in force", "said to be undone"])
 def test_whoever_is_not_as_before_is_undone(tmp_path: Path, text: str, broken: LeverCall, last: type) -> None:
-    """What the record says of the undo does not matter: the member is looked at."""
+    """The restorer checks the member's real state instead of trusting a recorded revert."""
     left, mesh, _ = restored(cut(tmp_path / "run", text, last), (broken,), {})
     assert (left, mesh.states) == ((), UP)
 
 
 def test_an_undo_that_fails_is_told_with_its_last_words(tmp_path: Path) -> None:
-    """The member that is down, and why it could not be started; nothing is called clean."""
+    """The result names the member that is down and why it could not be started, and the environment is not marked clean."""
     left, _, noted = restored(cut(tmp_path / "run", KILL, ev.EffectObserved), (Kill("node-2"),), {"start": (FAILS,)})
     assert left[0] == "node-2 is down"
     assert REFUSED in left[1]
@@ -66,7 +66,7 @@ def test_an_undo_that_fails_is_told_with_its_last_words(tmp_path: Path) -> None:
 
 
 def test_an_undo_that_lies_is_not_believed(tmp_path: Path) -> None:
-    """It ended well and did nothing: the member is still down, and the next try pulls the lever again."""
+    """If the action succeeds without an effect, the member is reported as down and the next attempt runs the action again."""
     record = cut(tmp_path / "run", KILL, ev.EffectObserved)
     left, _, noted = restored(record, (Kill("node-2"),), {"start": (LIES,)})
     assert left == ("node-2 is down",)
@@ -75,14 +75,16 @@ def test_an_undo_that_lies_is_not_believed(tmp_path: Path) -> None:
 
 
 def test_a_member_that_fell_with_the_others_is_started_too(tmp_path: Path) -> None:
-    """No fault held it, and yet it was up before the run and is down now: in the morning the mesh is whole."""
+    """A member that was up before the run and is down now is started, although no fault targeted it."""
     left, mesh, noted = restored(cut(tmp_path / "run", KILL, ev.EffectObserved), (Kill("node-2"), Kill("node-3")), {})
     assert (left, mesh.states) == ((), UP)
     assert any("no active fault" in event.node for event in noted if isinstance(event, ev.RevertIntended))
 
 
 def test_what_a_dead_runner_asked_for_may_still_come(tmp_path: Path) -> None:
-    """It died while a kill was under way: the undo is pulled although the member is up, which is then watched for a while."""
+    """If the runner died during a kill, the undo runs although the member is up, and the member is then observed for a late
+    effect.
+    """
     record = cut(tmp_path / "run", KILL, ev.FaultIntended)
     left, mesh, _ = restored(record, (), {}, later=Kill("node-2"))
     assert (left, mesh.states) == ((), UP)

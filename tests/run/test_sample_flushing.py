@@ -1,4 +1,4 @@
-"""Samples go to disk without holding up the sampling."""
+"""Tests that writing samples to disk does not delay sampling."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class CountingSampler:
 
 
 def test_a_slow_disk_neither_stalls_sampling_nor_loses_a_block() -> None:
-    """The first write hangs until every round is sampled, and is still under way when measuring is stopped."""
+    """The first write hangs until every round is sampled, and is still in progress when sampling stops."""
     sampled, waited, recorded, problems = threading.Event(), [], [], []
 
     def keep(data: bytes) -> str:

@@ -55,7 +55,7 @@ ALL_KINDS = '{promql: sum(errors_total), good: "<= 10"}'
     ],
 )
 def test_an_old_sample_affects_only_its_readers(tmp_path: Path, age: Age, indicator: str, verdict: str) -> None:
-    """The leader's objective is always decided. An objective that the timestamp leaves open names the series."""
+    """The leader's objective always gets a verdict. An objective that the timestamp makes inconclusive names the series."""
     ran = ran_with(tmp_path, age, indicator)
     assert verdicts(ran) == ["pass", verdict]
     if verdict == "inconclusive":

@@ -1,4 +1,4 @@
-"""Whoever asks what an indicator is while a run goes on: each follows every member's counter by itself, as the judge does."""
+"""Tests that every live consumer of an event indicator tracks each member's counter separately, as the evaluator does."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ KILL = "{fault: kill, id: it, target: {role: leader}, hold: 2s"
 
 
 def run(folder: Path, scenario: str, *, errors: float) -> Ran:
-    """Every member counts so many errors a second, each from a start of its own."""
+    """Run a scenario in which every member counts ``errors`` errors per second, each from a different initial value."""
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
         counted = int(member[-1]) * 1000 + int(seconds * errors)
@@ -32,7 +32,7 @@ def held(record: Record, kind: type[ev.PrerequisiteChecked | ev.SteadyStateCheck
 
 
 Asks = Callable[[Ran], bool]
-"""Whether errors were seen."""
+"""A function that returns whether a run detected the errors."""
 
 ASKED: dict[str, tuple[str, Asks]] = {
     "guard rail": (
@@ -64,7 +64,7 @@ ASKED: dict[str, tuple[str, Asks]] = {
 
 @pytest.mark.parametrize("asks", ASKED)
 def test_counters_of_every_member_are_seen(tmp_path: Path, asks: str) -> None:
-    """Errors that all members count are seen by everybody who asks, and none where none are counted."""
+    """Each consumer detects errors when all members count them, and detects none otherwise."""
     scenario, seen = ASKED[asks]
     assert seen(run(tmp_path / "rising", scenario, errors=10))
     assert not seen(run(tmp_path / "quiet", scenario, errors=0))

@@ -1,4 +1,4 @@
-"""Sequences of faults in whole virtual runs: one over another, again and again, little by little, on a condition, in turn."""
+"""Tests sequences of faults in full virtual runs: overlapping, repeated, ramped, conditional and rolling."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ WRITES = f"""{INDICATORS.rstrip()}
 
 def run(folder: Path, steps: str, *, objectives: str = OPTIONAL, members: int = 1, **named: object) -> Ran:
     text = document(scenario_text(steps=steps, objectives=objectives, more=f"blast_radius: {{members: {members}}}"))
-    return run_virtual(folder / "run", text, **named)  # type: ignore[arg-type]  # handed through
+    return run_virtual(folder / "run", text, **named)  # type: ignore[arg-type]  # passed through
 
 
 def policies(ran: Ran) -> list[LinkPolicy]:
-    """What was asked of links, in order."""
+    """Return the link policies that the run requested, in order."""
     return [
         call.policy
         for entry in ran.record.entries
@@ -53,7 +53,7 @@ NETWORK = {
 
 @pytest.mark.parametrize("kind", NETWORK)
 def test_a_fault_of_the_network_bites_and_is_lifted(tmp_path: Path, kind: str) -> None:
-    """Each kind is counted on the links of its target, and nothing of it is left."""
+    """Each network fault is counted on the links of its target, and leaves no layer behind."""
     steps = f"[{{fault: {kind}, id: it, target: {{names: [node-3]}}, with: {NETWORK[kind]}, hold: 2s}}]"
     ran = run(tmp_path, steps)
     assert ran.verdict.verdict == "pass", [found.sentence for found in ran.verdict.findings if found.verdict != "pass"]
@@ -64,7 +64,7 @@ def test_a_fault_of_the_network_bites_and_is_lifted(tmp_path: Path, kind: str) -
 
 
 def test_an_isolated_leader_is_replaced(tmp_path: Path) -> None:
-    """A partition around the leader is an election: writes wait for it, and the judge measures from its intent."""
+    """Partitioning the leader causes an election. Writes wait for it, and the time is measured from the fault's intent."""
     steps = "[{fault: partition, id: it, target: {role: leader}, hold: 4s}]"
     text = document(scenario_text(steps=steps, objectives="[{converge: writes, within: 5s}]"), indicators=WRITES)
     ran = run_virtual(tmp_path / "run", text)
@@ -77,7 +77,7 @@ def test_an_isolated_leader_is_replaced(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("same", [True, False])
 def test_a_flapping_link_is_that_of_one_member(tmp_path: Path, *, same: bool) -> None:
-    """Each time another member may be drawn; with ``same`` it is the one that was hit first."""
+    """Each repeat may choose a different member, unless ``same`` keeps the first one."""
     target = f"{{not_role: leader, count: 1, same: {str(same).lower()}}}"
     steps = f"[{{repeat: 6, every: 1s, steps: [{{fault: partition, id: flap, target: {target}, hold: 400ms}}]}}]"
     ran = run(tmp_path, steps, environment=FIVE)
@@ -87,7 +87,7 @@ def test_a_flapping_link_is_that_of_one_member(tmp_path: Path, *, same: bool) ->
 
 
 def test_a_role_that_nobody_has_is_told_with_what_members_say(tmp_path: Path, golden) -> None:
-    """A check that asks for a wrong value would look like a mesh without a leader."""
+    """Without the responses, a role check that expects the wrong value would look like a system without a leader."""
     wrong = ENVIRONMENT.replace("equals_path: header.member_id", "equals: nonsense")
     assert wrong != ENVIRONMENT
     ran = run(tmp_path, "[{fault: kill, id: it, target: {role: leader}, hold: 1s}]", environment=wrong)
@@ -96,7 +96,7 @@ def test_a_role_that_nobody_has_is_told_with_what_members_say(tmp_path: Path, go
 
 
 def test_one_link_of_a_member_to_the_leader_is_cut(tmp_path: Path, golden) -> None:
-    """A role in the parameters is whoever has it then, and nobody is cut off from itself."""
+    """A role in the parameters resolves to its current holder, and the leader is never cut off from itself."""
     steps = "[{fault: partition, id: it, target: {count: 1}, with: {peers: leader}, hold: 1s}]"
     ran = run(tmp_path, steps, environment=FIVE)
     assert ran.verdict.verdict == "pass", ran.verdict
@@ -123,7 +123,7 @@ def test_one_link_of_a_member_to_the_leader_is_cut(tmp_path: Path, golden) -> No
 def test_a_probe_from_a_clients_place_sees_that_clients_are_cut_off(
     tmp_path: Path, fault: str, given: str, place: str, verdict: str
 ) -> None:
-    """From inside the members all is well; a client's probe goes bad when its links, or the port that it asks, are cut."""
+    """The members look healthy, but a client's probe turns bad when its links or the port that it uses are blocked."""
     lab = ENVIRONMENT.replace("[client]", "[client, peer]") + "clients: [{name: load, command: [load]}]\n"
     probes = WRITES.replace("need: any", f"need: all{place}")
     steps = f"[{{fault: {fault}, id: it, target: {{not_role: leader, count: 1}}, with: {given}, hold: 3s}}]"
@@ -134,14 +134,14 @@ def test_a_probe_from_a_clients_place_sees_that_clients_are_cut_off(
 
 
 def test_the_leader_may_be_the_bridge(tmp_path: Path) -> None:
-    """With a leader that both sides reach, a mesh that is split in two keeps it."""
+    """A system that is split in two keeps its leader if both sides can reach it."""
     steps = "[{fault: partition, id: it, target: {not_role: leader, count: 2}, with: {bridge: leader}, hold: 3s}]"
     ran = run(tmp_path, steps, environment=FIVE, members=2, objectives="[{stay: one-leader, during: hold}]")
     assert ran.verdict.verdict == "pass", ran.verdict
 
 
 def test_people_are_told_which_links_are_cut(tmp_path: Path) -> None:
-    """What differs from the usual stands beside the members: one way only, or a bridge that both sides still reach."""
+    """Non-default options, such as a one-way cut or a bridge, appear next to the target."""
     steps = "[{fault: partition, id: it, target: {role: leader}, with: {way: in, bridges: 1, sides: together}, hold: 2s}]"
     ran = run(tmp_path, steps, environment=FIVE)
     started = ran.record.started
@@ -150,7 +150,7 @@ def test_people_are_told_which_links_are_cut(tmp_path: Path) -> None:
 
 
 def test_a_layer_that_no_packet_met_did_not_bite(tmp_path: Path, golden) -> None:
-    """A lever that reports success and does nothing is noticed by the counters, and the run is invalid."""
+    """The packet counters reveal an action that reports success without an effect, and the run is invalid."""
     ran = run(
         tmp_path,
         "[{fault: latency, id: it, target: {names: [node-2]}, with: {delay: 1s}, hold: 2s}]",
@@ -161,7 +161,7 @@ def test_a_layer_that_no_packet_met_did_not_bite(tmp_path: Path, golden) -> None
 
 
 def test_a_loss_that_lost_nothing_is_told_before_it_is_undone(tmp_path: Path, golden) -> None:
-    """Whether a rare loss bit is looked at once more at the end of the hold; where nothing was lost, the run proves nothing."""
+    """The effect of a rare loss is checked again at the end of the hold. If no packet was lost, the run proves nothing."""
     steps = "[{fault: packet-loss, id: it, target: {names: [node-2]}, with: {loss: 0.01%}, hold: 2s}]"
     ran = run(tmp_path, steps)
     assert ran.verdict.verdict == "invalid"
@@ -171,7 +171,7 @@ def test_a_loss_that_lost_nothing_is_told_before_it_is_undone(tmp_path: Path, go
 
 
 def test_faults_of_the_network_lie_over_others(tmp_path: Path) -> None:
-    """A slow member may be killed, one member counts once for the blast radius, and the newest is undone first."""
+    """A slow member can also be killed and counts once towards the blast radius. The newest fault is reverted first."""
     steps = """[{fault: latency, id: slow, target: {names: [node-1]}, with: {delay: 50ms}},
                 {fault: packet-loss, id: lossy, target: {names: [node-1]}, with: {loss: 50%}},
                 {fault: kill, id: dead, target: {names: [node-1]}}, {wait: 1s}]"""
@@ -183,7 +183,7 @@ def test_faults_of_the_network_lie_over_others(tmp_path: Path) -> None:
 
 
 def test_a_member_that_dies_under_a_network_fault_died_by_itself(tmp_path: Path) -> None:
-    """A fault of the network takes no process: one that ends meanwhile is told, and the run is no pass."""
+    """A network fault kills no process, so a member that dies during one is reported and the run does not pass."""
 
     def die(run_: Staged, entry: ev.Entry) -> None:
         if isinstance(entry.event, ev.EffectObserved):
@@ -196,7 +196,7 @@ def test_a_member_that_dies_under_a_network_fault_died_by_itself(tmp_path: Path)
 
 
 def test_a_repeat_keeps_its_time(tmp_path: Path) -> None:
-    """Each time begins ``every`` after the one before; a flapping link is cut and healed as often as it says."""
+    """Each repetition starts ``every`` after the previous one, and the link is cut as often as configured."""
     steps = "[{repeat: 4, every: 2s, id: flap, steps: [{fault: partition, id: cut, target: {names: [node-3]}, hold: 500ms}]}]"
     ran = run(tmp_path, steps)
     assert ran.verdict.verdict == "pass", ran.kinds
@@ -222,7 +222,7 @@ def test_objectives_judge_each_repetition_of_their_step(tmp_path: Path) -> None:
 
 
 def test_jitter_is_drawn_by_the_seed(tmp_path: Path) -> None:
-    """The same seed waits as long; another one waits differently, and never longer than it may."""
+    """The same seed gives the same waits, another seed gives different ones, and no wait exceeds the limit."""
 
     def waits(seed: int) -> list[int]:
         steps = "[{repeat: 3, every: 2s, jitter: 900ms, steps: [{fault: pause, id: p, target: {count: 1}, hold: 300ms}]}]"
@@ -236,7 +236,7 @@ def test_jitter_is_drawn_by_the_seed(tmp_path: Path) -> None:
 
 
 def test_a_ramp_changes_what_is_held(tmp_path: Path) -> None:
-    """The parameter moves in equal steps on the same member, each announced; one revert undoes it all."""
+    """The parameter changes in equal, recorded steps on the same member, and one revert removes the fault."""
     steps = """[{fault: latency, id: slow, target: {role: leader}, with: {delay: 10ms}, hold: 5s,
                  ramp: {parameter: delay, to: 50ms, over: 4s, steps: 4}}]"""
     ran = run(tmp_path, steps)
@@ -249,7 +249,7 @@ def test_a_ramp_changes_what_is_held(tmp_path: Path) -> None:
 
 
 def test_a_ramp_whose_lever_breaks_ends_the_run(tmp_path: Path) -> None:
-    """A change that cannot be made is no pass, and what was injected is undone."""
+    """If an adjustment fails, the run does not pass and the injected fault is reverted."""
     steps = """[{fault: latency, id: slow, target: {names: [node-1]}, with: {delay: 10ms}, hold: 5s,
                  ramp: {parameter: delay, to: 50ms, over: 4s, steps: 4}}]"""
 
@@ -264,7 +264,7 @@ def test_a_ramp_whose_lever_breaks_ends_the_run(tmp_path: Path) -> None:
 
 
 def test_a_fault_waits_for_a_bad_indicator(tmp_path: Path) -> None:
-    """``when`` holds an injection back until an election goes on, so that the second fault hits in the middle of it."""
+    """``when`` delays the second injection until an election is in progress."""
     steps = """[{parallel: [[{fault: kill, id: first, target: {role: leader}, hold: 6s}],
       [{fault: pause, id: second, target: {not_role: leader, count: 1}, hold: 1s,
         when: {until: one-leader, is: bad, timeout: 5s}}]]}]"""
@@ -302,7 +302,7 @@ WATCHED = """[{fault: rolling-restart, id: roll, target: {share: 100%%}, with: {
 
 
 def leaderless(*, lasting: float) -> Staged:
-    """A mesh that shows no leader for so many seconds after each restart."""
+    """Return a run setup that shows no leader for ``lasting`` seconds after each restart."""
     struck: list[float] = []
 
     def remember(run_: Staged, entry: ev.Entry) -> None:
@@ -318,7 +318,7 @@ def leaderless(*, lasting: float) -> Staged:
 
 
 def test_a_watched_rolling_restart_goes_on_when_the_mesh_is_well(tmp_path: Path) -> None:
-    """``between``: no member is restarted before the mesh has a leader again after the one before it."""
+    """With ``between``, the next member is restarted only after the system has a leader again."""
     patient = OPTIONAL.replace("5s", "20s")
     ran = run(tmp_path, WATCHED % "", objectives=patient, staged=leaderless(lasting=2))
     assert ran.verdict.verdict == "pass", [found.sentence for found in ran.verdict.findings if found.verdict != "pass"]
@@ -330,7 +330,7 @@ def test_a_watched_rolling_restart_goes_on_when_the_mesh_is_well(tmp_path: Path)
 
 @pytest.mark.parametrize(("more", "hit"), [("", 1), (", or_go_on: true", 3)])
 def test_a_watched_rolling_restart_stops_where_the_mesh_does_not_get_well(tmp_path: Path, more: str, hit: int) -> None:
-    """When the indicator stays bad, no further member is touched, unless it was said to go on; neither is a pass."""
+    """If the indicator stays bad, no further member is restarted unless ``or_go_on`` is set. Neither case passes."""
     ran = run(tmp_path, WATCHED % more, staged=leaderless(lasting=1000))
     assert len([event for _, event in ran.record.of(ev.FaultIntended)]) == hit
     assert ran.verdict.verdict != "pass"
@@ -338,7 +338,7 @@ def test_a_watched_rolling_restart_stops_where_the_mesh_does_not_get_well(tmp_pa
 
 
 def test_a_stay_over_a_rolling_restart_looks_at_its_pauses_too(tmp_path: Path, golden) -> None:
-    """No leader for a second between two restarts: the injection lasts until the last member was restarted."""
+    """The inject phase lasts until the last restart, so a second without a leader between two restarts fails."""
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
         lost = path == "/metrics" and 5 < seconds < 6
@@ -355,7 +355,7 @@ def test_a_stay_over_a_rolling_restart_looks_at_its_pauses_too(tmp_path: Path, g
 
 
 def test_a_recovery_counts_from_when_the_member_runs(tmp_path: Path) -> None:
-    """A member that takes four seconds to be ready again is too late for two, and in time for five."""
+    """A member that needs four seconds to become ready fails a limit of two seconds and meets one of five."""
     started: dict[str, float] = {}
 
     def remember(run: Staged, entry: ev.Entry) -> None:
@@ -377,14 +377,14 @@ def test_a_recovery_counts_from_when_the_member_runs(tmp_path: Path) -> None:
 
 
 def test_a_stop_is_graceful_and_undone(tmp_path: Path) -> None:
-    """A stopped leader is missed as a killed one is, and is started again."""
+    """A run that stops the leader passes, and the member is started again."""
     ran = run(tmp_path, "[{fault: stop, id: it, target: {role: leader}, hold: 3s}]")
     assert ran.verdict.verdict == "pass"
     assert ran.verdict.environment == "clean"
 
 
 def test_one_revert_undoes_all_that_a_step_injected(tmp_path: Path) -> None:
-    """What a repeated step still holds is reverted by its name, newest first."""
+    """Reverting a repeated step by name reverts all its active injections, newest first."""
     steps = """[{repeat: 2, every: 1s, steps: [{fault: pause, id: p, target: {count: 1}}]}, {wait: 1s}, {revert: p, id: undo},
                 {wait: 500ms}]"""
     ran = run(tmp_path, steps, members=2, environment=FIVE)
@@ -393,7 +393,7 @@ def test_one_revert_undoes_all_that_a_step_injected(tmp_path: Path) -> None:
 
 
 def test_members_leave_and_join_one_after_another(tmp_path: Path) -> None:
-    """While each is out, the mesh's own list has the others only; at the end all are in it again and the run passes."""
+    """Each member leaves and rejoins before the next one leaves. At the end, all are members again and the run passes."""
     ran = run(tmp_path, "[{fault: membership-surge, id: surge, target: {share: 100%}, hold: 2s}]")
     assert ran.verdict.verdict == "pass", [found.sentence for found in ran.verdict.findings if found.verdict != "pass"]
     assert ran.verdict.environment == "clean"
@@ -405,7 +405,7 @@ def test_members_leave_and_join_one_after_another(tmp_path: Path) -> None:
 
 
 def test_a_leave_that_only_says_so_did_not_bite(tmp_path: Path) -> None:
-    """The mesh's own list is asked, not the lever: the run is invalid."""
+    """The effect is verified against the system's own member list, not against the action's result."""
     steps = "[{fault: membership-surge, id: it, target: {names: [node-2]}, hold: 2s}]"
     ran = run(tmp_path, steps, staged=Staged(misbehaviour={"leave": "lies"}))
     assert ran.verdict.verdict == "invalid"
@@ -413,7 +413,7 @@ def test_a_leave_that_only_says_so_did_not_bite(tmp_path: Path) -> None:
 
 
 def test_a_join_that_only_says_so_leaves_the_environment_dirty(tmp_path: Path, golden) -> None:
-    """A member that is not in the mesh's list again is told by name."""
+    """A member that has not returned to the member list is reported by name."""
     steps = "[{fault: membership-surge, id: it, target: {names: [node-2]}, hold: 2s}]"
     ran = run(tmp_path, steps, staged=Staged(misbehaviour={"join": "lies"}))
     assert ran.verdict.environment == "dirty"
@@ -423,6 +423,6 @@ def test_a_join_that_only_says_so_leaves_the_environment_dirty(tmp_path: Path, g
 
 
 def test_an_unknown_membership_is_never_as_it_was_before(golden) -> None:
-    """What nobody could say is a difference, also where nobody could say it before."""
+    """An unknown membership is a difference even if it was also unknown before the run."""
     unknown = {"node-1": MemberState(up=True, paused=False, membership="unknown")}
     assert diff_fingerprints(unknown, unknown) == golden

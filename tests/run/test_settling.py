@@ -1,4 +1,4 @@
-"""A run ends with the first round behind what its objectives ask for, unless further rounds could tell more."""
+"""Tests that a run ends with the first round after its objectives' window, unless further rounds could add evidence."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from meshkit_chaos.journal import events as ev
     ],
 )
 def test_only_a_settled_mesh_is_spared_the_margin(tmp_path: Path, steps, within, verdict, beyond) -> None:
-    """Rounds are 0.2 s apart, and an election takes 1.5 s."""
+    """A passing run ends within one 0.2 s round of its deadline, and a failing one samples about three more rounds."""
     objectives = f"[{{converge: one-leader, within: {within}s, settle: 2s}}]"
     run = run_virtual(tmp_path, document(scenario_text(steps=steps, objectives=objectives)))
     due = run.record.first(ev.FaultIntended)[0].t + (within + 2) * SECOND

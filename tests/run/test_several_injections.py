@@ -1,4 +1,4 @@
-"""``converge`` where a run injects more than once: no injection is left unjudged."""
+"""Tests that ``converge`` evaluates every injection of a run that has several."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ TWO = """[{fault: kill, id: first, target: {role: leader}, hold: 4s}, {wait: 3s}
 
 
 def without_leader(folder: Path, steps: str, objectives: str, *, injection: int = 2, lost_for: float = 6) -> Ran:
-    """A run whose mesh has no leader for so many seconds after one of its injections."""
+    """Run a scenario in which the system has no leader for ``lost_for`` seconds after one of the injections."""
     begun: list[float] = []
 
     def remember(run: Staged, entry: ev.Entry) -> None:
@@ -34,7 +34,7 @@ def without_leader(folder: Path, steps: str, objectives: str, *, injection: int 
 
 @pytest.mark.parametrize("after", ["", ", after: crash"])
 def test_every_repetition_is_judged(tmp_path: Path, after: str) -> None:
-    """Six seconds without a leader after the second crash fail a limit of three, and the sentence names that crash."""
+    """Six seconds without a leader after the second crash exceed a 3 s limit, and the finding names that crash."""
     objectives = f"[{{converge: one-leader, within: 3s{after}}}]"
     late = without_leader(tmp_path / "late", TWICE, objectives)
     assert late.verdict.verdict == "fail"
@@ -44,7 +44,7 @@ def test_every_repetition_is_judged(tmp_path: Path, after: str) -> None:
 
 
 def test_a_later_fault_without_an_objective_is_judged_too(tmp_path: Path) -> None:
-    """What a second fault breaks is counted from that one, whether it heals before the end or not."""
+    """An outage caused by a second fault is measured from that fault, whether or not it ends before the run does."""
     for lost_for in (6, 60):
         ran = without_leader(tmp_path / f"{lost_for}", TWO, "[{converge: one-leader, within: 3s}]", lost_for=lost_for)
         assert ran.verdict.verdict == "fail"
@@ -52,7 +52,7 @@ def test_a_later_fault_without_an_objective_is_judged_too(tmp_path: Path) -> Non
 
 
 def test_a_later_fault_with_an_objective_of_its_own_stays_there(tmp_path: Path) -> None:
-    """Each limit holds for its own fault."""
+    """Each objective's limit applies only to its own fault."""
     own = "[{converge: one-leader, id: a, within: 3s}, {converge: one-leader, id: b, after: second, within: 8s}]"
     ran = without_leader(tmp_path, TWO, own)
     assert ran.verdict.verdict == "pass", ran.verdict.findings
@@ -61,7 +61,7 @@ def test_a_later_fault_with_an_objective_of_its_own_stays_there(tmp_path: Path) 
 
 
 def test_the_last_injection_is_watched_for_its_whole_limit(tmp_path: Path) -> None:
-    """A crash that is undone at once, at the end of the steps, is watched as long as the first one was."""
+    """A crash at the end of the steps is observed for as long as the first one, even if it is reverted quickly."""
     steps = """[{repeat: 2, steps: [{fault: kill, id: crash, target: {role: leader}, hold: 1s}, {wait: 9s}]},
         {fault: kill, id: last, target: {role: leader}, hold: 1s}]"""
     ran = without_leader(tmp_path, steps, "[{converge: one-leader, within: 6s}]", injection=3, lost_for=7)

@@ -1,4 +1,4 @@
-"""Signals at moments at which no run hears them: what ran is written down, and nothing further begins."""
+"""Tests signals that arrive between runs or during a rollback: results are written, and no new run starts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TWO = document(scenario_text(), scenario_text().replace("leader-killed", "again"
 def test_a_signal_behind_the_end_of_a_run_ends_the_invocation_only(
     tmp_path: Path, capfd: pytest.CaptureFixture[str], number: signal.Signals, golden
 ) -> None:
-    """The run that is over stays as it was, no other one begins, and every document is written."""
+    """The finished run keeps its result, no further run starts, and every report is written."""
     before = [signal.getsignal(one) for one in signal.Signals]
     with latch_signals() as signals:
         staged = Staged(interfere=at(ev.RunFinished, lambda run: signal.raise_signal(number)))
@@ -32,7 +32,7 @@ def test_a_signal_behind_the_end_of_a_run_ends_the_invocation_only(
 
 
 def test_a_signal_just_before_a_run_ends_it_at_once(tmp_path: Path, golden) -> None:
-    """What came while the run was being made ready is the first thing that it hears: nothing is injected."""
+    """A signal that arrives while a run is being prepared aborts the run before any injection."""
     with latch_signals():
         signal.raise_signal(signal.SIGTERM)
         ended = invoke(tmp_path / "out")
@@ -42,7 +42,7 @@ def test_a_signal_just_before_a_run_ends_it_at_once(tmp_path: Path, golden) -> N
 
 
 def test_a_second_signal_does_not_end_the_rollback(tmp_path: Path) -> None:
-    """The first one aborts the run, and the second one, while it undoes, changes nothing."""
+    """The first signal aborts the run, and a second one during the rollback has no effect."""
     twice = at(ev.FaultInjected, lambda run: signal.raise_signal(signal.SIGINT))
     again = at(ev.RevertIntended, lambda run: signal.raise_signal(signal.SIGTERM))
 

@@ -1,4 +1,4 @@
-"""A metric that members export under another spelling is named in the run, with that spelling: a query never sees it."""
+"""Tests that a run names the members' spelling of a metric that a query cannot find."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TEXT = document(scenario_text(head=WAITED)).replace("scenarios:", f"{HEALTH}scen
 
 @pytest.mark.parametrize("spelt", ["etcd_server_is_leader_members", "etcd_server_is_leader_total", "etcd.server.is.leader"])
 def test_the_run_says_how_members_spell_it(tmp_path: Path, spelt: str) -> None:
-    """With a unit or ``_total`` more, or dots, the run is invalid, and its finding hints at the name that is there."""
+    """If the exported name has an extra unit, ``_total`` or dots, the run is invalid and the hint gives that name."""
     written = f'{{"{spelt}"}}' if "." in spelt else spelt
 
     def pages(_member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
@@ -34,7 +34,7 @@ def test_the_run_says_how_members_spell_it(tmp_path: Path, spelt: str) -> None:
 
 
 def test_only_what_was_wrong_is_blamed_for_a_baseline_that_was_cut_short(tmp_path: Path) -> None:
-    """The other indicators of the steady state were good for as long as anybody looked."""
+    """The other steady state indicators were good for as long as they were sampled, so they are not invalid."""
 
     def pages(_member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
         return httpx2.Response(200, text="") if path == "/metrics" else answer

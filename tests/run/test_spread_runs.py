@@ -1,4 +1,4 @@
-"""Runs that strike within a window after the baseline: when they do, and that the steady state must hold until then."""
+"""Tests runs with an injection window: when they inject, and that the steady state must hold until then."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ROUND = SECOND // 5
 
 
 def strikes_after(verdict_folder: Path, seed: int) -> tuple[int, int]:
-    """How long after the baseline began a run with this seed struck, and the moment that its verdict tells; in ns."""
+    """Return the ns from the start of the baseline to the injection, and the injection offset in the verdict."""
     ran = run_virtual(verdict_folder, SPREAD, seed=seed)
     begun = next(entry.t for entry, event in ran.record.of(ev.PhaseEntered) if event.phase == "baseline")
     struck = ran.record.first(ev.FaultIntended)
@@ -32,20 +32,20 @@ def strikes_after(verdict_folder: Path, seed: int) -> tuple[int, int]:
 
 @pytest.mark.parametrize("seed", [3, 4, 5])
 def test_the_first_fault_comes_at_its_moment(tmp_path: Path, seed: int) -> None:
-    """So long after the baseline of a second as the plan says, and the verdict says when."""
+    """The first fault follows the 1 s baseline by the offset that the verdict states."""
     after, moment = strikes_after(tmp_path / "run", seed)
     assert SECOND + moment <= after < SECOND + moment + _ROUND
 
 
 def flickers(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
-    """For half a second nobody leads: after the baseline of a second, and before a late strike."""
+    """Hide the leader for half a second, after the 1 s baseline and before a late injection."""
     del member
     gone = path == "/metrics" and 4 < seconds < 4.5
     return httpx2.Response(200, text=answer.text.replace("is_leader 1", "is_leader 0")) if gone else answer
 
 
 def test_the_steady_state_is_watched_until_the_fault_strikes(tmp_path: Path, golden) -> None:
-    """A mesh that flickers after the baseline and before the strike makes the run invalid, and no fault is injected."""
+    """A brief outage between the baseline and the injection makes the run invalid, and no fault is injected."""
 
     ran = run_virtual(tmp_path / "run", SPREAD, seed=1, staged=Staged(pages=flickers))
     assert ran.plan.moment.ns > 5 * SECOND
@@ -55,7 +55,9 @@ def test_the_steady_state_is_watched_until_the_fault_strikes(tmp_path: Path, gol
 
 
 def test_a_steady_stretch_that_is_waited_for_holds_until_the_strike(tmp_path: Path) -> None:
-    """With `within`, a flicker before the strike begins the baseline anew, and the moment counts from the end of that one."""
+    """With ``within``, an outage before the injection restarts the baseline, and the offset counts from the
+    end of the new one.
+    """
     text = SPREAD.replace("steady_state: {for: 1s,", "steady_state: {for: 1s, within: 20s,")
     ran = run_virtual(tmp_path / "run", text, seed=1, staged=Staged(pages=flickers))
     begun = [entry.t for entry, event in ran.record.of(ev.PhaseEntered) if event.phase == "baseline"]
@@ -67,7 +69,7 @@ def test_a_steady_stretch_that_is_waited_for_holds_until_the_strike(tmp_path: Pa
 
 
 def test_the_timeout_does_not_count_the_window(tmp_path: Path) -> None:
-    """A scenario that is done within its time-out is so at every moment of its window."""
+    """A scenario that fits into its timeout does so at every offset of its injection window."""
     text = document(scenario_text(more="spread: 60s")).replace("timeout: 60s", "timeout: 20s")
     ran = run_virtual(tmp_path / "run", text, seed=1)
     assert ran.plan.moment.ns > 30 * SECOND
@@ -75,14 +77,14 @@ def test_the_timeout_does_not_count_the_window(tmp_path: Path) -> None:
 
 
 def test_a_verdict_without_a_window_tells_no_moment(tmp_path: Path) -> None:
-    """Whoever reads verdicts sees that nothing was spread; the fields are none, not zero."""
+    """Without an injection window, ``moment`` and ``spread`` are null, not zero."""
     verdict: Verdict = run_virtual(tmp_path / "run").verdict
     assert (verdict.moment, verdict.spread) == (None, None)
     assert b'"moment":null,"spread":null' in encode(verdict)
 
 
 def test_a_night_has_its_own_seeds(tmp_path: Path) -> None:
-    """`--night` decides the seed; with `--seed` beside it nobody could tell which one does."""
+    """``--night`` determines the seed, so combining it with ``--seed`` would be ambiguous."""
     file = write_documents(tmp_path, SPREAD)
     ended = command("run", "--file", file, "--night", 3, "--out", tmp_path / "out", "--format", "json")
     assert [run["seed"] for run in ended.data["runs"]] == [seed_of_night(3)]
@@ -93,7 +95,7 @@ def test_a_night_has_its_own_seeds(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("window", ["10", "-1s", "soon"])
 def test_a_window_that_is_none_is_refused(tmp_path: Path, window: str) -> None:
-    """Told as a mistake of the command line, before anything runs."""
+    """An invalid ``--spread`` is a usage error, reported before anything runs."""
     file = write_documents(tmp_path)
     ended = command("run", "--file", file, "--spread", window, "--out", tmp_path / "out")
     assert ended.code == 4
@@ -102,7 +104,7 @@ def test_a_window_that_is_none_is_refused(tmp_path: Path, window: str) -> None:
 
 
 def test_plan_and_console_tell_the_moment(tmp_path: Path, golden) -> None:
-    """`plan` shows when it strikes; so does a run where the document has no window and the command gives one."""
+    """``plan`` shows the injection offset, and so does a run whose window comes from the command line."""
     file = write_documents(tmp_path, SPREAD)
     shown = command("plan", "--file", file, "--seed", 1)
     assert shown.out == golden
@@ -116,7 +118,7 @@ def test_plan_and_console_tell_the_moment(tmp_path: Path, golden) -> None:
 
 @pytest.mark.parametrize(("more", "told"), [((), True), (("--spread", "2s"), False), (("--moment", "1s"), False)])
 def test_repeats_at_one_moment_are_told(tmp_path: Path, more: tuple[str, ...], told: bool) -> None:
-    """`--repeat` alone repeats one moment; whoever chose that moment knows."""
+    """``--repeat`` alone injects at one offset every time, which is pointed out unless the user set a window or an offset."""
     file = write_documents(tmp_path)
     ended = command("run", "--file", file, "--repeat", 2, *more, "--seed", 1, "--out", tmp_path / "out")
     assert ended.code == 0, ended.err
@@ -124,6 +126,6 @@ def test_repeats_at_one_moment_are_told(tmp_path: Path, more: tuple[str, ...], t
 
 
 def test_the_command_that_repeats_a_run_strikes_at_its_moment(tmp_path: Path) -> None:
-    """It does not rely on the document: the window may have been given on the command line."""
+    """The command cannot rely on the scenario file, because the window may have come from the command line."""
     told = format_repro_command("chaos-scenarios.yaml", run_virtual(tmp_path / "run", SPREAD, seed=1).verdict)
     assert told == "meshkit-chaos run leader-killed --file chaos-scenarios.yaml --seed 1 --moment 6180ms"

@@ -1,4 +1,4 @@
-"""``stay`` in whole virtual runs: what is tolerated, what is told of it, and what a hold is."""
+"""Tests ``stay`` in full virtual runs: what is tolerated, how it is reported, and what counts as the hold."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ timeout: 120s
 
 @pytest.mark.parametrize(("more", "verdict"), [("", "fail"), (", tolerate: 0s", "fail"), (", tolerate: 2s", "pass")])
 def test_an_event_is_tolerated_only_where_the_document_says_so(tmp_path: Path, more: str, verdict: str) -> None:
-    """One change of the leader in the hold fails a demand that there be none."""
+    """One leader change during the hold fails an objective that allows none."""
     ran = run(tmp_path, f"stay: leader-changes, during: hold{more}")
     assert ran.verdict.verdict == verdict, ran.said("stay-leader-changes")
 
 
 def test_what_was_tolerated_is_told(tmp_path: Path, golden) -> None:
-    """An outage within two slow rounds passes as documented, and the sentence says how long it was."""
+    """An outage within two slow rounds passes as documented, and the finding states its length."""
     ran = run(tmp_path, "stay: one-leader, during: hold", every="1s")
     said = ran.said("stay-one-leader")
     assert ran.verdict.verdict == "pass"
@@ -43,7 +43,7 @@ def test_what_was_tolerated_is_told(tmp_path: Path, golden) -> None:
 
 
 def test_a_wait_after_the_undo_is_no_hold(tmp_path: Path, golden) -> None:
-    """Waiting for twenty seconds more does not make the share of a three-second hold any smaller."""
+    """A 20 s wait after the revert does not reduce the bad share of a 3 s hold."""
     stay = "stay: one-leader, during: hold, allowed: 10%"
     held = "{fault: kill, target: {role: leader}, hold: 3s}"
     for name, steps in (("held", f"[{held}]"), ("waited", f"[{held}, {{wait: 20s}}]")):
@@ -53,7 +53,7 @@ def test_a_wait_after_the_undo_is_no_hold(tmp_path: Path, golden) -> None:
 
 
 def test_a_wait_after_a_momentary_fault_is_its_hold(tmp_path: Path) -> None:
-    """Where a run holds nothing at all, the wait is what `during: hold` can mean."""
+    """If a run holds no fault at all, ``during: hold`` refers to the wait."""
     steps = "[{fault: restart, target: {count: 1, not_role: leader}}, {wait: 4s}]"
     ran = run(tmp_path, "stay: one-leader, during: hold", steps=steps)
     assert ran.verdict.verdict == "pass", ran.verdict.findings

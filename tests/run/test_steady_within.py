@@ -1,4 +1,4 @@
-"""A steady stretch is waited for: the baseline begins anew after each flicker, as long as one still fits in."""
+"""Tests ``steady_state.within``: the baseline restarts after each brief outage, as long as a full one still fits."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def steady(text: str, *, objectives: str = "[{converge: one-leader, within: 5s}]
 
 
 def flickering(*spells: tuple[float, float]) -> Staged:
-    """Nobody says that it is the leader during these seconds after the baseline was first entered."""
+    """Return a run setup without a leader during the given periods, in seconds after the baseline first started."""
     begun: list[float] = []
 
     def noted(run: Staged, entry: ev.Entry) -> None:
@@ -36,7 +36,7 @@ def flickering(*spells: tuple[float, float]) -> Staged:
 
 
 def test_a_flicker_ends_a_run_that_waits_for_nothing(tmp_path: Path) -> None:
-    """Without `within` the first stretch decides."""
+    """Without ``within``, the first baseline attempt decides."""
     ran = run_virtual(tmp_path / "run", steady(ONCE), staged=flickering((0.3, 0.5)))
     assert ran.verdict.verdict == "invalid"
     assert ran.phases.count("baseline") == 1
@@ -44,7 +44,7 @@ def test_a_flicker_ends_a_run_that_waits_for_nothing(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("spells", [((0.3, 0.5),), ((0.3, 0.9), (1.7, 2.1), (2.9, 3.6)), ((0.7, 1.3),)])
 def test_a_steady_stretch_is_waited_for(tmp_path: Path, spells: tuple[tuple[float, float], ...], golden) -> None:
-    """The baseline begins anew after each flicker; only the last one counts, for objectives too."""
+    """The baseline restarts after each flicker. Only the last attempt counts, also for objectives."""
     objectives = "[{converge: one-leader, within: 5s}, {stay: one-leader, during: baseline, tolerate: 0s}]"
     ran = run_virtual(tmp_path / "run", steady(WAITED, objectives=objectives), staged=flickering(*spells))
     assert ran.verdict.verdict == "pass", ran.verdict.findings
@@ -59,7 +59,7 @@ def test_a_steady_stretch_is_waited_for(tmp_path: Path, spells: tuple[tuple[floa
 
 
 def test_a_mesh_that_is_never_steady_is_not_touched(tmp_path: Path, golden) -> None:
-    """Once no whole stretch fits in any more the run is invalid, and says for how much of the time it was bad."""
+    """When no full baseline fits any more, the run is invalid and reports the share of bad time."""
     spells = tuple((start + 0.1, start + 0.5) for start in range(20))
     ran = run_virtual(tmp_path / "run", steady(WAITED), staged=flickering(*spells))
     assert ran.verdict.verdict == "invalid"
@@ -71,7 +71,7 @@ def test_a_mesh_that_is_never_steady_is_not_touched(tmp_path: Path, golden) -> N
 
 
 def test_the_moment_of_the_strike_comes_on_top(tmp_path: Path) -> None:
-    """The time until the strike is watched as well, and what is waited for is as much longer."""
+    """The time until the injection must be steady too, and the allowed wait grows by the same amount."""
     text = steady(WAITED).replace("timeout: 60s", "timeout: 60s\n    spread: 9s")
     ran = run_virtual(tmp_path / "run", text, seed=4, staged=flickering((0.3, 0.5)))
     assert ran.plan.moment.ns > 10**9

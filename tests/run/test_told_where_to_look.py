@@ -1,4 +1,4 @@
-"""What a scenario says of itself is told where its promise was broken, and only there."""
+"""Tests that a scenario's description appears only in the hints of failed objectives."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from virtual_runs import document, run_virtual, scenario_text
 
 @pytest.mark.parametrize(("within", "verdict"), [("5s", "pass"), ("1s", "fail")])
 def test_a_missed_objective_is_told_with_the_scenarios_description(tmp_path: Path, within: str, verdict: str) -> None:
-    """Whoever reads a failure reads where to look, in one line."""
+    """The hint of a failed objective ends with the scenario's description, on one line."""
     objectives = f"[{{converge: one-leader, within: {within}}}]"
     text = scenario_text(objectives=objectives, more="description: |\n  Look at\n  the election.\n")
     ran = run_virtual(tmp_path / "run", document(text))

@@ -1,4 +1,4 @@
-"""Scenarios that put members of the simulated mesh under pressure notice it, and find nothing of it afterwards."""
+"""Tests that scenarios detect resource pressure on simulated members, and that the revert removes it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ indicators:
 
 @pytest.mark.parametrize("fault", ["disk-full", "memory-pressure, with: {left: 64kb}"])
 def test_a_leader_that_cannot_go_on_is_replaced(tmp_path: Path, fault: str) -> None:
-    """It takes no part any more, or is dead: another one leads after the election's time. That it died is no surprise."""
+    """A leader that stops participating or dies is replaced after an election, and its death is not reported as unexpected."""
     steps = f"[{{fault: {fault}, id: short, target: {{role: leader}}, hold: 5s}}]"
     ran = run_virtual(tmp_path / "run", document(scenario_text(steps=steps, objectives="[{converge: one-leader, within: 3s}]")))
     assert ran.verdict.verdict == "pass", ran.verdict.findings
@@ -51,7 +51,7 @@ def test_a_leader_that_cannot_go_on_is_replaced(tmp_path: Path, fault: str) -> N
     ],
 )
 def test_writes_wait_for_a_slow_leader(tmp_path: Path, fault: str, verdict: str) -> None:
-    """As long as it takes the leader to work, or its disk to write; a little less is not noticed."""
+    """Severe CPU or I/O limits delay writes enough to fail the objective, and mild ones do not."""
     steps = f"[{{fault: {fault}, id: short, target: {{share: 100%}}, hold: 5s}}]"
     scenario = scenario_text(
         steps=steps, objectives="[{stay: writes, during: hold, tolerate: 1s}]", more="blast_radius: {members: 3}"
@@ -61,7 +61,7 @@ def test_writes_wait_for_a_slow_leader(tmp_path: Path, fault: str, verdict: str)
 
 
 def test_lifting_pressure_starts_nobody_whom_another_fault_killed(tmp_path: Path) -> None:
-    """A member is killed under pressure, and stays down until that is undone, too."""
+    """A member that is killed under pressure stays down until the kill is reverted too."""
     target = "target: {names: [node-2]}"
     steps = f"""[{{fault: cpu-pressure, id: squeezed, {target}, with: {{share: 20%}}}}, {{fault: kill, id: dies, {target}}},
         {{revert: squeezed}}, {{wait: 3s}}, {{revert: dies}}]"""
@@ -71,7 +71,7 @@ def test_lifting_pressure_starts_nobody_whom_another_fault_killed(tmp_path: Path
 
 
 def test_a_member_shows_one_wrong_certificate_at_a_time(tmp_path: Path) -> None:
-    """A second one is given to another member: in its place, the first would be gone and its fault over."""
+    """A second certificate fault targets another member, because it would otherwise replace and end the first."""
     steps = """[{fault: certificate-expired, id: old, target: {count: 1}}, {fault: wrong-name, id: foreign, target: {count: 1}},
         {fault: cpu-pressure, id: slow, with: {share: 50%}, target: {share: 100%}, hold: 2s},
         {revert: foreign}, {revert: old}]"""
@@ -97,7 +97,7 @@ def test_a_member_shows_one_wrong_certificate_at_a_time(tmp_path: Path) -> None:
 def test_waiting_that_a_limit_causes_is_not_blamed_on_the_machine(
     tmp_path: Path, fault: str, load: Load, blamed: set[str]
 ) -> None:
-    """A shortage of another resource still is, and so is CPU time that the host takes away."""
+    """A shortage of another resource, or steal time, is still attributed to the machine."""
     held: list[ev.AnyEvent] = []
     staged = Staged(
         machine=lambda clock: FakeMachine(clock, lambda _: load if len(held) == 1 else Load()),
@@ -138,7 +138,10 @@ def test_a_start_that_pressure_prevents_is_repeated_when_that_is_lifted(tmp_path
 def test_an_unproved_toll_hides_no_failure_where_nothing_counts_it(
     tmp_path: Path, fault: str, target: str, verdict: str
 ) -> None:
-    """A refused write may go unseen, so the failure stands. The kernel does count how often a memory limit was reached."""
+    """A rejected write may go unnoticed, so the failure stands.
+
+    The kernel does count memory limit hits, so that run is invalid.
+    """
     steps = f"[{{fault: {fault}, target: {{{target}}}, hold: 5s}}]"
     record = run_virtual(tmp_path, document(scenario_text(steps=steps, objectives="[{stay: one-leader, during: hold}]"))).record
     toll, seen = list(record.of(ev.EffectObserved))[-1]
@@ -149,7 +152,7 @@ def test_an_unproved_toll_hides_no_failure_where_nothing_counts_it(
 
 @pytest.mark.parametrize(("target", "verdict"), [("role: leader", "fail"), ("not_role: leader, count: 1", "inconclusive")])
 def test_a_limit_that_was_not_measured_gives_no_pass_and_hides_no_failure(tmp_path: Path, target: str, verdict: str) -> None:
-    """As on Kubernetes without the helper pod."""
+    """This is the case on Kubernetes without the helper pod: a failure stands, and a pass becomes inconclusive."""
     steps = f"[{{fault: memory-pressure, with: {{left: 64kb}}, target: {{{target}}}, hold: 5s}}]"
     record = run_virtual(tmp_path, document(scenario_text(steps=steps, objectives="[{stay: one-leader, during: hold}]"))).record
     toll, seen = list(record.of(ev.EffectObserved))[-1]

@@ -1,4 +1,4 @@
-"""Levers that fail once, always, late, or after saying that they worked: the members are as before, or it is said why not."""
+"""Tests actions that fail, act late or falsely report success: members are restored, or the verdict explains why not."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ def scenario(steps: str, *, more: str = "") -> str:
 @pytest.mark.parametrize(("fault", "undo"), [(PAUSE, "resume"), (KILL, "start")], ids=["resume", "start"])
 @pytest.mark.parametrize("mood", [FAILS, LIES], ids=["fails once", "lies once"])
 def test_an_undo_that_did_not_work_is_pulled_again(tmp_path: Path, fault: str, undo: LeverName, mood: Mood) -> None:
-    """Whatever it said: what counts is how the member is, and it is clean only once it is as before."""
+    """The member's real state counts, not the action's result, and the environment is clean only once the
+    member is restored.
+    """
     ran, mesh = run_on_moody(tmp_path / "run", scenario(fault), {undo: (mood, WORKS)})
     assert mesh.pulled.count(f"{undo} node-2") == 2
     assert mesh.states == UP
@@ -35,7 +37,7 @@ def test_an_undo_that_did_not_work_is_pulled_again(tmp_path: Path, fault: str, u
 
 @pytest.mark.parametrize("mood", [LATE_STOP, LATE_AND_SILENT, LATE_AFTER_OK], ids=["failed", "silent", "said well"])
 def test_a_kill_that_comes_late_is_undone(tmp_path: Path, mood: Mood) -> None:
-    """The lever was given up, the member was up and well, and fell later: it was watched for that, and started."""
+    """If the member dies only after the kill action was abandoned, the run notices and starts it again."""
     ran, mesh = run_on_moody(tmp_path / "run", scenario(KILL), {"kill": (mood,)})
     assert mesh.states == UP
     assert mesh.pulled.count("start node-2") >= 2
@@ -43,7 +45,7 @@ def test_a_kill_that_comes_late_is_undone(tmp_path: Path, mood: Mood) -> None:
 
 
 def test_the_last_words_of_an_undo_that_never_works_reach_the_verdict(tmp_path: Path) -> None:
-    """Dirty, with the member that is down and what the lever said of it."""
+    """The environment is dirty, and the finding names the member that is down and the action's last output."""
     ran, mesh = run_on_moody(tmp_path / "run", scenario(KILL), {"start": (FAILS,)})
     assert mesh.states["node-2"] == "down"
     assert ran.verdict.environment == "dirty"
@@ -52,7 +54,9 @@ def test_the_last_words_of_an_undo_that_never_works_reach_the_verdict(tmp_path: 
 
 
 def test_a_fault_that_somebody_ended_makes_the_run_invalid(tmp_path: Path) -> None:
-    """A manager brings the member back while it is to be held: invalid, with how to hold it, and the run ends there."""
+    """If a process manager restarts the member during the hold, the run aborts as invalid, with a hint on how
+    to prevent that.
+    """
     ran, mesh = run_on_moody(tmp_path / "run", scenario(KILL), {}, meddle={4.0: Start("node-2")})
     assert mesh.states == UP
     assert ran.verdict.verdict == "invalid"
@@ -65,7 +69,7 @@ def test_a_fault_that_somebody_ended_makes_the_run_invalid(tmp_path: Path) -> No
 
 
 def test_members_that_are_down_count_into_the_blast_radius(tmp_path: Path, golden) -> None:
-    """One of three is down already: no second one is taken away, and nothing is undone of what others did."""
+    """If one of three members is already down, no second one is killed, and the first is not restarted."""
     serves = "{probe: {http: {url: 'http://${member.host}:${member.port.client}/health'}, need: majority}}"
     text = scenario(KILL).replace('{promql: sum(etcd_server_is_leader), good: "== 1"}', serves)
     ran, mesh = run_on_moody(tmp_path / "run", text, {}, before=(Kill("node-3"),))
@@ -78,7 +82,7 @@ def test_members_that_are_down_count_into_the_blast_radius(tmp_path: Path, golde
 
 
 def test_a_fault_is_undone_at_once_when_somebody_else_changes_the_mesh(tmp_path: Path) -> None:
-    """Another member falls while one is held: the fault does not stay on top of that for the rest of its time."""
+    """If another member dies during the hold, the fault is reverted without waiting for the hold to end."""
     steps = KILL.replace("5s", "40s")
     ran, mesh = run_on_moody(tmp_path / "run", scenario(steps), {}, meddle={6.0: Kill("node-3")})
     injected, reverted = ran.record.first(ev.FaultInjected), ran.record.first(ev.RevertDone)
@@ -91,7 +95,9 @@ def test_a_fault_is_undone_at_once_when_somebody_else_changes_the_mesh(tmp_path:
 
 @pytest.mark.parametrize("members", [("node-3",), ("node-1", "node-2", "node-3")], ids=["another one", "the whole mesh"])
 def test_a_deployment_in_the_middle_is_told_as_one(tmp_path: Path, members: tuple[str, ...], golden) -> None:
-    """The fault is undone at once; the mesh is not called broken for running what somebody else has put there."""
+    """The fault is reverted immediately, and the environment is not marked dirty for running a build that someone else
+    deployed.
+    """
     steps = KILL.replace("5s", "40s")
     ran, mesh = run_on_moody(tmp_path / "run", scenario(steps), {}, meddle={6.0: Deploy(members=members)})
     injected, reverted = ran.record.first(ev.FaultInjected), ran.record.first(ev.RevertDone)
@@ -106,7 +112,7 @@ def test_a_deployment_in_the_middle_is_told_as_one(tmp_path: Path, members: tupl
 
 
 def test_an_undo_that_starts_something_else_is_no_deployment(tmp_path: Path, golden) -> None:
-    """Only the member that was killed runs another build: the lever may have done that, so the mesh is not as before."""
+    """If only the killed member runs another build, the action may have caused that, so the environment is dirty."""
     ran, _ = run_on_moody(tmp_path / "run", scenario(KILL), {}, meddle={6.0: Deploy(members=("node-2",))})
     assert ran.verdict.environment == "dirty"
     assert ran.said("environment") == golden

@@ -1,4 +1,4 @@
-"""Variables of an environment that were set for a run: in its record, and in the command that runs it again."""
+"""Tests that environment variables set with ``--var`` appear in the run's record and in its repro command."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ WITH_VARIABLES = ENVIRONMENT + 'vars: {lease: "8", heartbeat: "1"}\n'
 
 
 def test_what_was_in_force_is_recorded_and_repeated(tmp_path: Path) -> None:
-    """The record and the verdict say what was set, and the printed command sets it again, letter by letter."""
+    """The record and the verdict list the variables, and the printed command sets exactly the same values."""
     file, out = write_documents(tmp_path, environment=WITH_VARIABLES), tmp_path / "out"
     assert command("run", "--file", file, "--seed", 7, "--out", out, "--var", "lease=12  s; rm").code == 0
     started = read_record(out / "runs" / "leader-killed" / "001").started
@@ -34,7 +34,7 @@ def test_what_was_in_force_is_recorded_and_repeated(tmp_path: Path) -> None:
 
 
 def test_variables_stay_in_force_where_an_environment_stays_up() -> None:
-    """What was set when it was brought up is known to every later run of it, and is what that run can change no more."""
+    """Variables that were set when an environment was started still apply to later runs on it."""
     described = load_environment(WITH_VARIABLES.encode(), path="lab.yaml").value
     assert described is not None
     up = with_variables(described, {"lease": "12"})

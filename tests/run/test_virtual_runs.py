@@ -1,4 +1,4 @@
-"""Whole runs in virtual time."""
+"""Tests full runs in virtual time."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from meshkit_chaos.scenario.load import load_scenarios
 
 
 def test_a_killed_leader_is_replaced(tmp_path: Path) -> None:
-    """A run of a mesh that behaves comes to a pass, with every fact in its place."""
+    """A run on a well-behaved system passes."""
     ran = run_virtual(tmp_path / "run")
     assert ran.verdict.verdict == "pass", [finding for finding in ran.verdict.findings if finding.verdict != "pass"]
 
@@ -34,7 +34,7 @@ PARALLEL = "[{parallel: [{fault: kill, target: {count: 1}, hold: 1s}, {fault: pa
 
 @pytest.mark.parametrize("seed", range(6))
 def test_faults_that_begin_at_once_hit_different_members(tmp_path: Path, seed: int) -> None:
-    """Branches that run at once never draw the same member and never exceed the blast radius."""
+    """Parallel branches never choose the same member and never exceed the blast radius."""
     text = document(scenario_text(steps=PARALLEL, more="blast_radius: {members: 2}"))
     ran = run_virtual(tmp_path / "run", text, seed=seed, environment=ENVIRONMENT.replace("count: 3", "count: 5"))
     hit = [member for _, intent in ran.record.of(ev.FaultIntended) for member in intent.members]
@@ -43,7 +43,7 @@ def test_faults_that_begin_at_once_hit_different_members(tmp_path: Path, seed: i
 
 
 def test_a_fault_that_would_exceed_the_blast_radius_is_not_injected(tmp_path: Path) -> None:
-    """Two faults at once where one member is allowed: the second is never injected, and the run is rolled back."""
+    """With two parallel faults and a blast radius of one, the second is never injected and the run is invalid."""
     ran = run_virtual(tmp_path / "run", document(scenario_text(steps=PARALLEL)))
     assert len(list(ran.record.of(ev.FaultIntended))) == 1
     assert ran.verdict.verdict == "invalid"
@@ -53,7 +53,7 @@ def test_a_fault_that_would_exceed_the_blast_radius_is_not_injected(tmp_path: Pa
 
 
 def test_equal_seeds_give_equal_runs(tmp_path: Path) -> None:
-    """Two runs of one plan tell the same story at the same instants."""
+    """Two runs of one plan record the same events at the same times."""
     first, second = (run_virtual(tmp_path / name, seed=5) for name in ("first", "second"))
     told = [[(entry.t, entry.event) for entry in ran.record.entries[1:]] for ran in (first, second)]
     assert told[0] == told[1]
@@ -61,7 +61,7 @@ def test_equal_seeds_give_equal_runs(tmp_path: Path) -> None:
 
 
 def test_intents_stand_before_their_acts(tmp_path: Path) -> None:
-    """Deployment, injection, revert and teardown are each announced before they are done."""
+    """Deployment, injection, revert and teardown each record an intent first."""
     kinds = run_virtual(tmp_path / "run").kinds
     for intent, act in (
         ("deploy.intended", "deploy.done"),
@@ -73,7 +73,7 @@ def test_intents_stand_before_their_acts(tmp_path: Path) -> None:
 
 
 def test_a_guard_rail_ends_the_run(tmp_path: Path) -> None:
-    """An indicator that is bad for too long aborts the run, and what was begun is undone."""
+    """An indicator that is bad for too long aborts the run, and the active fault is reverted."""
     text = document(scenario_text(more="guard_rails: [{indicator: one-leader, bad_for: 600ms}]"))
     ran = run_virtual(tmp_path / "run", text)
     assert ran.record.first(ev.GuardTripped) is not None
@@ -84,7 +84,7 @@ def test_a_guard_rail_ends_the_run(tmp_path: Path) -> None:
 
 
 def test_a_signal_in_the_instant_of_an_injection_leaves_no_fault(tmp_path: Path) -> None:
-    """An intent that is written while the abort is already on its way is reverted before anything is verified."""
+    """An intent that is recorded while the abort is pending is reverted before verification."""
 
     def interrupt(run: Staged, entry: ev.Entry) -> None:
         if isinstance(entry.event, ev.TargetResolved):
@@ -98,7 +98,7 @@ def test_a_signal_in_the_instant_of_an_injection_leaves_no_fault(tmp_path: Path)
 
 
 def test_nothing_can_be_announced_behind_the_end(tmp_path: Path) -> None:
-    """An act that is still under way when the run is over is refused its intent, and so does nothing."""
+    """An operation that outlives the run cannot record its intent, and therefore does nothing."""
     loop = VirtualTimeLoop()
     clock, plan = VirtualClock(loop), plan_of()
     mesh = SimulatedEnvironment(plan.environment, clock, marker=RUN)
@@ -120,7 +120,7 @@ def test_nothing_can_be_announced_behind_the_end(tmp_path: Path) -> None:
 
 
 def test_a_standing_mesh_is_neither_deployed_nor_torn_down(tmp_path: Path) -> None:
-    """A run on a mesh that is up undoes its fault, verifies, and leaves every member running."""
+    """A run on a persistent environment reverts its fault, verifies, and leaves every member running."""
     ran = run_virtual(tmp_path / "run", staged=Staged(deployed=False))
     assert ran.verdict.verdict == "pass", ran.verdict.findings
     assert ran.verdict.environment == "clean"
@@ -130,7 +130,10 @@ def test_a_standing_mesh_is_neither_deployed_nor_torn_down(tmp_path: Path) -> No
 
 @pytest.mark.parametrize(("away_until", "environment"), [(4, "clean"), (9, "dirty")])
 def test_a_member_may_be_away_once_more_before_it_is_as_it_was(tmp_path: Path, away_until: float, environment: str) -> None:
-    """A thawed leader serves, steps down and starts anew: it is waited for as long as a rollback may take, and no longer."""
+    """A resumed leader may serve, step down and restart.
+
+    Verification waits for it as long as a rollback may take, and no longer.
+    """
     verifying: list[float] = []
 
     def remember(run: Staged, entry: ev.Entry) -> None:
@@ -155,7 +158,7 @@ def test_a_member_may_be_away_once_more_before_it_is_as_it_was(tmp_path: Path, a
 
 
 def test_a_hung_lever_is_given_up(tmp_path: Path, golden) -> None:
-    """A lever that never answers ends the injection after its time, and the fault is undone."""
+    """An action that never returns fails the injection after its timeout, and the fault is reverted."""
     ran = run_virtual(tmp_path / "run", staged=Staged(misbehaviour={"kill": "hangs"}))
     failed = ran.record.first(ev.FaultFailed)
     assert failed is not None
@@ -165,7 +168,7 @@ def test_a_hung_lever_is_given_up(tmp_path: Path, golden) -> None:
 
 
 def test_only_the_main_thread_is_told_of_signals(tmp_path: Path) -> None:
-    """A run in another thread works, and leaves signals to whoever started it."""
+    """A run outside the main thread works, and leaves signal handling to its caller."""
     before = signal.getsignal(signal.SIGTERM)
     ran: list[Ran] = []
     thread = threading.Thread(target=lambda: ran.append(run_virtual(tmp_path / "run")))
@@ -176,7 +179,7 @@ def test_only_the_main_thread_is_told_of_signals(tmp_path: Path) -> None:
 
 
 def test_a_guard_rail_does_not_watch_a_mesh_that_is_coming_up(tmp_path: Path) -> None:
-    """Until the baseline begins nothing has been done to the mesh: its first election trips no guard rail."""
+    """Guard rails start with the baseline, so the system's first election does not trip one."""
     slow = ENVIRONMENT.replace("election: 1500ms", "election: 4s")
     text = document(
         scenario_text(
@@ -191,7 +194,7 @@ def test_a_guard_rail_does_not_watch_a_mesh_that_is_coming_up(tmp_path: Path) ->
 
 
 def test_a_fault_holds_its_members_from_its_intent_on(tmp_path: Path) -> None:
-    """Whoever looks between the intent and the machine's hearing of it does not take a killed member for one that died."""
+    """A check between the intent and its delivery to the state machine must not mistake a killed member for one that died."""
     loop = VirtualTimeLoop()
     clock, plan = VirtualClock(loop), plan_of()
     mesh = SimulatedEnvironment(plan.environment, clock, marker=RUN)
@@ -200,7 +203,7 @@ def test_a_fault_holds_its_members_from_its_intent_on(tmp_path: Path) -> None:
     def look(entry: ev.Entry) -> None:
         if isinstance(entry.event, ev.FaultIntended):
             asyncio.get_running_loop().call_soon(lambda: held.append(engine._expected_unavailable()))
-            loop._ready.rotate(1)  # type: ignore[attr-defined]  # as a look that was about to go on already would be
+            loop._ready.rotate(1)  # type: ignore[attr-defined]  # run it first, like a check that was already scheduled
 
     with Journal.create(tmp_path / "run", clock) as journal:
         journal.follow(look)
@@ -211,7 +214,9 @@ def test_a_fault_holds_its_members_from_its_intent_on(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_an_environment_that_never_answers_again_is_dirty(tmp_path: Path) -> None:
-    """With nothing in force there is no deadline that a watchdog could go by: a look that hangs is given up, and told."""
+    """Without an active fault, the watchdog has no deadline, so the runner itself must time out a hanging observation and
+    report it.
+    """
 
     def hang(run: Staged, entry: ev.Entry) -> None:
         async def observe() -> dict[str, MemberState]:
@@ -219,7 +224,7 @@ def test_an_environment_that_never_answers_again_is_dirty(tmp_path: Path) -> Non
             raise AssertionError("unreachable")
 
         if isinstance(entry.event, ev.RevertDone):
-            run.mesh.observe = observe  # type: ignore[method-assign]  # the environment breaks its promise
+            run.mesh.observe = observe  # type: ignore[method-assign]  # the environment violates its contract
 
     ran = run_virtual(tmp_path / "run", staged=Staged(interfere=hang, deployed=False))
     assert ran.verdict.environment == "dirty"
@@ -231,7 +236,7 @@ def test_an_environment_that_never_answers_again_is_dirty(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize(("baseline", "held"), [("2s", False), ("3s", True)])
 def test_a_baseline_that_lint_admits_can_be_known(tmp_path: Path, baseline: str, held: bool) -> None:
-    """Two whole rounds are needed, and it begins within one: three rounds hold them, two need not, and lint says so."""
+    """A baseline needs two full rounds and starts in the middle of one, so lint requires three sampling intervals."""
     lab = ENVIRONMENT.replace("every: 200ms", "every: 1s")
     text = document().replace("for: 1s", f"for: {baseline}")
     told = load_scenarios(text.encode(), path="x.yaml", environment=described(lab)).problems

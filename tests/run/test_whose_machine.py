@@ -1,4 +1,4 @@
-"""Which machine is a witness: the one that the members run on, and no other."""
+"""Tests that machine load is monitored only if the members run on this machine."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE, build_
 def test_only_the_machine_of_the_members_is_asked(
     kind: str, host: str, monkeypatch: pytest.MonkeyPatch, *, asked: bool
 ) -> None:
-    """What the machine of the tool suffers says nothing of a mesh elsewhere, and excuses nothing there."""
+    """Load on the tool's machine says nothing about a remote system, and cannot excuse its failures."""
     monkeypatch.delenv(MACHINE_VARIABLE)
     lab = described()
     members = tuple(structs.replace(member, host=host) for member in lab.members)

@@ -1,7 +1,7 @@
-"""Whole runs in virtual time: scenario and environment documents → plan → simulated mesh → record → verdict.
+"""Full runs in virtual time: scenario and environment YAML → plan → simulated system → record → verdict.
 
-Takes YAML texts, a seed, levers that are to misbehave, and a reader that may interfere; gives everything a test wants to look
-at. ``run_virtual`` is one run, ``invoke`` a whole invocation with its documents and exit code. Moments each.
+The helpers take YAML text, a seed, misbehaving actions and a journal hook that may interfere with the run. ``run_virtual``
+executes one run, and ``invoke`` a whole invocation with its reports and exit code. Both take very little real time.
 """
 
 from __future__ import annotations
@@ -79,30 +79,32 @@ OBJECTIVES = "[{converge: one-leader, within: 5s}]"
 
 
 def scenario_text(*, steps: str = STEPS, objectives: str = OBJECTIVES, head: str = SCENARIO, more: str = "") -> str:
-    """One scenario as an item of ``scenarios``; ``more`` are further keys, ``head`` those that every scenario here has."""
+    """Return one scenario as a YAML list item. ``head`` has the common keys, and ``more`` any additional ones."""
     body = f"{head.strip()}\nsteps: {steps}\nobjectives: {objectives}\n{textwrap.dedent(more).strip()}"
     return "  - " + textwrap.indent(body, "    ").lstrip() + "\n"
 
 
 def document(*scenarios: str, indicators: str = INDICATORS) -> str:
-    """A whole scenario document."""
+    """Return the YAML of a complete scenario file."""
     return f"{indicators.strip()}\nscenarios:\n{''.join(scenarios or (scenario_text(),))}"
 
 
 def described(text: str = ENVIRONMENT) -> EnvironmentDescription:
+    """Load an environment from YAML text, and assert that it is valid."""
     loaded = load_environment(text.encode(), path="lab.yaml")
     assert loaded.value is not None, loaded.problems
     return loaded.value
 
 
 def read_file(text: str, environment: EnvironmentDescription | None = None) -> ScenarioFile:
+    """Load a scenario file from YAML text, and assert that it is valid."""
     loaded = load_scenarios(text.encode(), path="chaos-scenarios.yaml", environment=environment or described())
     assert loaded.value is not None, loaded.problems
     return loaded.value
 
 
 def plan_of(text: str | None = None, *, environment: str = ENVIRONMENT, seed: int = 1) -> Plan:
-    """The plan of the first scenario of a document (default: a leader is killed for three seconds)."""
+    """Return the plan of the first scenario in ``text``. The default scenario kills the leader for three seconds."""
     lab = described(environment)
     return plan_for(read_file(text or document(), lab).scenarios[0], lab, seed=seed)
 
@@ -112,14 +114,15 @@ def plan_for(scenario: Scenario, lab: EnvironmentDescription, *, seed: int = 1) 
 
 
 Interfere = Callable[["Staged", ev.Entry], None]
-"""Is shown every entry as it is written, with the run it belongs to, and may do anything to it."""
+"""A callback that receives the run and each journal entry as it is written, and may interfere with the run."""
 
 
 @dataclass(kw_only=True)
 class Staged:
-    """What happens to a virtual run besides its plan. ``pages`` rewrites answers: (member, path, answer, seconds).
+    """The setup of a virtual run beyond its plan: misbehaving actions, hooks and a fake machine.
 
-    ``machine``: what the mesh runs on, as it tells of itself.
+    ``pages`` rewrites HTTP responses, and is called with the member, path, response and elapsed seconds. ``machine`` creates
+    the source of machine load metrics.
     """
 
     misbehaviour: Mapping[LeverName, Misbehaviour] = field(default_factory=dict)
@@ -145,11 +148,11 @@ class Staged:
 
     @property
     def seconds(self) -> float:
-        """Since the run began, as ``pages`` is told."""
+        """The seconds since the run started, on the same scale as the argument of ``pages``."""
         return self.mesh_time - self.began
 
     def execute(self, plan: Plan, run: ScheduledRun) -> None:
-        """Run a plan in virtual time, in place of whatever a command would have run it on."""
+        """Run a plan in virtual time on the simulated system, instead of on the plan's real environment."""
         self.loop = VirtualTimeLoop()
         self.began = self.loop.time()
         clock = VirtualClock(self.loop)
@@ -185,10 +188,10 @@ class Staged:
 
 
 class _Rewritten(SimulatedEnvironment):
-    """The simulated mesh, with answers that a test may rewrite."""
+    """A simulated environment whose HTTP responses a test can rewrite."""
 
     def __init__(self, *given: object, pages: object, now: Callable[[], float], **named: object) -> None:
-        super().__init__(*given, **named)  # type: ignore[arg-type]  # handed through as they came
+        super().__init__(*given, **named)  # type: ignore[arg-type]  # passed through unchanged
         self._pages, self._began, self._seconds = pages, now(), now
 
     async def answer(self, name: str, path: str) -> httpx2.Response:
@@ -203,7 +206,7 @@ class _Rewritten(SimulatedEnvironment):
 
 @dataclass(frozen=True, kw_only=True)
 class Ran:
-    """One finished run."""
+    """The plan, record and verdict of a finished virtual run."""
 
     folder: Path
     plan: Plan
@@ -213,7 +216,7 @@ class Ran:
 
     @property
     def kinds(self) -> list[str]:
-        """The kinds of its events in order, without those that only tell how the time passes."""
+        """The kinds of the run's events in order, without sample flushes and phase changes."""
         quiet = (ev.SamplesFlushed, ev.PhaseEntered)
         return [kind_of(entry) for entry in self.record.entries if not isinstance(entry.event, quiet)]
 
@@ -222,7 +225,7 @@ class Ran:
         return [event.phase for _, event in self.record.of(ev.PhaseEntered)]
 
     def said(self, name: str) -> str:
-        """The sentence of a finding."""
+        """Return the sentence of the finding with this id."""
         return next(finding.sentence for finding in self.verdict.findings if finding.id == name)
 
 
@@ -239,7 +242,7 @@ def run_virtual(
     seed: int = 1,
     staged: Staged | None = None,
 ) -> Ran:
-    """Run the first scenario of a document once, and judge it."""
+    """Run the first scenario of a scenario file once, and evaluate it."""
     plan = plan_of(text, environment=environment, seed=seed)
     staged = staged or Staged()
     staged.execute(plan, ScheduledRun(run=RUN, folder=folder, repeat=1, subject={"version": "1"}))
@@ -248,7 +251,7 @@ def run_virtual(
 
 
 class Silent:
-    """Listens to a campaign and keeps what it was told."""
+    """A campaign listener that stores a line for each notification."""
 
     def __init__(self) -> None:
         self.told: list[str] = []
@@ -265,7 +268,7 @@ class Silent:
 
 @dataclass(frozen=True, kw_only=True)
 class Invoked:
-    """One finished invocation: its folder with all documents, and what the command would have ended with."""
+    """The output directory, exit code, printed verdict and listener notifications of a finished invocation."""
 
     out: Path
     code: int
@@ -283,7 +286,7 @@ def invoke(
     stopped: Callable[[], str] = lambda: "",
     control: bool = False,
 ) -> Invoked:
-    """What ``run`` does with a document, on a mesh that a test has in its hands."""
+    """Run a scenario file as the ``run`` command does, on a simulated system that the test controls."""
     lab = described(environment)
     file = read_file(text or document(), lab)
     listener, staged = Silent(), staged or Staged()
@@ -308,7 +311,7 @@ def invoke(
 
 
 def concluded(out: Path, *, told: list[str] | None = None) -> Invoked:
-    """Derive all documents of an invocation, as every command that judges does."""
+    """Write all reports of an invocation and print its verdict, as the commands do."""
     with captured() as (printed, _):
         code = print_verdict(report_results(out), output_format="json")
     return Invoked(out=out, code=code, printed=printed(), told=told or [])
@@ -316,7 +319,7 @@ def concluded(out: Path, *, told: list[str] | None = None) -> Invoked:
 
 @contextlib.contextmanager
 def captured() -> Iterator[tuple[Callable[[], str], Callable[[], str]]]:
-    """What is written to standard output and standard error, as text or as bytes."""
+    """Capture stdout and stderr, whether written as text or bytes, and yield a getter for each."""
     streams = [io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True) for _ in range(2)]
 
     def text(stream: io.TextIOWrapper) -> str:
@@ -328,7 +331,7 @@ def captured() -> Iterator[tuple[Callable[[], str], Callable[[], str]]]:
 
 
 def at(kind: type, act: Callable[[Staged], None], *, number: int = 1) -> Interfere:
-    """Act once, when the ``number``-th event of a kind is written."""
+    """Return a hook that calls ``act`` once, when the ``number``-th event of this type is written."""
     seen: list[int] = []
 
     def interfere(run: Staged, entry: ev.Entry) -> None:

@@ -1,7 +1,7 @@
-"""Follows the hint of a problem to the letter, as somebody does who reads nothing else: text and problem → the new text.
+"""Applies a lint hint literally to a YAML text, as a user who reads nothing else would.
 
-What stands behind ``write``, ``did you mean`` or ``quote it`` goes to the place of the problem: instead of the value there, of
-the word there that is wrong, or under its own key. None for a hint that leaves a decision to its reader.
+The text after ``write``, ``did you mean`` or ``quote it`` goes to the problem's position: it replaces the value or the wrong
+word there, or is added under its own key. A hint that leaves a decision to the reader gives None.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ Edit = Callable[["_Place", str], bool]
 
 
 def followed(text: str, problem: Problem) -> str | None:
-    """The text after the change that the hint proposes; None where it proposes none."""
+    """Return the text after the change that the hint proposes, or None if it proposes none."""
     if (plain := _in_plain_text(text, problem)) is not None:
         return plain
     try:
@@ -41,10 +41,10 @@ def followed(text: str, problem: Problem) -> str | None:
 
 
 def _in_plain_text(text: str, problem: Problem) -> str | None:
-    """What is wrong with the YAML itself is put right in the line."""
+    """Fix a YAML syntax problem directly in its line, or return None if the hint is not about syntax."""
     lines = text.split("\n")
     number, column = min(problem.line, len(lines)) - 1, problem.column - 1
-    if problem.hint.startswith("' #'"):  # what is cut there is missed further down
+    if problem.hint.startswith("' #'"):  # the truncation is reported on a later line
         number = max(place for place in range(number + 1) if " #" in lines[place])
     line = lines[number]
     match problem.hint.partition(":")[0].partition(";")[0]:
@@ -71,7 +71,7 @@ def _in_plain_text(text: str, problem: Problem) -> str | None:
 
 @dataclass(frozen=True, slots=True)
 class _Site:
-    """A key with its value, or an item of a list (``key`` is None). ``above``: what holds it, outermost first."""
+    """A key with its value, or a list item (``key`` is None). ``above`` holds its containers, outermost first."""
 
     above: tuple[Any, ...]
     number: int
@@ -102,7 +102,7 @@ def _sites(node: Any, above: tuple[Any, ...]) -> Iterator[_Site]:
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """Where it is. A block mapping begins where its first key does: there are several ``sites`` then, outermost first."""
+    """A problem's position. A block mapping starts at its first key, so there may be several ``sites``, outermost first."""
 
     sites: list[_Site]
     problem: Problem
@@ -113,21 +113,21 @@ class _Place:
         return self.sites[-1]
 
     def scalars(self) -> Iterator[Any]:
-        """All texts at the place, keys first; then those of the whole document: a hint may be about what is named."""
+        """Yield the scalars at this position, keys first, and then all others, since a hint may be about a referenced item."""
         for one in (self.site, *_sites(self.root, ())):
             inner = _sites(one.value, ()) if isinstance(one.value, yaml.CollectionNode) else ()
             nodes = [one.key, one.value, *(node for site in inner for node in (site.key, site.value))]
             yield from (node for node in nodes if isinstance(node, yaml.ScalarNode))
 
     def mapping(self, key: str) -> Any:
-        """Where a key belongs: where it stands already, nearest first; else in the mapping that the problem is about."""
+        """Return the nearest mapping that already has ``key``, or else the mapping that the problem is about."""
         around = [node for node in (*self.site.above, self.site.value) if isinstance(node, yaml.MappingNode)]
         has = [node for node in around if any(one.value == key for one, _ in node.value)]
         return (has or around)[-1]
 
 
 def _respell(place: _Place, word: str) -> bool:
-    """Put the word that was meant instead of the wrong one, which the message names."""
+    """Replace the wrong word, which the message quotes, with the suggested one."""
     wrong = [next(filter(None, found)) for found in _QUOTED.findall(place.problem.message)]
     wrong.sort(key=lambda one: -difflib.SequenceMatcher(None, one, word).ratio())
     for one in wrong:
@@ -152,7 +152,7 @@ def _remove(place: _Place, name: str) -> bool:
 
 
 def _write(place: _Place, text: str) -> bool:
-    """Put in what the hint wrote out: keys where they belong, a value instead of the one at the place."""
+    """Insert the hint's YAML: keys go where they belong, and a value replaces the one at the position."""
     in_scenario = " in the scenario" in text
     try:
         new = yaml.compose(_REST.sub("", text).replace(" in the scenario", ""))
@@ -178,7 +178,7 @@ def _write(place: _Place, text: str) -> bool:
 
 
 def _move(place: _Place, below: str) -> bool:
-    """The key and its value go into a mapping beside them."""
+    """Move the key and its value into the sibling mapping ``below``."""
     home = place.site.above[-1]
     pair = home.value.pop(place.site.number)
     next(value for key, value in home.value if key.value == below).value.append(pair)
@@ -191,7 +191,7 @@ def _decide(place: _Place, text: str) -> bool:
 
 
 def _aggregate(place: _Place, query: str) -> bool:
-    """The query is written at the indicator, wherever that is used."""
+    """Replace the query where the indicator is defined, wherever the problem was reported."""
     inner = query.removeprefix("sum(").removesuffix(")")
     found = next((node for node in place.scalars() if node.value == inner), None)
     if found is not None:

@@ -1,6 +1,6 @@
-"""YAML texts made to hurt: bombs, deep nesting, huge files.
+"""Hostile YAML texts: alias bombs, deep nesting and huge files.
 
-Each is made of one thing, as often as asked for, and only where it is wanted: memory is measured.
+Each repeats one construct a given number of times. They are built only on demand, because tests measure memory use.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ def _bomb(levels: int) -> str:
 
 
 class Hostile(NamedTuple):
-    """``text`` of so many repetitions; ``usual``: as many as an attacker would send."""
+    """A function from a repetition count to a text, and the count (``usual``) that an attacker would send."""
 
     text: Callable[[int], str]
     usual: int
@@ -33,12 +33,12 @@ REFUSED_EARLY: Final = {
     "anchors": Hostile(lambda times: "- &a\n" * times, 380_000),
     "question marks": Hostile(lambda times: "? " * times, 950_000),
 }
-"""What can be refused before it was read to its end."""
+"""Texts that can be rejected before they are read to the end."""
 FEW_VALUES: Final = {
     "a number": Hostile(lambda times: "a: " + "9" * times, 5_000),
     "an endless text": Hostile(lambda times: "a: '" + "x" * times, 1_900_000),
     "quotes": Hostile(lambda times: "'" * (2 * times + 1), 900_000),
     "escapes": Hostile(lambda times: 'a: "' + "\\x41" * times, 450_000),
 }
-"""What is one value or two, however long."""
+"""Texts that hold only one or two values, however long they are."""
 TOO_LARGE: Final = Hostile(lambda times: "a" * times, 30_000_000)

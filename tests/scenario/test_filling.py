@@ -1,4 +1,4 @@
-"""Defaults stand once: what a document says fills a value, the rest is as the value has it, and the schema shows just that."""
+"""Tests that defaults are defined once: YAML keys fill a value, the rest keeps its defaults, and the schema agrees."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from meshkit_chaos.scenario.kinds.registry import KINDS, file_format_of
 from meshkit_chaos.scenario.model import Target
 from meshkit_chaos.slo import Duration, Ratio
 
-GRAMMARS = (gate_grammar, scenario_tests, *map(file_format_of, KINDS))  # they import all others
+GRAMMARS = (gate_grammar, scenario_tests, *map(file_format_of, KINDS))  # these import all the others
 
 
 def below(model: type[StrictModel]) -> Iterator[type[StrictModel]]:
@@ -32,7 +32,7 @@ def below(model: type[StrictModel]) -> Iterator[type[StrictModel]]:
 
 
 def bound() -> Iterator[tuple[str, Any, FieldBinding]]:
-    """Every key that fills a field, with its place and its type."""
+    """Yield the name, type and binding of every YAML key that fills a field."""
     shipped = {one for one in below(StrictModel) if one.__module__.startswith("meshkit_chaos.")}  # other tests add kinds
     for model in sorted(shipped, key=lambda one: one.__name__):
         for name, info in model.model_fields.items():
@@ -41,13 +41,13 @@ def bound() -> Iterator[tuple[str, Any, FieldBinding]]:
 
 
 def test_what_is_said_replaces_a_default_and_only_that() -> None:
-    """Of a nightly that names its zone, the zone is the document's and the grace the usual one."""
+    """A nightly schedule that sets its time zone gets that zone and keeps the default grace period."""
     text = NightlyText.model_validate({"cron": "0 2 * * *", "timezone": "Europe/Berlin"})
     assert build_value(Nightly, text, cron=text.cron) == Nightly(cron="0 2 * * *", timezone="Europe/Berlin")
 
 
 def test_a_field_that_is_given_counts_for_more_than_the_text() -> None:
-    """Whoever fills a value can give a field another meaning; lists of a document are tuples in a value."""
+    """An argument to ``build_value`` overrides the YAML key, and YAML lists become tuples."""
     text = TargetText.model_validate({"names": ["a", "b"], "same": True})
     assert build_value(Target, text, same=False) == Target(names=("a", "b"))
 
@@ -65,12 +65,12 @@ def test_a_field_that_is_given_counts_for_more_than_the_text() -> None:
     ],
 )
 def test_readers_see_a_default_as_they_would_write_it(default: object, written: object) -> None:
-    """A schema shows durations, shares and lists in the words of a document."""
+    """The schema shows durations, shares and lists as they would be written in a YAML file."""
     assert to_yaml_value(default) == written
 
 
 def test_a_default_that_is_shown_is_read_as_that_default() -> None:
-    """Whoever writes down what the schema shows for a key's absence changes nothing by it."""
+    """Writing out the default that the schema shows for a key changes nothing."""
     read, defaults = {}, {}
     for place, annotation, fills in bound():
         schema: dict[str, Any] = {}
@@ -84,7 +84,7 @@ def test_a_default_that_is_shown_is_read_as_that_default() -> None:
 
 
 def test_a_key_that_fills_a_field_is_read() -> None:
-    """No key is bound to a kind of value that nobody fills from a text: what people write there would be lost."""
+    """Every key is bound to a type that is built with ``build_value``, or what users write there would be lost."""
     sources = (path.read_text() for path in Path(meshkit_chaos.__file__).parent.rglob("*.py"))
     kinds = {kind for source in sources for kind in re.findall(r"\bbuild_value\(\s*(\w+),", source)}
     assert {place: fills.kind.__name__ for place, _, fills in bound() if fills.kind.__name__ not in kinds} == {}

@@ -1,4 +1,4 @@
-"""Every hint, followed to the letter, leads to a document that lints. Those that leave a decision to the writer are listed."""
+"""Tests that applying each lint hint literally fixes its problem. Hints that need a user's decision are listed."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ TESTS: Final = Path(__file__).parents[1]
 MOST_STEPS: Final = 20
 
 DECISIONS: Final = (
-    # which of several things it is to be
+    # the user must choose between alternatives
     r"(valid here|known|active at this point|probes|roles|members|fault steps|there are): .*",
     r"use only one of them|set both|use it, or delete it|remove the (key|item), or write its value",
     r"rename (one of them|it)|give one of them an `id`|list each member once|put each document in its own file",
     r"write the keys out, or put them under `defaults:`|select the targets with .*",
     r"add `promql:`, `alert:` or `probe:`|repeat fewer times, or split the scenario|scrape them directly: .*",
     r"set `regression: on` in the requirements that should be.*|no template is available .*",
-    # what the scenario is to say: nobody else knows
+    # only the user knows what the scenario should say
     r"add `send` and `expect` to the `tcp` check .*",
     r"set 'expect' to a string that the response must contain|.*sha256sum.*",
     r"use lower-case letters, digits and '-'.*|.*letters, digits and '_'.*|for a binary protocol, .*",
@@ -49,9 +49,9 @@ DECISIONS: Final = (
         r"use the channel's keys "
         "for credentials instead"
     ),
-    # what stands for something that is to be filled in
+    # placeholders that the user must fill in
     r".*….*|add observe\.paused|use `basic:`|serve the metrics on a separate address that needs no secret",
-    # what a key or parameter means
+    # explanations of a key or parameter
     r"[A-Z].*\.",
 )
 
@@ -60,7 +60,7 @@ NOW: Final = 1_785_000_000 * 10**9
 
 
 def told(text: str, file: Path, folder: Path) -> tuple[Problem, ...]:
-    """What is said of the text, were it in that file."""
+    """Return the problems that lint would report if ``file`` contained ``text``."""
     data = text.encode()
     match file.stem.rpartition("-")[2]:
         case "gate":
@@ -81,7 +81,7 @@ def is_decision(problem: Problem) -> bool:
 
 
 def essence(problems: tuple[Problem, ...]) -> Counter[tuple[str, str]]:
-    """Problems without their lines, which move when something is put right."""
+    """Count problems by rule and message, ignoring line numbers, which shift with each fix."""
     return Counter((one.rule, re.sub(r"(line|at) [\d:]+", "", one.message)) for one in problems)
 
 
@@ -95,7 +95,7 @@ def readable(file: Path) -> bool:
 
 @pytest.mark.parametrize("file", [file for file in DOCUMENTS if readable(file)], ids=lambda file: file.stem)
 def test_a_hint_that_is_followed_leads_to_a_document_that_lints(tmp_path: Path, file: Path) -> None:
-    """One hint after the other is followed. Each puts its problem right, and what is left at the end asks for a decision."""
+    """Applied one after another, each hint fixes its problem, and only problems that need a decision remain."""
     text = file.read_text(encoding="utf-8")
     for _ in range(MOST_STEPS):
         problems = told(text, file, tmp_path)
@@ -112,7 +112,7 @@ def test_a_hint_that_is_followed_leads_to_a_document_that_lints(tmp_path: Path, 
 
 
 def test_no_decision_is_listed_that_no_hint_asks_for() -> None:
-    """Each form in the list is that of a hint in the documents beside."""
+    """Each pattern in ``DECISIONS`` matches a hint that one of the invalid sample files produces."""
     hints = [
         line.removeprefix("  hint: ")
         for file in DOCUMENTS

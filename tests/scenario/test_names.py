@@ -1,4 +1,4 @@
-"""When two names that people wrote are the same, and when one has to ask."""
+"""Tests for when two written names are the same, and when they are only similar."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from meshkit_chaos.scenario.name_comparison import (
     ],
 )
 def test_people_say_that_it_is_one_name(one: str, other: str) -> None:
-    """Case, letter forms, kinds of blanks and what nobody sees make no difference."""
+    """Case, Unicode forms, kinds of whitespace and invisible characters make no difference."""
     assert same_name(one, other)
     assert not are_similar_names(one, other)
 
@@ -54,7 +54,7 @@ def test_people_say_that_it_is_one_name(one: str, other: str) -> None:
     ],
 )
 def test_where_it_is_not_sure_it_is_asked(one: str, other: str) -> None:
-    """Marks, signs and the order of words may tell two teams apart, or be a slip."""
+    """Accents, punctuation and word order may distinguish two teams or be a typo, so such names are only similar."""
     assert not same_name(one, other)
     assert are_similar_names(one, other)
     assert are_similar_names(other, one)
@@ -62,21 +62,21 @@ def test_where_it_is_not_sure_it_is_asked(one: str, other: str) -> None:
 
 @pytest.mark.parametrize(("one", "other"), [("anna", "hanna"), ("team-1", "team-2"), ("कि", "कु"), ("-", "_"), ("", "a")])
 def test_names_of_two(one: str, other: str) -> None:
-    """Letters, numbers and vowels tell people apart."""
+    """Different letters, digits or vowel signs make different names."""
     assert not same_name(one, other)
     assert not are_similar_names(one, other)
 
 
 @given(st.text(max_size=20), st.sampled_from(["NFC", "NFD", "NFKC", "NFKD"]))
 def test_a_key_is_the_same_for_every_form(name: str, form: str) -> None:
-    """However a system stores a name, its key is one, and the key of a key is itself."""
-    written = unicodedata.normalize(form, name)  # type: ignore[arg-type]  # one of the four
+    """A name has the same key in every Unicode normal form, and computing the key is idempotent."""
+    written = unicodedata.normalize(form, name)  # type: ignore[arg-type]  # one of the four valid forms
     assert name_key(written) == name_key(name)
     assert name_key(name_key(name)) == name_key(name)
 
 
 def test_sets_and_globs_of_names() -> None:
-    """What selects by name does so however it is spelt; of several spellings the first is shown."""
+    """Selection by name ignores spelling differences, and the first of several spellings is the one shown."""
     assert have_common_name(["a", "Mesh"], ["mesh"])
     assert not have_common_name(["a"], ["b"])
     assert not have_common_name([], ["b"])

@@ -72,7 +72,7 @@ def found(some: tuple[Problem, ...]) -> list[str]:
     ],
 )
 def test_an_alert_is_accepted_unchanged(indicator: dict[str, object], expected: list[str]) -> None:
-    """An alert needs no band and no aggregation, and the rule about long windows still applies."""
+    """An alert needs no threshold or aggregation, and the rule about long windows still applies."""
     assert found(problems(indicator)) == expected
 
 
@@ -91,7 +91,7 @@ def test_an_alert_is_accepted_unchanged(indicator: dict[str, object], expected: 
     ],
 )
 def test_a_grafana_variable_is_named(query: str, variable: str, severity: str) -> None:
-    """It is an error where it breaks the syntax, and a warning inside a label value."""
+    """A Grafana variable is an error where it breaks the syntax, and a warning inside a label value."""
     (problem,) = problems({"promql": query, "good": "== 0"})
     assert (problem.rule, problem.severity) == ("MC103", severity)
     assert problem.message.startswith(variable)

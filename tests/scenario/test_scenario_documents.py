@@ -1,4 +1,4 @@
-"""The documents beside this file: the good ones load, the bad ones give exactly the text beside them."""
+"""Tests for the sample YAML files: those in good/ load, and those in bad/ give exactly their golden output."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def environment_of(file: Path) -> EnvironmentDescription | None:
 
 @pytest.mark.parametrize("file", GOOD, ids=lambda file: file.stem)
 def test_a_good_document_loads_without_a_word(file: Path) -> None:
-    """A good document gives its value and no problem at all."""
+    """A good file loads to a value without any error or warning."""
     loaded = load(file, environment_of(file))
     assert render_problems(loaded.problems, {file.name: file.read_bytes()}) == ""
     assert loaded.value is not None
@@ -72,7 +72,7 @@ def test_a_good_document_loads_without_a_word(file: Path) -> None:
 
 @pytest.mark.parametrize("file", [file for file in GOOD if not file.stem.endswith("-tests")], ids=lambda file: file.stem)
 def test_a_loaded_document_survives_being_recorded(file: Path) -> None:
-    """What was loaded can be written to a journal and read back as the same value."""
+    """A loaded value can be written to a journal and read back unchanged."""
     value = load(file, environment_of(file)).value
     assert decode(encode(value), type(value)) == value
     assert encode(decode(encode(value), type(value))) == encode(value)
@@ -80,7 +80,7 @@ def test_a_loaded_document_survives_being_recorded(file: Path) -> None:
 
 @pytest.mark.parametrize("file", BAD, ids=lambda file: file.stem)
 def test_a_bad_document_is_told_at_its_place(file: Path) -> None:
-    """A bad document gives the problems that are written beside it, with line, column, caret and hint."""
+    """A bad file gives the problems in its golden file, with line, column, caret and hint."""
     loaded = load(file, lab())
     check_golden(file.with_suffix(".txt"), render_problems(loaded.problems, {file.name: file.read_bytes()}))
     warned = "warning" in file.name
@@ -90,7 +90,7 @@ def test_a_bad_document_is_told_at_its_place(file: Path) -> None:
 
 
 def test_every_rule_is_broken_by_a_document() -> None:
-    """Each rule of the table has a bad document here, or among those of the gate, and none breaks a rule that is not there."""
+    """Each rule has a bad file here or among the gate's, and no file triggers a rule that is not in the table."""
     told = {problem.rule for file in BAD for problem in load(file, lab()).problems}
     assert told == {rule for rule in RULES if not rule.startswith(("MC3", "MC4"))} - {"MC143"}  # see tests/plugins
 

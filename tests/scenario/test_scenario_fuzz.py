@@ -1,4 +1,4 @@
-"""Whatever stands in a document, loading gives a value or problems: never a traceback, never both an error and a value."""
+"""Fuzz tests: any file loads to a value or to problems, never to a traceback or to both an error and a value."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def load_both(data: bytes) -> None:
 
 @st.composite
 def damaged(draw: st.DrawFn) -> bytes:
-    """A good document with pieces cut out, doubled, moved or replaced."""
+    """Draw a good file with pieces removed, doubled or replaced."""
     data = draw(st.sampled_from(DOCUMENTS))
     for _ in range(draw(st.integers(1, 3))):
         start = draw(st.integers(0, len(data)))
@@ -77,7 +77,7 @@ def drawn(most: int) -> settings:
 @drawn(80)
 @given(damaged())
 def test_damaged_documents_give_problems_not_tracebacks(data: bytes) -> None:
-    """A good document that was damaged anywhere loads, or is refused with places."""
+    """A good file that is damaged anywhere either loads or is rejected with positions."""
     load_both(data)
 
 
@@ -85,7 +85,7 @@ def test_damaged_documents_give_problems_not_tracebacks(data: bytes) -> None:
 @drawn(500)
 @given(damaged())
 def test_many_damaged_documents_give_problems_not_tracebacks(data: bytes) -> None:
-    """The same in more draws."""
+    """Damaged files load or are rejected with positions, over many more examples."""
     load_both(data)
 
 
@@ -127,7 +127,7 @@ def test_any_structure_gives_problems_not_tracebacks(first: object, second: obje
 @drawn(500)
 @given(JSONISH, JSONISH, JSONISH)
 def test_many_structures_give_problems_not_tracebacks(first: object, second: object, third: object) -> None:
-    """The same in more draws."""
+    """Arbitrary structures never give a traceback, over many more examples."""
     load_structures(first, second, third)
 
 

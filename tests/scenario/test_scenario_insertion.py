@@ -1,4 +1,4 @@
-"""Additions as text: what stood in the document stays to the byte, and what was added is read back."""
+"""Tests for appending to a YAML file as text: existing content stays byte for byte, and additions parse correctly."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ BLOCK = "- id: new\n  title: x\n"
 
 
 def added_lines(before: str, after: str) -> list[str]:
-    """The lines that came; all others must be there in their order."""
+    """Return the added lines, and assert that all original lines are still there in order."""
     rest = iter(after.splitlines())
     new: list[str] = []
     for line in before.splitlines():
@@ -30,7 +30,7 @@ def added_lines(before: str, after: str) -> list[str]:
 
 
 def test_a_scenario_goes_to_the_end_of_the_demo() -> None:
-    """The demo with one more scenario differs by that scenario only, indented as its neighbours."""
+    """Appending a scenario to the demo adds only that scenario, indented like its neighbours."""
     after = append_under_key(DEMO, "scenarios", "\n" + BLOCK)
     assert added_lines(DEMO, after) == ["", "  - id: new", "    title: x"]
     assert after.startswith(DEMO.rstrip("\n"))
@@ -61,14 +61,14 @@ CASES = {
 
 @pytest.mark.parametrize("case", CASES)
 def test_the_block_finds_its_place(case: str) -> None:
-    """Whatever surrounds the list, the block comes behind its last item and before what follows."""
+    """Whatever surrounds the list, the block goes after its last item and before what follows."""
     before, after = CASES[case]
     assert append_under_key(before, "scenarios", BLOCK) == after
     assert yaml.safe_load(after)["scenarios"][-1] == {"id": "new", "title": "x"}
 
 
 def test_line_ends_stay() -> None:
-    """A document with carriage returns gets them for the new lines too."""
+    """In a file with CRLF line endings, the new lines get them too."""
     assert append_under_key("scenarios:\r\n  - id: a\r\n", "scenarios", BLOCK).count("\r\n") == 4
 
 
@@ -98,7 +98,7 @@ IN_BRACKETS = {
 @pytest.mark.parametrize("mark", ["", "\ufeff"])
 @pytest.mark.parametrize("case", IN_BRACKETS)
 def test_a_list_grows_as_it_is_written(case: str, mark: str, line_end: str) -> None:
-    """Brackets, JSON, quoted keys, a byte order mark and the line ends of Windows stay, and the item is in the list."""
+    """Flow style, JSON, quoted keys, a byte order mark and CRLF are preserved, and the item ends up in the list."""
     before, after = (mark + text.replace("\n", line_end) for text in IN_BRACKETS[case])
     assert append_under_key(before, "scenarios", BLOCK) == after
     assert yaml.safe_load(after.removeprefix("\ufeff"))["scenarios"][-1] == {"id": "new", "title": "x"}
@@ -114,13 +114,13 @@ def test_a_list_grows_as_it_is_written(case: str, mark: str, line_end: str) -> N
     ],
 )
 def test_what_cannot_be_added_to_is_refused(written: str, said: str) -> None:
-    """Where one addition would be two, or there is nothing to add to, it is refused in words."""
+    """Appending fails with a clear error if there is no list, or if the edit would change something else too."""
     with pytest.raises(ValueError, match=said):
         append_under_key(written, "scenarios", BLOCK)
 
 
 def test_an_indicator_joins_a_mapping_in_brackets() -> None:
-    """JSON gets the key as JSON."""
+    """In a JSON file, the new key is written as JSON."""
     after = append_under_key('{"indicators": {"a": {"promql": "up"}}}', "indicators", "lag:\n  promql: max(lag)\n")
     assert after == '{"indicators": {"a": {"promql": "up"}, "lag": {"promql": "max(lag)"}}}'
 
@@ -133,7 +133,7 @@ def test_an_indicator_joins_the_mapping() -> None:
 
 
 def test_keys_and_spacing_are_seen() -> None:
-    """The keys of a mapping at a place, and whether items are kept apart by blank lines."""
+    """The helpers report a mapping's keys, and whether a list's items are separated by blank lines."""
     assert keys_at(DEMO, "indicators") == ("one-leader", "writes")
     assert "steady_state" in keys_at(DEMO, "defaults")
     assert keys_at(DEMO, "nothing", "there") == ()
@@ -143,7 +143,7 @@ def test_keys_and_spacing_are_seen() -> None:
 
 @given(st.text(st.characters(exclude_categories=["Cc", "Cs", "Zl", "Zp"]), min_size=1, max_size=40))
 def test_a_quoted_text_is_read_back(written: str) -> None:
-    """Whatever stands in a text of one line, YAML gives it back as a text."""
+    """Any single-line string that is quoted as needed is parsed back unchanged."""
     if "\ufeff" not in written and written.isprintable():
         assert yaml.safe_load(f"- {quote_if_needed(written)}\n") == [written]
         assert yaml.safe_load(f"a: {{b: {quote_if_needed(written)}, c: 1}}\n")["a"]["b"] == written

@@ -1,4 +1,4 @@
-"""Lint rules beyond the documents beside: where what is inherited is told, exact names, what is not known is not guessed."""
+"""Lint tests beyond the sample files: positions of inherited problems, exact name matching, and no guessing."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_what_is_inherited_is_told_once_where_it_is_written() -> None:
 
 
 def test_an_own_key_replaces_the_whole_default() -> None:
-    """A scenario's own steady state hides the default's, with its mistakes."""
+    """A scenario's own key replaces the default entirely, instead of being merged with it."""
     own = "    steady_state: {for: 2s, indicators: [a]}\n"
     text = (
         HEAD
@@ -66,19 +66,19 @@ def test_an_own_key_replaces_the_whole_default() -> None:
 
 
 def test_broken_defaults_are_not_told_again_by_each_scenario() -> None:
-    """When the defaults themselves are wrong, no scenario is told that it lacks them."""
+    """If the defaults themselves are invalid, scenarios are not also reported as lacking those keys."""
     text = HEAD + "defaults: {steady_state: {for: 1, indicators: [a]}}\nscenarios:" + ONE % "one" + ONE % "two"
     assert places(load(text).problems) == ["4:32 MC015"]
 
 
 def test_a_broken_indicator_is_no_unknown_one() -> None:
-    """References to an indicator whose own text is wrong are not told as unknown."""
+    """References to an indicator whose definition is invalid are not reported as unknown."""
     text = HEAD.replace('"== 3"', "3") + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:" + ONE % "one"
     assert places(load(text).problems) == ["3:30 MC015"]
 
 
 def test_names_match_exactly() -> None:
-    """A name that holds another one is another name (trap 16)."""
+    """A name that contains another name is a different name (trap 16)."""
     text = (
         HEAD + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:" + ONE % "node-1" + ONE % "node-10"
     ).replace("objectives: [{converge: a", "objectives: [{converge: ab")
@@ -86,7 +86,7 @@ def test_names_match_exactly() -> None:
 
 
 def test_only_used_indicators_go_into_a_scenario() -> None:
-    """A scenario holds the indicators that it refers to, in the document's order, and an unused one is a warning."""
+    """A scenario holds the indicators that it refers to, in file order, and an unused indicator is a warning."""
     indicators = "".join(f'  {name}: {{promql: sum(up), good: "== 3"}}\n' for name in "bcdefg")
     uses = (
         "    steady_state: {for: 1s, indicators: [b]}\n    prerequisites: [{indicator: c}]\n"
@@ -100,7 +100,7 @@ def test_only_used_indicators_go_into_a_scenario() -> None:
 
 
 def test_default_ids_are_the_kind_and_the_position() -> None:
-    """Steps without an id are called by their kind and their position among all steps, those in branches too."""
+    """A step without an id is named by its kind and its position among all steps, including those in branches."""
     steps = "[{wait: 1s}, {fault: kill, target: {}}, {parallel: [{wait: 1s}, [{fault: pause, target: {}}]]}, {revert: fault-2}]"
     body = ONE.replace("[{fault: kill, target: {count: 1}, hold: 1s}]", steps) % "x" + "    blast_radius: {members: 2}\n"
     loaded = load(HEAD + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:" + body)
@@ -125,7 +125,7 @@ def test_without_an_environment_nothing_is_guessed_about_it() -> None:
 
 @pytest.mark.parametrize(("rounds", "rules"), [("200ms", []), ("3s", ["MC107"])])
 def test_rounds_are_what_the_caller_says(rounds: str, rules: list[str]) -> None:
-    """The length of a round decides which limits are too short."""
+    """The sample interval that the caller passes determines which limits are too short."""
     text = HEAD + "defaults: {steady_state: {for: 9s, indicators: [a]}}\nscenarios:" + ONE % "x"
     assert [problem.rule for problem in load(text, round_every=Duration.parse(rounds)).problems] == rules
 
@@ -140,7 +140,7 @@ def test_a_window_is_measured_against_its_limit() -> None:
 
 
 def test_parameters_follow_the_catalogue(golden) -> None:
-    """A fault's parameters are completed by its defaults and held to its types and limits."""
+    """A fault's parameters are completed with its defaults and validated against its types and limits."""
     declared = (
         Parameter(name="delay", type="duration", doc="how late", minimum=0.01),
         Parameter(name="loss", type="ratio", doc="how many", default="1%"),
@@ -187,7 +187,7 @@ def many(count: int) -> bytes:
 
 @pytest.mark.parametrize("count", [500, pytest.param(5_000, marks=pytest.mark.slow)])
 def test_many_scenarios_are_told_as_far_as_it_helps(count: int) -> None:
-    """Of mistakes in the grammar the first 200 are told, and how many are not; mistakes in meaning are all told."""
+    """The first 200 grammar problems are reported with a count of the rest, whereas all semantic problems are reported."""
     data = many(count)
     documents = (
         (data, 0),
@@ -201,7 +201,7 @@ def test_many_scenarios_are_told_as_far_as_it_helps(count: int) -> None:
 
 
 def test_finding_the_names_that_were_meant_has_an_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Unknown names are told, however many; which one was meant is looked for until so many names were compared."""
+    """All unknown names are reported, but suggestions stop once the limit on name comparisons is reached."""
     monkeypatch.setattr(problem_collector, "MAX_NAME_COMPARISONS", 100)
     indicators = "".join(f"  number-{number}: {{promql: sum(up), good: '== 1'}}\n" for number in range(20))
     steady = "[" + ", ".join(f"nummer-{number}" for number in range(12)) + "]"
@@ -214,7 +214,7 @@ def test_finding_the_names_that_were_meant_has_an_end(monkeypatch: pytest.Monkey
     ("more", "told"), [("", ["MC106"]), (", tolerate: 0s", []), (", tolerate: 0s, allowed: 5%", ["MC106"])]
 )
 def test_a_long_window_blurs_how_long_but_not_whether(more: str, told: list[str]) -> None:
-    """Where nothing at all is tolerated, a query may look back far: how long it was bad does not matter."""
+    """If nothing is tolerated, a query may use a long window, because the duration of a violation does not matter."""
     head = HEAD.replace("sum(up)", '"max(resets(x[1m]))"') + "defaults: {steady_state: {for: 1s, indicators: [a]}}\n"
     text = head + "scenarios:" + ONE % "one"
     loaded = load(text.replace("{converge: a, within: 5s}", f"{{stay: a, during: hold{more}}}"))

@@ -1,4 +1,4 @@
-"""Problems as text: nothing in a document can change what a terminal or a CI log shows."""
+"""Tests for rendering problems: nothing in a YAML file can manipulate a terminal or a CI log."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PROBLEMS = st.builds(
 
 def problem(**more: object) -> Problem:
     fields = {"path": "a.yaml", "line": 1, "column": 4, "rule": "MC101", "message": "wrong", **more}
-    return Problem(**fields)  # type: ignore[arg-type]  # the test's own fields
+    return Problem(**fields)  # type: ignore[arg-type]  # untyped test input
 
 
 def test_the_caret_stands_below_the_column() -> None:
@@ -39,7 +39,7 @@ def test_a_problem_of_the_whole_file_has_no_line() -> None:
 
 
 def test_a_long_line_is_cut_around_the_column() -> None:
-    """Of a very long line only the surroundings of the column are shown, and the caret still fits."""
+    """Only the part of a very long line around the column is shown, and the caret still points at it."""
     text = render_problems([problem(column=5_001)], {"a.yaml": b"x" * 5_000 + b"HERE" + b"y" * 5_000})
     _, line, caret = text.splitlines()
     assert len(line) < 200
@@ -47,14 +47,14 @@ def test_a_long_line_is_cut_around_the_column() -> None:
 
 
 def test_annotations_are_workflow_commands() -> None:
-    """A problem becomes one command with its place, escaped as GitHub asks."""
+    """A problem becomes one workflow command with its position, escaped as GitHub requires."""
     told = github_annotations([problem(path="a,b:c.yaml", message="50% of\nit", hint="x", severity="warning")])
     assert told == "::warning file=a%2Cb%3Ac.yaml,line=1,col=4::50%25 of%0Ait (hint: x) [MC101]\n"
 
 
 @given(st.lists(PROBLEMS, max_size=5))
 def test_no_message_holds_a_second_command(problems: list[Problem]) -> None:
-    """However strange the texts are, there is one line a problem, and it starts with its own severity (trap 29)."""
+    """Whatever the texts contain, each problem is one line that starts with its own severity (trap 29)."""
     lines = github_annotations(problems).split("\n")
     assert len(lines) == len(problems) + 1
     assert all(line.startswith(f"::{found.severity} file=") for line, found in zip(lines, problems, strict=False))
@@ -63,6 +63,6 @@ def test_no_message_holds_a_second_command(problems: list[Problem]) -> None:
 
 @given(PROBLEMS, st.binary(max_size=80))
 def test_no_source_reaches_the_terminal_unescaped(found: Problem, source: bytes) -> None:
-    """Control characters of a document or a message are never written as they are."""
+    """Control characters in a file or a message are always escaped."""
     text = render_problems([found], {found.path: source})
     assert all(character == "\n" or character.isprintable() for character in text)

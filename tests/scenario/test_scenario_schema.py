@@ -1,4 +1,4 @@
-"""JSON Schema and reference: both are made from the grammar and agree with it."""
+"""Tests that the JSON Schema and the reference, both generated from the grammar, agree with it."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ LOADERS: dict[DocumentKind, Callable[..., LoadResult[Any]]] = {
 STRUCTURAL = [file for file in sorted((HERE / "bad").glob("mc01[1-6]*.yaml")) if "member" not in file.name]
 LINT_ONLY = {
     *("mc012-secret-environment", "mc012-nothing-measured-scenarios", "mc015-zero-scenarios", "mc015-share-scenarios"),
-    "mc015-disk-too-small-environment",  # a schema does not compare sizes that have units
-    *("mc015-lease-environment", "mc015-lease-tests"),  # a schema compares no two keys
-    *("mc013-half-a-byte-environment", "mc015-disk-too-small-environment"),  # nor does it read what texts hold
+    "mc015-disk-too-small-environment",  # a schema cannot compare sizes that have units
+    *("mc015-lease-environment", "mc015-lease-tests"),  # a schema cannot compare two keys
+    *("mc013-half-a-byte-environment", "mc015-disk-too-small-environment"),  # nor can it inspect the content of strings
 }
 
 
@@ -69,19 +69,19 @@ def test_the_schema_is_draft_7(document: DocumentKind) -> None:
 
 @pytest.mark.parametrize("file", GOOD, ids=lambda file: file.stem)
 def test_the_schema_accepts_good_documents(file: Path) -> None:
-    """Every good document and the demo fit the schema."""
+    """Every good sample file, the demo and the starter files match the schema."""
     assert problems_of(file) == []
 
 
 @pytest.mark.parametrize("file", STRUCTURAL, ids=lambda file: file.stem)
 def test_the_schema_refuses_what_is_structurally_bad(file: Path) -> None:
-    """Unknown and missing keys, wrong kinds, values and quantities are refused by the schema too."""
+    """The schema also rejects unknown and missing keys, and wrong types, values and quantities."""
     assert bool(problems_of(file)) == (file.stem not in LINT_ONLY)
 
 
 @pytest.mark.parametrize("document", get_args(DocumentKind))
 def test_every_key_is_described(document: DocumentKind) -> None:
-    """Each key of each mapping says what it means, for editors and the reference."""
+    """Every key of every mapping has a description, for editors and the reference."""
     schema = json_schema(document)
     for name, definition in {"document": schema, **schema["definitions"]}.items():
         assert definition.get("description"), name
@@ -103,18 +103,18 @@ def test_examples_fit_their_own_schema(document: DocumentKind) -> None:
 
 @pytest.mark.parametrize(("name", "text"), [("grammar.md", grammar_reference()), ("rules.md", rules_reference())])
 def test_the_committed_reference_is_current(name: str, text: str) -> None:
-    """docs/reference says what the grammar and the rules say today."""
+    """The files in docs/reference match the current grammar and rules."""
     assert (ROOT / "docs" / "reference" / name).read_text("utf-8") == text
 
 
 def test_rules_are_a_clean_table() -> None:
-    """Ids and names are unique, every rule has a reason and two examples."""
+    """Rule names are unique, and every rule has a reason, a bad example and a good example."""
     assert len({rule.name for rule in RULES.values()}) == len(RULES)
     assert all(rule.reason.endswith(".") and rule.bad and rule.good and rule.bad != rule.good for rule in RULES.values())
 
 
 def test_the_schema_and_the_loader_agree_on_good_documents() -> None:
-    """What the schema accepts of the good documents, the loader accepts too."""
+    """The loader also accepts the good files that the schema accepts."""
     for file in GOOD:
         load: Callable[..., LoadResult[Any]] = LOADERS[document_of(file)]
         assert load(file.read_bytes(), path=file.name).value is not None

@@ -1,4 +1,4 @@
-"""Scenarios from a few words: what is read, what is written, and what is told when it cannot be read."""
+"""Tests for building scenarios from short phrases: parsing, the YAML that is written, and error messages."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ FIVE = Duration.parse("5s")
     ],
 )
 def test_an_objective_in_words(written: str, demand: ObjectiveSketch) -> None:
-    """An objective is read from one line; an indicator that the document has is used again."""
+    """An objective is parsed from one line, and a matching existing indicator is reused."""
     assert parse_objective(written, KNOWN) == demand
 
 
@@ -68,13 +68,13 @@ def test_an_objective_in_words(written: str, demand: ObjectiveSketch) -> None:
     ],
 )
 def test_what_is_no_objective_is_told(written: str, said: str) -> None:
-    """What cannot be read is told with what was expected."""
+    """An objective that cannot be parsed gives an error that says what was expected."""
     with pytest.raises(ValueError, match=said):
         parse_objective(written, KNOWN)
 
 
 def test_targets_become_yaml() -> None:
-    """Each key of a target is read with its own kind of value."""
+    """Each target key is parsed with its own type of value."""
     assert parse_target(["role=leader"]) == {"role": "leader"}
     assert parse_target(["names=a, b-1", "count=2"]) == {"names": "[a, b-1]", "count": "2"}
     assert parse_target(["share=30%", "not_role=leader"]) == {"share": "30%", "not_role": "leader"}
@@ -93,13 +93,13 @@ def test_targets_become_yaml() -> None:
     ],
 )
 def test_what_is_no_target_is_told(written: list[str], said: str) -> None:
-    """A wrong target is told with what was expected."""
+    """An invalid target gives an error that says what was expected."""
     with pytest.raises(ValueError, match=said):
         parse_target(written)
 
 
 def test_names_are_checked(golden) -> None:
-    """Faults are those of the catalogue; an id must be one, and free."""
+    """A fault must be in the catalogue, and a scenario id must be well-formed and unused."""
     assert validate_fault_name("kill") == "kill"
     with pytest.raises(ValueError) as raised:
         validate_fault_name("pasue")
@@ -115,7 +115,7 @@ def test_names_are_checked(golden) -> None:
 
 
 def test_a_sketch_is_written_as_yaml() -> None:
-    """The text is a scenario; what the document's defaults do not say, it says itself."""
+    """A sketch renders as a scenario that spells out whatever the file's defaults do not provide."""
     sketch = ScenarioSketch(
         id="two-killed",
         title="Two: gone",

@@ -1,4 +1,4 @@
-"""A scenario that is written as a document is read as the very same scenario."""
+"""Tests that a scenario written as YAML loads back as the same scenario."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def needed(scenario: Scenario) -> Scenario:
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: f"{file.parent.name}/{file.name}")
 def test_what_is_written_is_read_as_it_was(file: Path) -> None:
-    """Every scenario of every good document comes back, with the indicators that it needs; twice written is the same text."""
+    """Every scenario of every good file round-trips with the indicators that it uses, and its YAML is stable."""
     for scenario in map(needed, read(file.read_text(encoding="utf-8"))):
         text = scenario_to_yaml(scenario, environment="mesh.yaml")
         assert read(text) == (scenario,)
@@ -69,7 +69,7 @@ EXAMPLE
 
 @pytest.mark.parametrize("kind", sorted(CATALOGUE))
 def test_every_fault_is_written(kind: str) -> None:
-    """The example of each kind of fault, in a sequence of steps of every kind."""
+    """Each fault's example round-trips inside a sequence with every kind of step."""
     example = "\n".join(f"      {line}" for line in CATALOGUE[kind].example.splitlines())
     (scenario,) = read(SEQUENCE.replace("EXAMPLE", example))
     assert read(scenario_to_yaml(scenario, environment=None)) == (scenario,)

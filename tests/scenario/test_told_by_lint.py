@@ -1,4 +1,4 @@
-"""What a plan, or a run before it begins, refuses because of the documents alone is told by lint, with its line and a hint."""
+"""Tests that lint reports, with a line and a hint, whatever a plan or run would reject from the YAML files alone."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ scenarios:
 
 @pytest.mark.parametrize("name", REFUSED)
 def test_what_a_run_would_refuse_is_an_error_of_lint(name: str) -> None:
-    """Each refusal is an error at a line of the document, with a hint; the same scenario with a plain kill has none."""
+    """Each reason to reject a run is a lint error with a line and a hint."""
     environment, text = documents(*REFUSED[name])
     told = load_scenarios(text, path="x.yaml", environment=environment, find_rejections=find_static_rejections)
     assert told.value is None
@@ -117,7 +117,7 @@ def test_what_a_run_would_refuse_is_an_error_of_lint(name: str) -> None:
 
 @pytest.mark.parametrize(("environment", "indicator"), [(PROCESSES, PROBED), (SIMULATED, SCRAPED), (ATTACHED, SCRAPED)])
 def test_what_lint_admits_can_be_planned(environment: str, indicator: str) -> None:
-    """Where lint says nothing, a plan is made."""
+    """If lint reports no problem, planning succeeds."""
     described, text = documents(environment, indicator, KILL)
     told = load_scenarios(text, path="x.yaml", environment=described, find_rejections=find_static_rejections)
     assert told.problems == ()
@@ -130,7 +130,7 @@ def test_what_lint_admits_can_be_planned(environment: str, indicator: str) -> No
     [("latency, with: {delay: 1s}", "`network: isolated`"), ("membership-surge", "`membership`")],
 )
 def test_what_no_attached_mesh_can_do_is_told_as_that(fault: str, where: str, golden) -> None:
-    """No lever that the grammar refuses is asked for: the hint names the kind of environment that has it."""
+    """The hint names the setting that provides the fault, and does not suggest an action that the grammar rejects."""
     environment, text = documents(ATTACHED, SCRAPED, f"{{fault: {fault}, target: {{count: 1}}, hold: 3s}}")
     (problem,) = load_scenarios(text, path="x.yaml", environment=environment, find_rejections=find_static_rejections).errors
     assert "`levers`" not in problem.hint
@@ -139,13 +139,13 @@ def test_what_no_attached_mesh_can_do_is_told_as_that(fault: str, where: str, go
 
 
 def test_every_kind_of_refusal_is_tried_here() -> None:
-    """A new reason against a run comes with a document that gives it."""
+    """Each new reason to reject a run must come with a case that triggers it."""
     reasons = sum(len(re.findall(r"\bRefusal\(", inspect.getsource(module))) for module in (of_plans, of_runs))
     assert reasons <= len(REFUSED)
 
 
 def test_a_scenario_that_cannot_run_here_holds_up_no_other() -> None:
-    """A run refuses the one scenario, and the document loads: only lint takes it for an error of the document."""
+    """The file loads and a run rejects only that scenario. Only lint treats it as an error in the file."""
     environment, text = documents(*REFUSED["no network"])
     loaded = load_scenarios(text, path="x.yaml", environment=environment)
     assert loaded.value is not None
@@ -173,7 +173,7 @@ N1, N2 = "names: [n-1]", "names: [n-1, n-2]"
     ],
 )
 def test_members_are_counted_not_faults(steps: str, radius: int, said: str) -> None:
-    """A member that a fault has taken away cannot be taken again: that is told, and not that one member were two."""
+    """Targeting a member that is already down is reported as such, and that member is not counted twice."""
     environment, text = documents(SIMULATED, SCRAPED, steps)
     text = text.replace(b"    objectives", b"    blast_radius: {members: %d}\n    objectives" % radius)
     told = load_scenarios(text, path="x.yaml", environment=environment, find_rejections=find_static_rejections)

@@ -1,4 +1,4 @@
-"""The composer: values as YAML 1.2 has them, places as an editor shows them, and no document that can hurt."""
+"""Tests for the YAML parser: YAML 1.2 values, editor-style positions, and resistance to hostile input."""
 
 from __future__ import annotations
 
@@ -98,12 +98,12 @@ def test_a_byte_order_mark_is_no_content() -> None:
     ],
 )
 def test_what_is_wrong_is_told_with_its_place(data: bytes, places: list[str]) -> None:
-    """Each thing that YAML allows and documents must not hold has its own rule and place."""
+    """Each construct that is invalid or not allowed in our files is reported with its own rule and position."""
     assert told(data) == places
 
 
 class Counted:
-    """A loader that counts the events it was asked for, and knows how much of the text it has taken."""
+    """A loader that counts the events requested from it and the characters that it has consumed."""
 
     def __init__(self, text: str) -> None:
         self.events = 0
@@ -120,7 +120,7 @@ class Counted:
 
 
 def work(text: str) -> tuple[Counted, int, list[tuple[int, int]]]:
-    """What reading a text took: the loader, the nodes that were made, and the places of what was refused."""
+    """Parse ``text`` and return the loader, the number of nodes built, and the positions of the problems."""
     loader, composer = Counted(text), yaml_nodes._TreeBuilder(path="x.yaml")
     with contextlib.suppress(yaml.YAMLError, yaml_nodes._ParseAbortedError):
         composer.build_tree(loader)
@@ -129,7 +129,7 @@ def work(text: str) -> tuple[Counted, int, list[tuple[int, int]]]:
 
 @pytest.mark.parametrize("name", REFUSED_EARLY)
 def test_what_follows_a_refusal_costs_nothing(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Twice as much of what hurts takes not one event, node or character more, and is refused at the same place."""
+    """Doubling a hostile input costs no extra event, node or character, and it is rejected at the same position."""
     monkeypatch.setattr(yaml_nodes, "MAX_NODES", 5_000)  # the same limit, reached sooner
     text = REFUSED_EARLY[name].text
     small = 300 if name == "block mappings" else 20_000
@@ -141,7 +141,7 @@ def test_what_follows_a_refusal_costs_nothing(name: str, monkeypatch: pytest.Mon
 
 @pytest.mark.parametrize("name", FEW_VALUES)
 def test_a_long_value_is_one_value(name: str) -> None:
-    """A text or number of any length is read as one thing, or refused as one."""
+    """A string or number of any length is parsed or rejected as a single value."""
     once, nodes, _ = work(FEW_VALUES[name].text(2_000))
     twice, more_nodes, _ = work(FEW_VALUES[name].text(4_000))
     assert (twice.events, more_nodes) == (once.events, nodes)
@@ -149,8 +149,8 @@ def test_a_long_value_is_one_value(name: str) -> None:
 
 
 def test_a_document_that_is_too_large_is_not_parsed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its size is looked at first, and the place told is the limit's."""
-    monkeypatch.setattr(yaml_nodes, "Loader", None)  # whoever would parse fails
+    """The size is checked before parsing, and the reported position is where the limit is exceeded."""
+    monkeypatch.setattr(yaml_nodes, "Loader", None)  # any attempt to parse would fail
     (problem,) = parse_yaml(b"a: b\n" * 400_001, path="x.yaml").problems
     assert (problem.rule, problem.line, problem.column) == ("MC004", 400_001, 1)
 
@@ -169,9 +169,9 @@ for name, hostile in {**REFUSED_EARLY, **FEW_VALUES, "too large": TOO_LARGE}.ite
 
 
 def test_no_document_takes_more_than_200_mb() -> None:
-    """Bombs, deep nesting and huge files end with a place, in 200 MB, interpreter and all (trap 26).
+    """Bombs, deep nesting and huge files are rejected with a position within 200 MB, including the interpreter (trap 26).
 
-    The process that reads them all is one of its own, so that what other tests left in memory does not count.
+    They are parsed in a separate process, so that memory used by other tests does not count.
     """
     command = [sys.executable, "-c", MEASURING]
     ended = subprocess.run(command, cwd=Path(__file__).parent, capture_output=True, text=True, check=True)
@@ -193,7 +193,7 @@ VALUES = st.recursive(
 
 @given(VALUES)
 def test_json_is_yaml(value: object) -> None:
-    """Whatever JSON writes reads as the same value."""
+    """Any JSON text parses to the same value."""
     composed = parse_yaml(json.dumps(value, ensure_ascii=False).encode(), path="x")
     assert composed.problems == ()
     assert composed.root is not None
@@ -202,7 +202,7 @@ def test_json_is_yaml(value: object) -> None:
 
 @given(VALUES)
 def test_every_place_lies_in_the_text(value: object) -> None:
-    """No node stands outside the text, and each starts with its own first character."""
+    """Every node's position is inside the text and points at its first character."""
     text = json.dumps(value, ensure_ascii=False, indent=1)
     lines = text.split("\n")
 
@@ -219,7 +219,7 @@ def test_every_place_lies_in_the_text(value: object) -> None:
 
 @given(st.binary(max_size=200) | st.text("ab:-[]{}&*!|>'\"%@,#? \n\t~<.0", max_size=80).map(str.encode))
 def test_any_bytes_give_a_value_or_a_place(data: bytes) -> None:
-    """Whatever the bytes are, nothing escapes, and without a value there is a problem with a place."""
+    """Parsing never raises, and if there is no value, there is a problem with a position."""
     composed = parse_yaml(data, path="x")
     assert composed.root is not None or composed.problems
     assert all(problem.line >= 1 and problem.column >= 1 for problem in composed.problems)
@@ -227,7 +227,7 @@ def test_any_bytes_give_a_value_or_a_place(data: bytes) -> None:
 
 @given(st.text("ab:-[]{}&*!|>'\"%@,#? \n.012~", max_size=60) | VALUES.map(json.dumps))
 def test_the_parser_written_in_python_reads_the_same(text: str) -> None:
-    """Where the C parser is missing, what can be read is read to the same values."""
+    """The pure Python parser, used when the C parser is missing, gives the same values."""
     fast = parse_yaml(text.encode(), path="x")
     slow = yaml_nodes._TreeBuilder(path="x")
     try:

@@ -1,8 +1,9 @@
-"""Records of outages whose true instants are known, as the product would have made them: rounds, series and a journal.
+"""Generates run records (rounds, series and a journal) for outages with known true times.
 
-Takes a seed; gives a ``Known``: a whole ``Record`` with one fault in it, the objective, and the truth. What is drawn: state and
-event indicators, scrapes and probes, 50 ms to 5 s between rounds, members asked at different instants of a round, late onsets,
-several outages, members that die (the fault's and others), counters that are reset, failed scrapes, NaN, missing rounds.
+A seed determines a ``KnownOutage``: a complete ``Record`` with one fault, the objective, and the ground truth. The random
+choices cover state and event indicators, scrapes and probes, intervals from 50 ms to 5 s, members read at different times in a
+round, late onsets, several outages, targeted and untargeted members that die, counter resets, failed scrapes, NaN and missing
+rounds.
 """
 
 from __future__ import annotations
@@ -32,10 +33,11 @@ Outage = tuple[int, int]
 
 @dataclass(frozen=True, kw_only=True)
 class Known:
-    """``truth``: ns from the true act to the true end of the last outage, 0 if that came before; None: it lasted to the end.
+    """A generated record with its ground truth.
 
-    ``clear``: every round is there and known. ``two_rounds``: the shortest outage that cannot be missed then. ``shortest``: the
-    shortest outage that was drawn.
+    ``truth`` is the time in ns from the real action to the real end of the last outage: 0 if the outage ended earlier, and None
+    if it never ended. ``clear`` means that every round is present and known. ``two_rounds`` is the shortest outage that cannot
+    be missed in that case, and ``shortest`` is the shortest generated outage.
     """
 
     record: Record
@@ -53,7 +55,7 @@ class Known:
 
 @dataclass(kw_only=True)
 class _Draw:
-    """One world while it is made. Instants are absolute ns."""
+    """The random choices of one case while it is being generated. Times are absolute ns."""
 
     rng: Random
     every: int
@@ -107,7 +109,11 @@ QUERIES: dict[Shape, tuple[str, str]] = {
 
 
 def known(seed: int, *, least: int = 1) -> Known:
-    """Draw. ``least``: outages last at least so many times what cannot be missed; 0: a single one of any length."""
+    """Generate the case for a seed.
+
+    Outages last at least ``least`` times the shortest length that cannot be missed. With 0, there is a single outage of any
+    length.
+    """
     rng = Random(f"outage/{seed}")
     every = rng.choice([50, 100, 200, 500, 1000, 2000, 5000]) * MS
     longest = rng.choice([0, every // 20, every // 3, every])
@@ -179,7 +185,7 @@ def _told(draw: _Draw, seed: int, form: str) -> str:
 
 
 def _outages(rng: Random, hit: int, *, every: int, least: int, ended: int) -> tuple[Outage, ...]:
-    """What starts so late that it cannot be seen any more is left out."""
+    """Return random outages, omitting any that start too late to be observed."""
     if not least:
         start = hit + rng.choice([0, rng.randrange(8 * every)])
         return ((start, start + rng.randrange(1, 6 * every)),) if start < ended else ()
@@ -194,7 +200,7 @@ def _outages(rng: Random, hit: int, *, every: int, least: int, ended: int) -> tu
 
 
 def _trouble(draw: _Draw) -> None:
-    """Events of an error counter, restarts, and a member that dies although no fault holds it."""
+    """Add error counter events, restarts, and sometimes a member that dies without a fault."""
     rng = draw.rng
     if rng.random() < 0.15 and len(draw.members) > 1:
         died = rng.randint(draw.hit, draw.ended)
@@ -208,7 +214,7 @@ def _trouble(draw: _Draw) -> None:
             member = rng.choice(draw.members)
             if not draw.down(member, moment):
                 draw.events.setdefault(member, []).append(moment)
-    for member in draw.members:  # a past, so that a reset can be seen as one
+    for member in draw.members:  # earlier events make a reset recognisable
         draw.events.setdefault(member, []).extend(T0 - number for number in range(1, 1000))
 
 
@@ -222,7 +228,7 @@ def _truth(draw: _Draw, act: int) -> int | None:
 
 
 def _indicator(rng: Random, shape: Shape, every: int, *, may_probe: bool) -> Indicator:
-    """A probe of a member that a fault holds gives a sample, where a scrape gives none."""
+    """Return a random indicator. A probe of a faulted member gives a sample, whereas a scrape gives none."""
     query, _ = QUERIES[shape]
     if shape in ("any", "all") and may_probe and rng.random() < 0.5:
         probe = Probe(name="knock", check=TcpCheck(address="h:1"), every=Duration(every), timeout=Duration(every))
@@ -234,7 +240,7 @@ def _indicator(rng: Random, shape: Shape, every: int, *, may_probe: bool) -> Ind
 
 
 def _sampled(draw: _Draw, indicator: Indicator) -> Samples:
-    """Round after round through the product's own recorder, each member asked at its own instant of the round."""
+    """Record all rounds with the product's recorder, reading each member at its own time within the round."""
     rng, recorder = draw.rng, Recorder()
     metric = "probe_success" if indicator.probe else QUERIES[draw.shape][1]
     tick = T0 + rng.randrange(draw.every)
@@ -260,7 +266,7 @@ def _add_round(
             failed[member] = "no response"
             draw.clear = draw.clear and member == draw.victim and draw.down(member, look)
             continue
-        # min and max leave a NaN out, as Prometheus has it; a sum of it is one, and unknown.
+        # As in Prometheus, min and max skip a NaN, whereas a sum becomes NaN and therefore unknown.
         if draw.shape not in ("any", "all") and draw.rng.random() < draw.nan / len(looks):
             value, draw.clear = math.nan, False
         named = {"member": member, "probe": indicator.source} if indicator.probe else {"member": member, "instance": member}

@@ -1,7 +1,7 @@
-"""What must hold of every run, whatever its world: the rules that nothing may break, each as a check of record against truth.
+"""Invariants of every simulated run, each checked by comparing the record with the ground truth.
 
-``broken`` gives every law that a run breaks, in words. The laws read the record's lines and the truth, and nothing of how the
-judge or the engine came to what they say.
+``find_violations`` describes every invariant that a run violates. The checks read only the record and the ground truth, and do
+not depend on how the evaluator or the engine work.
 """
 
 from __future__ import annotations
@@ -24,12 +24,15 @@ SECOND = 10**9
 
 
 def broken(run: Simulated) -> list[str]:
-    """Every broken law, with its name."""
+    """Return every violation, prefixed with the name of its invariant."""
     return [f"{law.__name__}: {told}" for law in LAWS for told in law(run)]
 
 
 def the_journal_is_readable(run: Simulated) -> Iterator[str]:
-    """Every line stands by itself, seq is dense, instants never go back; only a killed runner leaves a torn line."""
+    """Check that every line parses, ``seq`` has no gaps and times never decrease.
+
+    Only a killed runner may leave a torn line.
+    """
     torn = run.world.death is not None and run.world.death[0] == "torn-write"
     if run.record.damage and not torn:
         yield f"damage: {run.record.damage}"
@@ -42,12 +45,12 @@ def the_journal_is_readable(run: Simulated) -> Iterator[str]:
 
 
 def every_act_was_announced_on_disk(run: Simulated) -> Iterator[str]:
-    """No lever is pulled before its intent, with all that undoes it, is synced."""
+    """Check that no action runs before its intent, including its undo, is synced to disk."""
     yield from run.truth.unannounced
 
 
 def no_fault_comes_after_an_abort(run: Simulated) -> Iterator[str]:
-    """Once an abort was decided no injection is intended any more; and none before the mesh was looked at."""
+    """Check that no injection is intended after an abort decision, or before the first fingerprint."""
     aborted = looked = False
     for entry in run.record.entries:
         aborted = aborted or isinstance(entry.event, ev.AbortDecided)
@@ -58,7 +61,7 @@ def no_fault_comes_after_an_abort(run: Simulated) -> Iterator[str]:
 
 
 def every_stop_is_an_abort(run: Simulated) -> Iterator[str]:
-    """A signal, a tripped guard rail, a dead watchdog or a lost record ends the run as aborted, if it ends."""
+    """Check that a signal, a tripped guard rail, a dead watchdog or a lost record never leads to a completed run."""
     stops = (ev.SignalReceived, ev.GuardTripped, ev.WatchdogDied, ev.FaultFailed)
     stopped = [entry for entry in run.record.entries if isinstance(entry.event, stops)]
     if (stopped or run.truth.disk_lost) and run.outcome == "completed" and not run.record.crashed:
@@ -66,7 +69,7 @@ def every_stop_is_an_abort(run: Simulated) -> Iterator[str]:
 
 
 def the_blast_radius_is_kept(run: Simulated) -> Iterator[str]:
-    """At no moment are more members under a fault than allowed, and none is taken away by two."""
+    """Check that no more members are under a fault than allowed, and that no member is taken down by two faults."""
     held: dict[str, tuple[str, ...]] = {}
     taking: set[str] = set()
     for entry in run.record.entries:
@@ -85,7 +88,7 @@ def the_blast_radius_is_kept(run: Simulated) -> Iterator[str]:
 
 
 def every_fault_is_reverted_or_said_to_be_left(run: Simulated) -> Iterator[str]:
-    """A run that came to its end has undone each injection, or names it among what is left."""
+    """Check that a finished run has reverted each injection, or lists it as left over."""
     if run.outcome is None or run.record.crashed:
         return
     done = {event.node for _, event in run.record.of(ev.RevertDone)}
@@ -97,7 +100,7 @@ def every_fault_is_reverted_or_said_to_be_left(run: Simulated) -> Iterator[str]:
 
 
 def rollback_always_runs(run: Simulated) -> Iterator[str]:
-    """Whatever ended the run: what was in force then was reverted, or at least tried."""
+    """Check that a revert was at least attempted for every active fault, however the run ended."""
     if run.outcome is None or run.record.crashed or run.truth.disk_lost:
         return
     tried = {event.node for _, event in run.record.of(ev.RevertIntended)}
@@ -118,7 +121,7 @@ def _in_force_at_abort(run: Simulated) -> set[str]:
 
 
 def what_a_death_leaves_can_be_undone(run: Simulated) -> Iterator[str]:
-    """Wherever the runner died: undoing what the journal says is in force brings the mesh back to what it was."""
+    """Check that, wherever the runner died, reverting the journal's outstanding faults restores the system."""
     if not run.truth.dead or run.truth.ended is None or run.truth.before is None or run.truth.disk_lost:
         return
     if run.world.deployed:
@@ -128,14 +131,14 @@ def what_a_death_leaves_can_be_undone(run: Simulated) -> Iterator[str]:
     calls = [call for window in outstanding_faults(run.record) for call in window.undo]
     for call, lied in ((call, call in run.truth.lied) for call in run.truth.lied):
         if lied and not isinstance(call, Kill | Stop | Pause | Shape):
-            return  # an undo that reported success without doing anything: only the fingerprint can tell
+            return  # only the fingerprint can detect an undo that falsely reported success
     different = _differences(run, undone(run.truth.ended, calls))
     if different:
         yield f"after undoing {calls} there differ {different}"
 
 
 def _differences(run: Simulated, now: State) -> list[str]:
-    """Where the mesh is not as before the first fault; a member that vanished by itself may be either way."""
+    """Return how the system differs from before the first fault, ignoring members that died by themselves."""
     before = run.truth.before or {}
     return [
         f"{name}: {before[name]} → {now[name]}"
@@ -145,7 +148,7 @@ def _differences(run: Simulated, now: State) -> list[str]:
 
 
 def the_environment_is_what_it_is_said_to_be(run: Simulated) -> Iterator[str]:
-    """Clean and dirty are compared with the mesh itself."""
+    """Check that a reported clean, dirty or untouched state matches the real system."""
     said = run.verdict.environment
     verified = run.record.last(ev.EnvironmentVerified)
     if verified is not None and run.truth.before is not None and run.truth.verified is not None:
@@ -167,20 +170,20 @@ def the_environment_is_what_it_is_said_to_be(run: Simulated) -> Iterator[str]:
 
 
 def the_run_ends_in_time(run: Simulated) -> Iterator[str]:
-    """No deadline passes while the runner lives, but where the environment never returned or nothing can be recorded."""
+    """Check that no deadline passes while the runner lives, unless the environment hangs or nothing can be recorded."""
     if run.truth.overdue and not run.world.may_hang and not run.truth.disk_lost:
         last = run.record.entries[-1]
         yield f"{run.truth.overdue}; the last entry was {type(last.event).__name__} at {(last.t - run.began) / SECOND:g} s"
 
 
 def nothing_goes_unheard(run: Simulated) -> Iterator[str]:
-    """Whatever a task raises is looked at by someone."""
+    """Check that every exception of a task is retrieved."""
     if not run.truth.dead:
         yield from run.truth.unheard
 
 
 def the_judge_never_breaks(run: Simulated) -> Iterator[str]:
-    """No part of the judge fails, and judging again gives the same bytes."""
+    """Check that no part of the evaluation crashes, and that evaluating again gives the same bytes."""
     for found in run.verdict.findings:
         if " crashed: " in found.sentence and "the evaluation of" in found.sentence:
             yield found.sentence
@@ -189,7 +192,7 @@ def the_judge_never_breaks(run: Simulated) -> Iterator[str]:
 
 
 def a_pass_has_its_evidence(run: Simulated) -> Iterator[str]:
-    """A pass completed undisturbed, every planned fault truly bit, and every objective that counts was measured."""
+    """Check that a passing run completed undisturbed, every fault took effect, and every counted objective was measured."""
     if run.verdict.verdict != "pass":
         return
     if run.outcome != "completed" or run.verdict.outcome != "completed":
@@ -229,7 +232,7 @@ def _faults_bit(run: Simulated) -> Iterator[str]:
 
 
 def a_pass_is_true(run: Simulated) -> Iterator[str]:
-    """Of a single fault: where one leader was truly missing for longer than the limit, ``converge`` does not pass."""
+    """Check, for a single fault, that ``converge`` does not pass if the leader was really missing for longer than the limit."""
     intents = list(run.record.of(ev.FaultIntended))
     if len(intents) != 1 or run.world.vanishing:
         return
@@ -246,7 +249,7 @@ def a_pass_is_true(run: Simulated) -> Iterator[str]:
 
 
 def _last_long_outage(run: Simulated, *, since: int, until: int) -> int | None:
-    """The end of the last time without exactly one leader that lasted two rounds with their own lengths."""
+    """Return the end of the last period without exactly one leader that lasted two rounds including their durations."""
     rounds = run.record.samples.rounds.get("scrape", ())
     longest = max((one.end - one.tick for one in rounds), default=0)
     least = 2 * (run.plan.round_every.ns + longest)

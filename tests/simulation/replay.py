@@ -1,4 +1,4 @@
-"""Replay simulated runs: ``python tests/simulation/replay.py SEED`` tells one whole run, ``FIRST-LAST`` counts many."""
+"""Replays simulated runs. ``python tests/simulation/replay.py SEED`` prints one run, and ``FIRST-LAST`` summarises many."""
 
 from __future__ import annotations
 
@@ -20,16 +20,19 @@ from meshkit_chaos.json_codec import encode
 
 MEMORY = Path("/dev/shm")
 LONGEST_S = 300
-"""Real seconds for one run; usually it takes hundredths, and seconds where a look hangs. More: virtual time stands still."""
+"""The limit on real seconds for one run. Exceeding it means that virtual time is stuck.
+
+A run usually takes hundredths of a second, or seconds if an observation hangs.
+"""
 
 
 def place() -> str | None:
-    """Where journals go: memory where there is some, for the proofs are about order and not about disks."""
+    """Return a memory-backed directory for journals if there is one, because these tests check ordering and not disks."""
     return str(MEMORY) if MEMORY.is_dir() else None
 
 
 def replayed(seed: int) -> tuple[Simulated, list[str]]:
-    """A seed's run, and the laws that it breaks."""
+    """Return the run for a seed, and the invariants that it violates."""
     with tempfile.TemporaryDirectory(dir=place(), prefix="meshkit-chaos-simulation-") as folder:
         with _within(LONGEST_S, seed):
             run = simulate(draw(seed), Path(folder) / "run")
@@ -38,7 +41,7 @@ def replayed(seed: int) -> tuple[Simulated, list[str]]:
 
 @contextlib.contextmanager
 def _within(seconds: int, seed: int) -> Iterator[None]:
-    """End a run in which nothing happens any more, with a traceback of where it is."""
+    """Abort a stuck run with a traceback of where it is."""
 
     def late(*_: object) -> None:
         raise RuntimeError(f"seed {seed} has run for {seconds} s: time stands still in it")
@@ -69,7 +72,7 @@ def _count(first: int, last: int) -> int:
     for seed in range(first, last + 1):
         try:
             run, wrong = replayed(seed)
-        except Exception as error:  # noqa: BLE001  # whatever a run raises is what is looked for
+        except Exception as error:  # noqa: BLE001  # any exception from a run is a finding
             wrong = [f"raised: {type(error).__name__}: {error}"]
         else:
             seen[f"{run.verdict.verdict}, {run.verdict.outcome}, {run.verdict.environment}"] += 1

@@ -1,4 +1,4 @@
-"""What simulated runs found, each as the smallest world that shows it."""
+"""Regression tests for bugs that simulated runs found, each reduced to the smallest setup that shows it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PAUSED: Mapping[str, Any] = {"fault": "pause", "id": "s1", "target": {"names": [
 
 
 def _world(*vanishing: Vanishing, step: Mapping[str, Any] = PAUSED) -> World:
-    """A fault that hits one follower of three, on a mesh in which nothing else happens but what is given."""
+    """Return a setup in which a fault hits one follower of three, and nothing else happens except what is given."""
     rng = Random(1)
     environment = _environment(rng, 3, 200) | {"simulated": {"election": "300ms", "rejoin": "50ms"}}
     document = _Author(rng, 3, 200).document()
@@ -54,12 +54,12 @@ def _ran(folder: Path, *vanishing: Vanishing) -> Simulated:
 
 
 def test_the_small_world_passes(tmp_path: Path) -> None:
-    """Without any trouble the world of these tests is a pass: what they see comes from the trouble."""
+    """The setup of these tests passes without any trouble, so their results come from the trouble that they add."""
     assert _ran(tmp_path).verdict.verdict == "pass"
 
 
 def test_a_member_that_dies_during_verification_is_not_called_clean(tmp_path: Path) -> None:
-    """Verification waits for indicators; what died meanwhile makes the environment dirty, and the fingerprint says so."""
+    """A member that dies while verification waits for indicators makes the environment dirty."""
     run = _ran(tmp_path, Vanishing(member="node-2", at=0.01, back=None, phase="verify"))
     assert run.verdict.environment == "dirty"
     assert run.verdict.verdict != "pass"
@@ -67,7 +67,7 @@ def test_a_member_that_dies_during_verification_is_not_called_clean(tmp_path: Pa
 
 @pytest.mark.parametrize("at", [0.01, 0.03, 0.06])
 def test_a_member_that_restarts_while_the_rollback_is_verified_is_no_pass(tmp_path: Path, at: float) -> None:
-    """What died after the look at members and was back before the fingerprint is seen by the fingerprint itself."""
+    """The fingerprint detects a member that died after the last member check and restarted before the fingerprint."""
     run = _ran(tmp_path, Vanishing(member="node-2", at=at, back=at + 0.01, phase="verify"))
     assert [event.member for _, event in run.record.of(ev.MemberDied)] == ["node-2"]
     assert run.verdict.verdict != "pass"
@@ -75,7 +75,7 @@ def test_a_member_that_restarts_while_the_rollback_is_verified_is_no_pass(tmp_pa
 
 @pytest.mark.parametrize("at", [0.02, 0.13, 0.21, 0.34, 0.45])
 def test_a_member_that_restarts_by_itself_is_no_pass(tmp_path: Path, at: float) -> None:
-    """A member that died and came back between two looks is another process: that is noticed, and is not a pass."""
+    """A member that died and restarted between two checks is detected as a new process, and the run does not pass."""
     run = _ran(tmp_path, Vanishing(member="node-2", at=at, back=at + 0.01, phase="settle"))
     died = [event.member for _, event in run.record.of(ev.MemberDied)]
     assert died == ["node-2"]
@@ -83,7 +83,7 @@ def test_a_member_that_restarts_by_itself_is_no_pass(tmp_path: Path, at: float) 
 
 
 def test_a_member_that_dies_after_its_restart_is_no_pass(tmp_path: Path) -> None:
-    """The undo of a restart starts whoever does not run: a death just before that would be mended, and never told."""
+    """The undo of a restart starts any stopped member, which could hide a death just before it."""
     world = _world(
         Vanishing(member="node-3", at=0.02, back=None, phase="revert"),
         step={"fault": "restart", "id": "s1", "target": {"names": ["node-3"]}},
@@ -95,7 +95,9 @@ def test_a_member_that_dies_after_its_restart_is_no_pass(tmp_path: Path) -> None
 
 
 def test_good_before_the_revert_is_said_so(golden) -> None:
-    """A disturbance that began before the injection and ended before the revert: the sentence names no length of 0 s."""
+    """For a disturbance that began before the injection and ended before the revert, the finding does not state a length of 0
+    s.
+    """
     world = known(672, least=0)
     found = judge_recovery_time(world.record, world.objective, world.indicator)
     assert found.measured is not None
@@ -104,7 +106,7 @@ def test_good_before_the_revert_is_said_so(golden) -> None:
 
 
 def test_what_is_about_to_inject_when_the_run_is_aborted_does_not(tmp_path: Path) -> None:
-    """An abort in the very instant of an injection cancels it before it can write its intent."""
+    """An abort at the instant of an injection cancels it before it can write its intent."""
     quiet = _ran(tmp_path / "quiet")
     looked = next(entry.seq for entry, event in quiet.record.of(ev.FingerprintTaken) if event.when == "before")
     run = simulate(replace(_world(), watchdog_dies_at=looked), tmp_path / "struck" / "run")

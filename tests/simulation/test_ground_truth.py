@@ -1,4 +1,4 @@
-"""The estimator against outages whose true instants are known, over the whole path from samples and journal to the finding."""
+"""Tests the estimator against outages with known true times, from samples and journal through to the finding."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ def _judged(world: Known) -> Finding:
 
 
 def _wrong(world: Known, found: Finding) -> list[str]:
-    """What of the law is broken: the truth outside the interval, or a verdict against the truth."""
+    """Return the contradictions with the ground truth: a true time outside the interval, or a wrong verdict."""
     assert world.objective.within is not None
     limit, out = world.objective.within.ns, []
     measured = found.measured
     if measured is None:
         return [] if found.verdict == "inconclusive" else [f"{found.verdict} without a measurement"]
-    if _said_unseen(found):  # a disturbance need not be, and none was seen: then the longest that can have been is told
+    if _said_unseen(found):  # no disturbance was required or seen, so the finding gives the longest possible one
         hidden = world.shortest > (measured.hi or 0) and world.clear
         return [f"it may have been no longer than {measured.hi}, and was {world.shortest}"] if hidden else []
     if world.truth is not None and measured.lo > world.truth:
@@ -47,7 +47,7 @@ def _said_unseen(found: Finding) -> bool:
 
 
 def _proven(seeds: range, *, least: int) -> Counter[str]:
-    """Judge every draw; fail with all that break the law."""
+    """Evaluate the case of every seed, fail with all contradictions, and return the counts of outcomes."""
     seen: Counter[str] = Counter()
     wrong: list[str] = []
     for seed in seeds:
@@ -64,7 +64,7 @@ def _proven(seeds: range, *, least: int) -> Counter[str]:
 
 
 def _wide(world: Known, measured: Measurement) -> list[str]:
-    """With every round known the interval is no wider than one span, the round's own length and the act that is subtracted."""
+    """Check that, with every round known, the width is at most one interval plus the durations of the round and the action."""
     widest = world.every + world.longest_round + world.every // 10 + world.acting
     restarted = fault_windows(world.record)[0].members != ("bystander",)
     if world.indicator.kind == "event" and restarted:
@@ -92,19 +92,19 @@ def test_the_interval_holds_the_truth(seeds: range) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", _chunks(MANY)[QUICK // 1000 :], ids=str)
 def test_the_interval_holds_the_truth_in_many_draws(seeds: range) -> None:
-    """The same in twenty thousand draws."""
+    """The interval contains the true time for twenty thousand seeds."""
     _proven(seeds, least=1)
 
 
 @pytest.mark.parametrize("seeds", _chunks(examples(1000)), ids=str)
 def test_a_shorter_outage_is_contained_or_said_not_to_be_seen(seeds: range) -> None:
-    """A single outage of any length: its true time is in the interval, or the finding says that nothing was seen."""
+    """For a single outage of any length, the interval contains the true time or the finding reports that nothing was seen."""
     seen = _proven(seeds, least=0)
     assert seen["not seen"] > len(seeds) // 20, seen
 
 
 def test_what_was_not_seen_is_said() -> None:
-    """Where the indicator never left its band after the fault, the sentence says so, and the verdict is no pass."""
+    """If the indicator never turned bad after the fault, the finding says so and the run does not pass."""
     told = 0
     for seed in range(examples(600)):
         world = known(seed, least=0)

@@ -1,4 +1,4 @@
-"""Whole runs in virtual time, by the thousand, each from its seed: whatever goes wrong, the rules of the design hold."""
+"""Tests that the design's invariants hold in many seeded runs in virtual time, whatever goes wrong in them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def _batches(first: int, last: int) -> list[range]:
 
 
 def _run(seeds: range) -> Counter[str]:
-    """Run every seed and fail with all broken laws at once, each with the command that replays it."""
+    """Run every seed, and fail with all violations at once, each with the command that replays it."""
     wrong: list[str] = []
     seen: Counter[str] = Counter()
     for seed in seeds:
@@ -33,7 +33,7 @@ def _run(seeds: range) -> Counter[str]:
 
 @pytest.mark.parametrize("seeds", _batches(0, QUICK), ids=lambda seeds: f"{seeds.start}-{seeds.stop - 1}")
 def test_every_law_holds(seeds: range) -> None:
-    """Every law holds in every world; and the worlds are neither all kind nor all cruel."""
+    """Every invariant holds for every seed, and the seeds include both passing and disturbed runs."""
     seen = _run(seeds)
     assert seen["pass"] > BATCH // 20
     assert seen["inconclusive"] + seen["invalid"] > BATCH // 5
@@ -42,5 +42,5 @@ def test_every_law_holds(seeds: range) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", _batches(QUICK, MANY), ids=lambda seeds: f"{seeds.start}-{seeds.stop - 1}")
 def test_every_law_holds_in_many_worlds(seeds: range) -> None:
-    """The same in a thousand worlds and more."""
+    """Every invariant holds for more than a thousand further seeds."""
     _run(seeds)

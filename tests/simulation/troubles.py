@@ -1,7 +1,7 @@
-"""The troubles of a world at work: a mesh whose levers, looks and pages misbehave, and a journal whose disk does.
+"""A simulated system with unreliable actions, observations and metrics pages, and a journal with an unreliable disk.
 
-Both also watch: at every pull of a lever the mesh asks the *disk* (what was synced to it, not what was written) whether the
-pull was announced there, and keeps what truly happened, so that what the record says can be compared with it.
+Both also keep the ground truth for comparison with the record. On every action, the system checks that the intent was synced to
+disk, and not merely written.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Check, CheckResult, Duration
 
 State = dict[str, tuple[bool, bool, tuple[str, ...]]]
-"""What is true of each member: up, paused, the layers on its links."""
+"""The true state of each member: whether it is up, whether it is paused, and the layers on its links."""
 
 
 class Killed(SystemExit):
-    """The runner's process is gone, here and now."""
+    """Simulates the immediate death of the runner's process."""
 
 
 @dataclass
 class Truth:
-    """What really happened, kept outside of everything that the product can see.
+    """What really happened, kept where the product cannot see it.
 
-    ``before`` and ``verified``: the mesh at the first fingerprint, and when it was said to be verified. ``unannounced``: pulls
-    whose intent was not on disk. ``leaders``: how many members said that they lead, every time that changed. ``overdue``: which
-    deadline passed, so that the watchdog killed the runner. ``unheard``: what a task raised and nobody looked at.
-    ``ended``: the mesh when the runner had ended or died.
+    ``before``, ``verified`` and ``ended`` are the system's state at the first fingerprint, at verification, and when the runner
+    ended or died. ``unannounced`` lists actions whose intent was not on disk. ``leaders`` has the number of leaders at each
+    change. ``overdue`` names the deadline that made the watchdog kill the runner. ``unheard`` lists task exceptions that were
+    never retrieved.
     """
 
     dead: bool = False
@@ -60,7 +60,7 @@ class Truth:
 
 
 class WatchedJournal(Journal):
-    """A journal on a disk that fills up, tears lines, turns read-only or does not sync; and on which the runner may die."""
+    """A journal whose disk can fill up, tear lines, turn read-only or fail to sync, and whose writes can kill the runner."""
 
     truth: Truth
     world: World
@@ -94,7 +94,7 @@ class WatchedJournal(Journal):
             return
         match self.world.disk[0]:
             case "full" if not self.reserve:
-                return  # what was kept for bad times is free now
+                return  # the reserved space is free now
             case "torn" if self.reserve:
                 offset = self._offset
                 super()._write_line(line[: len(line) // 3], sync=False)
@@ -129,7 +129,7 @@ class WatchedJournal(Journal):
         raise Killed
 
     def announced(self) -> list[dict[str, Any]]:
-        """The events that are on disk for certain."""
+        """Return the events that are synced to disk."""
         data = (self._folder / "journal.jsonl").read_bytes()[: self.synced]
         return [json.loads(line)["event"] for line in data.splitlines()]
 
@@ -144,7 +144,7 @@ _ERRORS = {
 
 
 class TroubledMesh(SimulatedEnvironment):
-    """The simulated mesh of a world."""
+    """The simulated system, with the failures that a ``World`` specifies."""
 
     def __init__(self, world: World, truth: Truth, clock: VirtualClock, **named: Any) -> None:
         super().__init__(clock=clock, **named)
@@ -154,7 +154,7 @@ class TroubledMesh(SimulatedEnvironment):
         self.journal: WatchedJournal | None = None
 
     def state(self) -> State:
-        """What is true now."""
+        """Return the current true state."""
         now = self._virtual.monotonic_ns()
         return {
             name: (member.up, member.paused, self.mesh.links.active_layers(name, now))
@@ -168,13 +168,13 @@ class TroubledMesh(SimulatedEnvironment):
     async def deploy(self) -> tuple[MemberUp, ...]:
         self._truth.deployed = True
         self._began = self._virtual.monotonic_ns() / 1e9
-        if self._world.deployed:  # otherwise the mesh stood there before anything of ours began
+        if self._world.deployed:  # otherwise the system was up before the run began
             await self._look("deploy")
         self.entered("")
         return await super().deploy()
 
     def entered(self, phase: str) -> None:
-        """Let vanish what is to vanish some time after this."""
+        """Schedule the member deaths that are timed relative to this phase."""
         loop = asyncio.get_running_loop()
         for one in self._world.vanishing:
             if one.phase == phase:
@@ -230,7 +230,7 @@ class TroubledMesh(SimulatedEnvironment):
         return next(fitting, None)
 
     def _is_announced(self, call: LeverCall) -> bool:
-        """Whether the disk holds an intent to do this, or to undo what this undoes."""
+        """Return whether the disk holds an intent that lists this call as an action or as an undo."""
         assert self.journal is not None
         plain = json.loads(encode(call))
         return any(
@@ -300,7 +300,7 @@ class TroubledMesh(SimulatedEnvironment):
         return httpx2.Response(200, content=content)
 
     async def watch_leaders(self) -> None:
-        """Note the truth often enough to be exact to a hundredth of a second."""
+        """Record the true number of leaders every hundredth of a second."""
         while True:
             self.mesh.advance(self._virtual.monotonic_ns())
             now = sum(self.mesh.is_leader(name) for name, member in self.mesh.members.items() if member.available)
@@ -310,7 +310,7 @@ class TroubledMesh(SimulatedEnvironment):
 
 
 def undone(state: State, calls: list[LeverCall]) -> State:
-    """What a mesh would be like after undo levers that work."""
+    """Return the state that the system would have after these undo calls succeeded."""
     out = dict(state)
     for call in calls:
         up, paused, layers = out[call.member]

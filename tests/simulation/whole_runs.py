@@ -1,7 +1,7 @@
-"""One whole run of a world in virtual time: documents → plan → engine and journal → record → verdict, and the truth beside it.
+"""Simulates one run of a ``World`` in virtual time: YAML → plan → engine and journal → record → verdict, with the ground truth.
 
-What a real run has around the engine is played here: signals, the watchdog's death, and the watchdog itself, which kills a
-runner that lets a deadline pass.
+It also simulates what surrounds the engine in a real run: signals, the watchdog's death, and the watchdog itself, which kills a
+runner that misses a deadline.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _IN_FORCE = (ev.DeployIntended, ev.FaultIntended, ev.RevertIntended, ev.RevertDo
 
 @dataclass(frozen=True, kw_only=True)
 class Simulated:
-    """A finished (or killed) run: what its record says, what the judge says, and what was true. Times in virtual ns."""
+    """A finished or killed run, with its record, verdict and ground truth. Times are virtual ns."""
 
     world: World
     plan: Plan
@@ -48,7 +48,7 @@ class Simulated:
 
 
 def plan_of(world: World) -> Plan:
-    """The plan of a world's scenario; its documents are lint-clean."""
+    """Return the plan of a world's scenario, whose files must pass lint."""
     lab = load_environment(world.environment.encode(), path="lab.yaml")
     assert lab.value is not None, lab.problems
     file = load_scenarios(world.scenarios.encode(), path="chaos-scenarios.yaml", environment=lab.value)
@@ -57,14 +57,14 @@ def plan_of(world: World) -> Plan:
 
 
 def simulate(world: World, folder: Path) -> Simulated:
-    """Run a world once. Whatever is raised here is raised by the product and is a finding."""
+    """Run a world once. Any exception comes from the product, and is a bug."""
     plan = plan_of(world)
     loop = VirtualTimeLoop()
     stage = _Stage(world=world, plan=plan, folder=folder, loop=loop)
     began = stage.clock.monotonic_ns()
     outcome = None
     with contextlib.closing(loop), contextlib.suppress(Killed):
-        playing = loop.create_task(stage.play())  # held on to: the loop itself does not
+        playing = loop.create_task(stage.play())  # keep a reference: the loop holds only a weak one
         try:
             outcome = loop.run_until_complete(playing)
         finally:
@@ -85,7 +85,7 @@ def simulate(world: World, folder: Path) -> Simulated:
 
 
 def _let_go(loop: VirtualTimeLoop) -> None:
-    """End every task. A task group hands the death of its child on, so this may be struck by it again and again."""
+    """Cancel every task. A task group propagates the death of its child, so ``Killed`` may be raised repeatedly."""
     while pending := asyncio.all_tasks(loop):
         for task in pending:
             task.cancel()
@@ -182,13 +182,13 @@ class _Stage:
             self.truth.unheard.append(f"{context.get('message')}: {context.get('exception')!r}")
 
     def _feed(self, event: ev.AnyEvent) -> None:
-        """As the runner's handlers do, which are gone once the engine has come to its end."""
+        """Deliver an event as the runner's handlers do, which are removed once the engine has finished."""
         over = self.entries and isinstance(self.entries[-1].event, ev.RunFinished)
         if self.engine is not None and not over:
             self.engine.emit(event)
 
     def _set_deadline(self) -> None:
-        """The watchdog: what is in force must not be in force any more at its deadline."""
+        """Simulate the watchdog, which requires every active fault to be reverted by its deadline."""
         if self.deadline is not None:
             self.deadline.cancel()
         deadline = earliest_deadline(Record(entries=tuple(self.entries)))

@@ -1,7 +1,7 @@
-"""A world for one simulated run, drawn from a seed: a scenario of any shape, a mesh, and everything that goes wrong.
+"""Generates the setup of one simulated run from a seed: a random scenario, a system, and everything that goes wrong.
 
-Takes a seed; gives a ``World``: two documents as text (so that a failing world can be read, and run by the command too) and its
-troubles as values. The same seed gives the same world on every machine.
+A ``World`` holds the scenario and environment files as text, so that a failing one can be read and run with the CLI, and its
+failures as values. The same seed gives the same ``World`` on every machine.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ RAMPS = {"latency": ("delay", "200ms"), "packet-loss": ("loss", "60%"), "corrupt
 
 @dataclass(frozen=True, kw_only=True)
 class BadLever:
-    """A lever that misbehaves from its ``first`` call on, ``times`` times."""
+    """An action that misbehaves for ``times`` calls, starting at call number ``first``."""
 
     lever: str
     how: LeverTrouble
@@ -43,7 +43,7 @@ class BadLever:
 
 @dataclass(frozen=True, kw_only=True)
 class BadLook:
-    """``observe``, ``holders``, ``check`` or ``teardown`` misbehaves at its ``first`` call and the next ones."""
+    """A call to ``observe``, ``holders``, ``check`` or ``teardown`` that misbehaves ``times`` times from call ``first``."""
 
     what: str
     how: LookTrouble
@@ -53,7 +53,7 @@ class BadLook:
 
 @dataclass(frozen=True, kw_only=True)
 class BadPages:
-    """A member's metrics are not there, or not what they should be, between two instants (seconds after deployment)."""
+    """A member whose metrics page is missing or invalid between two times, in seconds after deployment."""
 
     member: str
     how: PageTrouble
@@ -63,7 +63,7 @@ class BadPages:
 
 @dataclass(frozen=True, kw_only=True)
 class Vanishing:
-    """A member ends by itself, ``at`` seconds after deployment or a phase's begin; ``back``: when it comes back by itself."""
+    """A member that dies by itself ``at`` seconds after deployment or the start of ``phase``, and restarts at ``back``."""
 
     member: str
     at: float
@@ -73,7 +73,10 @@ class Vanishing:
 
 @dataclass(frozen=True, kw_only=True)
 class World:
-    """``signal_at``, ``watchdog_dies_at``: the journal's entry after which it happens. ``death``: where the runner dies."""
+    """The files and scripted failures of one simulated run.
+
+    ``signal_at`` and ``watchdog_dies_at`` give the journal entry after which that happens. ``death`` is where the runner dies.
+    """
 
     seed: int
     scenarios: str
@@ -90,7 +93,7 @@ class World:
 
     @property
     def peaceful(self) -> bool:
-        """Nothing at all goes wrong."""
+        """Whether nothing at all goes wrong."""
         return not (
             self.levers
             or self.looks
@@ -104,11 +107,11 @@ class World:
 
     @property
     def may_hang(self) -> bool:
-        """An environment breaks its promise that everything is bounded in time: then only the watchdog can end the run."""
+        """Whether the environment can hang in violation of its contract, so that only the watchdog can end the run."""
         return any(look.how == "hangs" for look in self.looks)
 
     def told(self) -> str:
-        """The whole world, to be read by people."""
+        """Return a readable description of the whole setup."""
         troubles = [
             *map(str, (*self.levers, *self.looks, *self.pages, *self.vanishing)),
             f"signal at {self.signal_at}, watchdog dies at {self.watchdog_dies_at}, disk {self.disk}, death {self.death}",
@@ -117,7 +120,7 @@ class World:
 
 
 def draw(seed: int) -> World:
-    """The world of a seed."""
+    """Generate the ``World`` for a seed."""
     rng = Random(f"world/{seed}")
     members = rng.choice([1, 3, 3, 3, 3, 4, 5])
     every = rng.choice([100, 200, 200, 500])
@@ -134,7 +137,7 @@ def draw(seed: int) -> World:
 
 def _troubled(world: World, rng: Random, members: int) -> World:
     names = [f"node-{index}" for index in range(1, members + 1)]
-    many = rng.random() < 0.2  # mostly one or two troubles, so that each is seen to its end; sometimes all at once
+    many = rng.random() < 0.2  # usually one or two failures, so that each plays out fully; sometimes many
 
     def some(chance: float) -> bool:
         return rng.random() < (0.5 if many else chance)
@@ -208,7 +211,7 @@ def _environment(rng: Random, members: int, every: int) -> dict[str, Any]:
 
 
 def surely_takes(steps: list[dict[str, Any]]) -> int:
-    """Milliseconds of steps that come one after another, as far as the document alone tells."""
+    """Return the least duration in ms of sequential steps, as far as the scenario file determines it."""
     total = 0
     for step in steps:
         own = sum(int(step[key].removesuffix("ms")) for key in ("hold", "wait") if str(step.get(key, "")).endswith("ms"))
@@ -219,7 +222,7 @@ def surely_takes(steps: list[dict[str, Any]]) -> int:
 
 @dataclass
 class _Author:
-    """Writes a scenario that lint accepts."""
+    """A generator of random scenarios that pass lint."""
 
     rng: Random
     members: int
@@ -228,7 +231,7 @@ class _Author:
     faults: list[str] = field(default_factory=list)
     held: list[str] = field(default_factory=list)
     taken: dict[str, int] = field(default_factory=dict)
-    """How many members each fault that is held takes away: a plan that surely exceeds its blast radius is refused."""
+    """The number of members that each active fault takes down. A plan that must exceed its blast radius is rejected."""
 
     def document(self) -> dict[str, Any]:
         rng = self.rng
@@ -256,7 +259,7 @@ class _Author:
             "objectives": self._objectives(used),
         }
         if surely_takes(steps) > 20_000:
-            scenario["timeout"] = "60s"  # lint refuses a run that cannot end in time
+            scenario["timeout"] = "60s"  # lint rejects a run that cannot finish in time
         if rng.random() < 0.3:
             guarded = rng.choice(["one-leader", used[-1]])
             scenario["guard_rails"] = [{"indicator": guarded, "bad_for": rng.choice(["500ms", "9s"])}]
@@ -295,7 +298,7 @@ class _Author:
         return {"parallel": branches, "id": self._name()}
 
     def _repeat(self, depth: int) -> dict[str, Any]:
-        """Each time undoes what it did."""
+        """Return a repeat step in which each iteration reverts its own faults."""
         steps = [self._fault(held=False) for _ in range(self.rng.choice([1, 1, 2]))]
         step = {"repeat": self.rng.choice([2, 3]), "steps": steps, "id": self._name()}
         if self.rng.random() < 0.6:
@@ -347,7 +350,7 @@ class _Author:
             out[0].pop("informational")
         counting = [one for one in out if not one.get("informational")]
         if all(one.get("during") == "baseline" for one in counting):
-            counting[0]["during"] = "settle"  # lint refuses a scenario that nothing past the fault can fail
+            counting[0]["during"] = "settle"  # lint rejects a scenario that cannot fail after the fault
         return out
 
     def _objective(self, number: int, indicator: str) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Trap 27: no room for the record. Nothing is injected without its intent on disk, and what was begun is undone."""
+"""Trap 27: the disk is full. No fault is injected without its intent on disk, and active faults are reverted."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ PLACES = (
 
 
 class FullFrom:
-    """A disk that is full from the moment at which an event of one kind is to be written, but for the space kept aside."""
+    """A disk that becomes full, except for the reserved space, when an event of the given kind is written."""
 
     def __init__(self, kind: type, *, reserve: int) -> None:
         self.kind = kind
@@ -43,7 +43,7 @@ class FullFrom:
         self.refused: list[ev.AnyEvent] = []
 
     def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        """Between the journal and its file."""
+        """Patch the journal's writes to go through this disk."""
         write, append, release = store.Journal._write_line, store.Journal.append, store.Journal.release_reserve
 
         def appending(journal: store.Journal, event: ev.AnyEvent, *, sync: bool = False) -> ev.Entry:
@@ -73,7 +73,9 @@ class FullFrom:
 @pytest.mark.parametrize("kind", PLACES, ids=lambda kind: kind.__name__)
 @pytest.mark.parametrize("reserve", [0, 100_000], ids=["nothing kept", "space kept"])
 def test_trap_27_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: type, reserve: int) -> None:
-    """Wherever the disk fills up: no fault without its intent, everything undone, never a pass, and the disk is named."""
+    """Whenever the disk fills up, no fault lacks its intent, all faults are reverted, the run does not pass, and the cause is
+    named.
+    """
     disk = FullFrom(kind, reserve=reserve)
     disk.install(monkeypatch)
     staged = Staged()
@@ -102,7 +104,7 @@ def _verdict(out: Path) -> str:
 
 
 def test_trap_27_invocation_log_takes_no_half_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """A line of the invocation's log that does not fit leaves nothing behind; what follows it can still be read."""
+    """A line that does not fit leaves no fragment in the invocation log, so later lines can still be read."""
     log = InvocationLog(tmp_path)
     started = InvocationStarted(
         invocation="i",

@@ -1,4 +1,4 @@
-"""Trap 26: documents made to hurt. Each is refused with its place, in 200 MB. What reading them costs is in ``bench``."""
+"""Trap 26: hostile YAML files. Each is rejected with a position, within 200 MB. ``bench`` measures the parsing cost."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ for file in sorted(Path().glob("*/chaos-scenarios.yaml")):
 
 
 def wrong(answer: dict[str, Any]) -> list[str]:
-    """What should not be so in lint's answer to one document."""
+    """Return what is wrong with lint's result for one file."""
     said = answer["said"]
     checks = {
         f"ends with {answer['code']}": answer["code"] != 4,
@@ -74,9 +74,9 @@ def wrong(answer: dict[str, Any]) -> list[str]:
 
 
 def test_trap_26_hostile_document(tmp_path: Path) -> None:
-    """Each is refused with file and place, exit 4, in 200 MB; nothing in it was executed.
+    """Each file is rejected with its name and position and exit code 4, within 200 MB, and nothing in it is executed.
 
-    One process reads them all: what the tests before left in memory does not count, and it starts once.
+    One fresh process reads all files, so memory from earlier tests does not count and start-up happens once.
     """
     for name, text in HOSTILE.items():
         folder = tmp_path / name

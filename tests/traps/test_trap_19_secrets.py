@@ -1,6 +1,6 @@
-"""Trap 19: a secret in output, journal, report, URL, exception. Here it is redacted, and a leak makes the run invalid.
+"""Trap 19: secrets in output, the journal, reports, URLs or exceptions are redacted, and a leak makes the run invalid.
 
-Real members are given the secret and do their worst with it; then every byte that was written is searched for it.
+Real members receive the secret and expose it in many ways. Every byte that was written is then searched for it.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ WRITTEN_AS = (
 
 
 class Corner:
-    """Documents, results and talk of one test."""
+    """The input files, results and console output of one test."""
 
     def __init__(self, folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
         self.folder, self.out, self._capsys = folder, folder / "out", capsys
@@ -125,7 +125,7 @@ class Corner:
         return journal.read_text()
 
     def leaks(self) -> list[str]:
-        """Every place that has the secret in it, in whatever form."""
+        """Return every place that contains the secret in any encoding."""
         found = [f"{form!r} was said" for form in WRITTEN_AS if form in self.said.encode()]
         for path in (path for path in (*self.out.rglob("*"), *(self.folder / "state").rglob("*")) if path.is_file()):
             data = path.read_bytes()
@@ -143,7 +143,9 @@ def corner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Captu
 
 
 def test_trap_19_a_secret_that_members_are_given_and_print_reaches_no_file(corner: Corner) -> None:
-    """A run with a secret in environments, headers, URLs and member output passes, and nothing that it wrote holds it."""
+    """A run with a secret in environment variables, headers, URLs and member output passes, and no file that it wrote contains
+    it.
+    """
     assert corner.run("--subject", f"build={TOKEN}", "--format", "json") == 0, corner.said
     assert corner.leaks() == []
     log = (corner.out / "runs" / "member-killed" / "001" / "logs" / "a" / "a.log").read_text()
@@ -156,7 +158,7 @@ def test_trap_19_a_secret_that_members_are_given_and_print_reaches_no_file(corne
 
 
 def test_the_url_of_a_failing_check_and_its_answer_are_redacted(corner: Corner) -> None:
-    """A check that fails is told with what was seen, but for the secret that was in its address and in its answer."""
+    """A failing check is reported with what was seen, except for the secret in its URL and response."""
     corner.environment(
         lambda text: (
             text.replace("within: 10s", "within: 1s")
@@ -182,7 +184,7 @@ def test_the_last_words_of_a_member_that_dies_are_redacted(corner: Corner) -> No
 
 
 def test_a_secret_on_the_command_line_of_a_lever_is_redacted(corner: Corner, tmp_path: Path) -> None:
-    """A lever that fails and echoes its arguments is quoted without the secret; the state holds only a reference."""
+    """An action that fails and echoes its arguments is quoted without the secret, and the state file holds only a reference."""
     mesh = Mesh(tmp_path / "mesh", "staging-mesh")
     try:
         mesh.write_environment(
@@ -210,7 +212,7 @@ def test_a_secret_on_the_command_line_of_a_lever_is_redacted(corner: Corner, tmp
 def test_trap_19_a_secret_that_gets_into_the_record_all_the_same_makes_the_run_invalid(
     corner: Corner, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
-    """A member that exports the secret as a label is told by file and name, never by value, and the run is no pass."""
+    """A secret that a member exports as a label is reported by file and name, never by value, and the run is invalid."""
     labels = "LABELS: '{token=\"${secret.TOKEN}\"}'"
     corner.environment(lambda text: text.replace("env: {MESH", f"env: {{{labels}, MESH"))
     token = "plain-but-secret"
@@ -233,7 +235,7 @@ def test_trap_19_a_secret_that_gets_into_the_record_all_the_same_makes_the_run_i
 
 
 def test_the_watchdog_keeps_secrets_too(corner: Corner) -> None:
-    """When the runner is killed, whoever undoes collects the logs, and redacts them as well."""
+    """If the runner is killed, the watchdog collects the logs and redacts them as well."""
     corner.scenarios(lambda text: text.replace("hold: 600ms", "hold: 60s"))
     file = str(corner.folder / "chaos-scenarios.yaml")
     words = [sys.executable, "-m", "meshkit_chaos", "run", "--file", file, "--out", str(corner.out)]
@@ -253,7 +255,7 @@ def test_the_watchdog_keeps_secrets_too(corner: Corner) -> None:
 def test_a_secret_that_is_not_there_is_told_before_anything_starts(
     corner: Corner, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
-    """A variable that is not set ends with 2, and nothing was begun."""
+    """If the variable is not set, the command exits with code 2 without starting anything."""
     monkeypatch.delenv("SOME_TOKEN")
     assert corner.run() == 2
     assert corner.said == golden

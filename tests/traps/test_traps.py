@@ -1,7 +1,7 @@
-"""Real defects of real tools, each as a test that it is not one of this tool. The number is the trap's.
+"""Traps: real defects of other tools, each with a numbered test that this tool does not have it.
 
-"Not a pass" is asserted in every document and in the exit code. Traps of what stands on real processes, disks and documents of
-hostile size are in the files beside this one.
+"Not a pass" is asserted in every report and in the exit code. Traps that need real processes, disks or huge files are in the
+other files of this directory.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def record_of(invoked: Invoked, number: int = 1, scenario: str = "leader-killed"
 
 
 def sentences(invoked: Invoked) -> str:
-    """Everything that the joined verdict says, as one text."""
+    """Return the sentences and hints of all findings in the combined verdict, as one text."""
     runs = json.loads((invoked.out / "verdict.json").read_bytes())["runs"]
     return "\n".join(f"{finding['sentence']} {finding['hint']}" for run in runs for finding in run["findings"])
 
@@ -66,7 +66,7 @@ def page(answer: httpx2.Response, text: str) -> httpx2.Response:
 
 
 def with_metric(line: str, *, since: float = 0.0) -> Staged:
-    """Every member's value of the leader metric is replaced, from so many seconds after the start on."""
+    """Return a setup that replaces every member's leader metric with ``line``, from ``since`` seconds on."""
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
         if path != METRICS or seconds < since:
@@ -78,7 +78,7 @@ def with_metric(line: str, *, since: float = 0.0) -> Staged:
 
 
 def test_trap_01_prerequisite_false(tmp_path: Path, golden) -> None:
-    """A prerequisite that does not hold: not run, exit 2, nothing is injected and nothing rolled back."""
+    """A false prerequisite gives ``not-run`` and exit code 2, and nothing is injected or rolled back."""
     text = document(scenario_text(more='prerequisites: [{role: leader, members: ">= 2"}]'))
     invoked = invoke(tmp_path / "out", text)
     check_not_a_pass(invoked, code=2, verdict="not-run")
@@ -88,14 +88,14 @@ def test_trap_01_prerequisite_false(tmp_path: Path, golden) -> None:
 
 
 def test_trap_01_steady_state_false(tmp_path: Path) -> None:
-    """A steady state that does not hold before the fault: invalid, exit 2, nothing is injected and nothing rolled back."""
+    """A steady state that does not hold gives ``invalid`` and exit code 2, and nothing is injected or rolled back."""
     invoked = invoke(tmp_path / "out", document(indicators=INDICATORS.replace("== 1", "== 2")))
     check_not_a_pass(invoked, code=2, verdict="invalid")
     assert not [entry for kind in TOUCHES for entry in record_of(invoked).of(kind)]
 
 
 def test_trap_02_injector_raises(tmp_path: Path, golden) -> None:
-    """An injector that raises: what was begun is rolled back, the run is invalid, exit 2."""
+    """If the injection raises an error, the fault is rolled back, and the run is invalid with exit code 2."""
     invoked = invoke(tmp_path / "out", staged=Staged(misbehaviour={"kill": "raises"}))
     check_not_a_pass(invoked, code=2, verdict="invalid")
     record = record_of(invoked)
@@ -108,7 +108,7 @@ def test_trap_02_injector_raises(tmp_path: Path, golden) -> None:
 
 @pytest.mark.parametrize("how", ["raises", "lies", "hangs"])
 def test_trap_03_undo_fails(tmp_path: Path, how: str) -> None:
-    """An undo that raises, hangs or lies about what it did: the environment is dirty, exit 3."""
+    """An undo that raises, hangs or falsely reports success leaves the environment dirty, with exit code 3."""
     invoked = invoke(tmp_path / "out", staged=Staged(misbehaviour={"start": how}))  # type: ignore[dict-item]  # as listed
     document_ = check_not_a_pass(invoked, code=3, verdict=_worst(invoked))
     assert document_["environment"] == "dirty"
@@ -122,7 +122,7 @@ def _worst(invoked: Invoked) -> str:
 
 
 def test_trap_04_probe_raises_after_the_injection(tmp_path: Path) -> None:
-    """A probe that breaks after the injection: rollback runs, that span is unknown, and it is no pass."""
+    """If a probe raises an error after the injection, the fault is reverted and the run is inconclusive."""
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
         if path.endswith("put") and seconds > 4:
@@ -137,7 +137,7 @@ def test_trap_04_probe_raises_after_the_injection(tmp_path: Path) -> None:
 
 
 def test_trap_05_record_cut_anywhere(tmp_path: Path) -> None:
-    """A record that ends anywhere, even in the middle of a line, can be read and never says that the run passed."""
+    """A journal that is cut anywhere, even within a line, can be read and never gives a pass."""
     ran = run_virtual(tmp_path / "run")
     assert ran.verdict.verdict == "pass"
     whole = (ran.folder / "journal.jsonl").read_bytes()
@@ -169,7 +169,7 @@ MOMENTS = {
 
 @pytest.mark.parametrize("moment", MOMENTS)
 def test_trap_06_signal_at_any_moment(tmp_path: Path, moment: str) -> None:
-    """SIGTERM at any moment: no further fault, rollback of what was begun, aborted, exit 2; what was to follow is missing."""
+    """SIGTERM at any point aborts the run with exit code 2, reverts its faults, and starts no further fault or run."""
     text = document(scenario_text(), scenario_text().replace("id: leader-killed", "id: second"))
     staged = Staged(interfere=at(MOMENTS[moment], lambda run: os.kill(os.getpid(), signal.SIGTERM)))
     invoked = invoke(tmp_path / "out", text, staged=staged)
@@ -211,7 +211,7 @@ def test_trap_06_every_signal_that_ends_programs(tmp_path: Path, number: signal.
     ],
 )
 def test_trap_07_misspelt(tmp_path: Path, right: str, wrong: str, said: str) -> None:
-    """A misspelt section, key, metric, role, fault or indicator: an error with its place and the nearest valid name."""
+    """A misspelt section, key, metric, role, fault or indicator is an error with its position and the closest valid name."""
     text = document()
     assert right in text
     names = "metrics:\n  names: [etcd_server_is_leader]"
@@ -227,7 +227,7 @@ def test_trap_07_misspelt(tmp_path: Path, right: str, wrong: str, said: str) -> 
 
 
 def test_trap_08_query_returns_nothing(tmp_path: Path) -> None:
-    """A query without any result: inconclusive, and the finding names the query and the nearest metric."""
+    """A query without any result is inconclusive, and the finding names the query and the closest metric."""
     indicators = INDICATORS + '  typo: {promql: sum(etcd_server_is_leadr), good: "== 1"}\n'
     invoked = invoke(
         tmp_path / "out", document(scenario_text(objectives="[{converge: typo, within: 5s}]"), indicators=indicators)
@@ -240,20 +240,20 @@ def test_trap_08_query_returns_nothing(tmp_path: Path) -> None:
 @pytest.mark.parametrize("value", ["NaN", "+Inf", "-Inf"])
 @pytest.mark.parametrize("since", [0.0, 4.0], ids=["always", "after the injection"])
 def test_trap_09_no_number(tmp_path: Path, value: str, since: float) -> None:
-    """NaN and infinities are unknown, never a value: no pass."""
+    """NaN and the infinities are unknown, so the run does not pass."""
     invoked = invoke(tmp_path / "out", staged=with_metric(f"etcd_server_is_leader {value}", since=since))
     check_not_a_pass(invoked, code=2, verdict=_first_verdict(invoked))
     assert _first_verdict(invoked) in {"invalid", "inconclusive"}
 
 
 def test_trap_09_series_ends(tmp_path: Path) -> None:
-    """A series that ends while its members answer is stale at once: its last value does not live on."""
+    """A series that ends while its members respond is stale immediately, so its last value is not reused."""
     invoked = invoke(tmp_path / "out", staged=with_metric("another_metric 1", since=6.0))
     check_not_a_pass(invoked, code=2, verdict="inconclusive")
 
 
 def test_trap_09_counter_reset(tmp_path: Path) -> None:
-    """A counter that goes back is a reset: no negative increase, and nothing good either."""
+    """A decreasing counter is a reset, which counts neither as a negative increase nor as good."""
     indicators = INDICATORS + ("  changes: {promql: 'etcd_server_leader_changes_seen_total{member=\"node-3\"}', kind: event}\n")
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
@@ -279,7 +279,7 @@ def _code(invoked: Invoked) -> int:
 
 
 def test_trap_10_filter_that_cannot_fail(tmp_path: Path) -> None:
-    """A comparison that filters away what would be bad is an error of the document: it cannot fail."""
+    """A comparison that filters out every bad value cannot fail, so it is a lint error."""
     text = document(indicators=INDICATORS.replace("sum(etcd_server_is_leader)", "etcd_server_is_leader == 1"))
     ended = command("lint", write_documents(tmp_path, text))
     assert ended.code == 4
@@ -287,7 +287,9 @@ def test_trap_10_filter_that_cannot_fail(tmp_path: Path) -> None:
 
 
 def test_trap_11_many_series(tmp_path: Path) -> None:
-    """Many series where one number is expected: no pass, and the finding shows their labels and suggests an aggregation."""
+    """Several series instead of one number make the run invalid, and the finding shows their labels and suggests an
+    aggregation.
+    """
     text = document(indicators=INDICATORS.replace("sum(etcd_server_is_leader)", "etcd_server_is_leader"))
     invoked = invoke(tmp_path / "out", text)
     check_not_a_pass(invoked, code=2, verdict="invalid")
@@ -296,7 +298,7 @@ def test_trap_11_many_series(tmp_path: Path) -> None:
 
 
 def test_trap_12_gap_across_the_recovery(tmp_path: Path) -> None:
-    """A scrape gap across the moment of recovery widens the interval and cannot narrow it."""
+    """A scrape gap around the recovery widens the measured interval and cannot narrow it."""
     clear = run_virtual(tmp_path / "clear")
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
@@ -317,7 +319,7 @@ LIARS: dict[str, tuple[str, LeverName]] = {"kill": ("kill", "kill"), "pause": ("
 
 @pytest.mark.parametrize("fault", LIARS)
 def test_trap_13_fault_does_nothing(tmp_path: Path, fault: str) -> None:
-    """A fault that reports success and does nothing: invalid, "the fault did not bite"."""
+    """A fault that reports success without an effect makes the run invalid."""
     text = document(scenario_text(steps=f"[{{fault: {fault}, id: it, target: {{role: leader}}, hold: 3s}}]"))
     invoked = invoke(tmp_path / "out", text, staged=Staged(misbehaviour={LIARS[fault][1]: "lies"}))
     check_not_a_pass(invoked, code=2, verdict="invalid")
@@ -325,7 +327,7 @@ def test_trap_13_fault_does_nothing(tmp_path: Path, fault: str) -> None:
 
 
 def test_trap_14_target_disappears(tmp_path: Path) -> None:
-    """A target that ends during its fault: the undo finds it gone, the difference is named, and it is no pass."""
+    """If the target dies during its fault, verification reports that it is down, and the run does not pass."""
     text = document(scenario_text(steps="[{fault: pause, id: it, target: {role: leader}, hold: 3s}]"))
     vanish = at(ev.EffectObserved, lambda run: run.mesh.mesh.change(Kill("node-1"), round(run.mesh_time * 1e9)))
     invoked = invoke(tmp_path / "out", text, staged=Staged(interfere=vanish))
@@ -334,7 +336,7 @@ def test_trap_14_target_disappears(tmp_path: Path) -> None:
 
 
 def test_trap_14_member_that_no_fault_holds_dies(tmp_path: Path) -> None:
-    """A member that ends by itself beside the fault is reported and the run is no pass, even if it comes back."""
+    """An untargeted member that dies is reported and prevents a pass, even if it comes back."""
 
     def die(run: Staged) -> None:
         run.mesh.mesh.change(Kill("node-3"), round(run.mesh_time * 1e9))
@@ -347,7 +349,7 @@ def test_trap_14_member_that_no_fault_holds_dies(tmp_path: Path) -> None:
 
 
 def test_trap_15_failure_then_success(tmp_path: Path) -> None:
-    """A failure followed by successes: all runs are kept, the repeat plan decides, and its pass is flagged flaky."""
+    """After a failure and then successes, all runs are kept, the repeat plan decides, and the pass is marked flaky."""
     runs: list[int] = []
 
     def slow_once(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
@@ -376,7 +378,7 @@ def at_every(kind: type, seen: list[int]) -> object:
 
 
 def test_trap_15_failure_and_success_in_one_run(tmp_path: Path) -> None:
-    """In one run a met objective never makes up for a missed one: the worst counts, and both are kept."""
+    """Within one run, a met objective never makes up for a missed one. The worst result counts, and both are kept."""
     text = document(
         scenario_text(objectives="[{converge: one-leader, within: 5s}, {converge: one-leader, id: fast, within: 500ms}]")
     )
@@ -387,7 +389,7 @@ def test_trap_15_failure_and_success_in_one_run(tmp_path: Path) -> None:
 
 
 def test_trap_16_names_that_contain_each_other(tmp_path: Path) -> None:
-    """``node-1`` is ``node-1`` and never ``node-10``, in the target, in the fault and in the undo."""
+    """``node-1`` never matches ``node-10`` in the target, the fault or the undo."""
     ran = run_virtual(
         tmp_path / "run",
         document(scenario_text(steps="[{fault: pause, id: it, target: {names: [node-1]}, hold: 3s}]")),
@@ -402,7 +404,7 @@ def test_trap_16_names_that_contain_each_other(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("how", ["missing", "empty", "cut", "garbage", "samples missing", "samples altered"])
 def test_trap_21_results_damaged(tmp_path: Path, how: str) -> None:
-    """A record that is missing, empty, cut or altered is no pass, whoever derives documents from it."""
+    """A missing, empty, truncated or altered record never gives a pass in any report."""
     good = invoke(tmp_path / "out")
     assert good.code == 0
     run = good.out / "runs" / "leader-killed" / "001"
@@ -434,7 +436,7 @@ def _not_zero(out: Path) -> int:
 
 
 def test_trap_22_nothing_selected(tmp_path: Path, golden) -> None:
-    """A selection that fits no scenario: exit 2, "nothing was judged"; a plain id that is not there: exit 4."""
+    """A selection that matches no scenario exits with code 2, and an unknown plain id with code 4."""
     file = write_documents(tmp_path)
     for selection in (["x*"], ["--tag", "nightly"]):
         ended = command("run", *selection, "--file", file, "--out", tmp_path / "out")
@@ -446,7 +448,7 @@ def test_trap_22_nothing_selected(tmp_path: Path, golden) -> None:
 
 
 def test_trap_22_nothing_that_counts(tmp_path: Path, golden) -> None:
-    """A scenario whose objectives are all informational is refused: it could only look green."""
+    """A scenario with only informational objectives is rejected, because it could never fail."""
     text = document(scenario_text(objectives="[{converge: one-leader, within: 5s, informational: true}]"))
     ended = command("run", "--file", write_documents(tmp_path, text), "--out", tmp_path / "out")
     assert ended.code == 4
@@ -455,13 +457,13 @@ def test_trap_22_nothing_that_counts(tmp_path: Path, golden) -> None:
 
 @pytest.mark.parametrize("text", ["scenarios: []", "scenarios:"])
 def test_trap_22_no_scenario_at_all(tmp_path: Path, text: str) -> None:
-    """A document without scenarios is wrong, not green."""
+    """A scenario file without scenarios is an error, not a pass."""
     file = write_documents(tmp_path, f"version: 1\nenvironment: lab.yaml\n{text}\n")
     assert command("run", "--file", file, "--out", tmp_path / "out").code == 4
 
 
 def test_trap_23_window_hides_the_recovery(tmp_path: Path) -> None:
-    """A range window that cannot see recovery in time is an error of the document, with the window named."""
+    """A range window that is too long to show the recovery in time is a lint error that names the window."""
     indicators = INDICATORS + '  errors: {promql: "sum(rate(etcd_server_proposals_failed_total[5m]))", good: "<= 0"}\n'
     text = document(scenario_text(objectives="[{recover: errors, within: 30s}]"), indicators=indicators)
     ended = command("lint", write_documents(tmp_path, text))
@@ -472,7 +474,7 @@ def test_trap_23_window_hides_the_recovery(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("how", ["cut", "html", "status"])
 def test_trap_25_partial_answer(tmp_path: Path, how: str) -> None:
-    """A page that is cut, of another kind or refused is unknown for the whole member: no pass, and the cause is told."""
+    """A truncated page, an HTML page or an error status makes the member unknown, so the run is inconclusive and names it."""
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
         if path != METRICS or seconds < 4.5:
@@ -494,7 +496,7 @@ HOSTILE = "<script>alert(1)</script> | [x](javascript:1) ]]> `rm` ${HOME} =cmd()
 
 
 def test_trap_29_injection_from_a_title(tmp_path: Path) -> None:
-    """A title, an owner or a tag full of markup is text in every format."""
+    """Markup in a scenario title appears as plain text in every report format."""
     hostile = json.dumps(HOSTILE, ensure_ascii=False)
     head = scenario_text().replace("title: A killed leader is replaced", f"title: {hostile}")
     invoked = invoke(tmp_path / "out", document(head))

@@ -1,7 +1,8 @@
 """Tracking of which invocations were added, changed or removed since an earlier state of the database.
 
 Anything that was read about other invocations is still valid. If the earlier state is no longer meaningful to the database,
-everything counts as changed. Triggers record the changes (see ``change_tracking_triggers``). SQLite has one writer, so its change
+everything counts as changed. Triggers record the changes (see ``change_tracking_triggers``). SQLite has one writer, so its
+change
 numbers are in commit order. In PostgreSQL, a smaller number may be committed later, so a cursor holds a whole snapshot, and
 whatever that snapshot did not see is new.
 """

@@ -4,8 +4,8 @@ Times are integer ns on the storage's clock. They become Unix time only where Pr
 ``timestamp()`` and the steps of a subquery. Ambiguous matching, duplicate results and excessive work raise ``EvaluationError``.
 
 Prometheus evaluates each expression over all its steps before the enclosing expression. To match it, range functions and unary
-minus reject two series that end up with the same labels even at different steps of a subquery (see ``result_provenance``). Since
-version 3, so do ``label_replace`` and ``label_join``.
+minus reject two series that end up with the same labels even at different steps of a subquery (see ``result_provenance``).
+Since version 3, so do ``label_replace`` and ``label_join``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The page of executables: which build changed a size, and how a size is written."""
+"""Tests for the binaries page: which build changed a binary's size, and how sizes are formatted."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshkit_chaos.history.data_model import DeployedExecutable
 
 
 def built(*several: int, name: str = "node") -> list[DeployedExecutable]:
-    """Newest last in the arguments, newest first in what comes back; equal sizes are equal digests."""
+    """Return one executable per size, newest first. Pass the sizes oldest first; equal sizes get equal digests."""
     ones = [
         DeployedExecutable(
             invocation=f"I{number}",
@@ -28,7 +28,7 @@ def built(*several: int, name: str = "node") -> list[DeployedExecutable]:
 
 
 def test_a_jump_names_its_build(golden) -> None:
-    """The drawing and the sentence say by how much and in which build."""
+    """The chart and the summary show how much the size changed, and in which build."""
     [block] = build_binary_sections(built(1_000_000, 1_000_000, 1_080_000, 1_081_000), page_path="binaries.html")
     assert block.sentence == golden
     assert "+8.0 % c2" in block.drawing
@@ -37,7 +37,7 @@ def test_a_jump_names_its_build(golden) -> None:
 
 
 def test_the_same_bytes_are_one_row(golden) -> None:
-    """Nights that deployed one digest are one row, and every night stands in the drawing."""
+    """Nightly runs that deployed the same digest share one table row, but each appears in the chart."""
     [block] = build_binary_sections(built(500, 500, 500), page_path="binaries.html")
     assert len(block.rows) == 1
     assert block.drawing.count("<a ") == 3
@@ -46,7 +46,7 @@ def test_the_same_bytes_are_one_row(golden) -> None:
 
 @pytest.mark.parametrize("several", [(1,), (0, 0), (0, 5), (7, 7), (10**12, 1)])
 def test_any_sizes_can_be_drawn(several: tuple[int, ...]) -> None:
-    """One build, none of a size, and sizes that differ beyond measure."""
+    """The chart renders for a single build, for zero or equal sizes, and for sizes that differ hugely."""
     assert build_binary_sections(built(*several), page_path="binaries.html")[0].drawing.startswith("<svg")
 
 
@@ -54,5 +54,5 @@ def test_any_sizes_can_be_drawn(several: tuple[int, ...]) -> None:
     ("size", "text"), [(0, "0 bytes"), (1, "1 byte"), (1500, "1.50 kB"), (4_200_000, "4.20 MB"), (2 * 10**9, "2.00 GB")]
 )
 def test_sizes_are_readable(size: int, text: str) -> None:
-    """In the largest unit that fits."""
+    """A size is formatted in the largest unit that fits."""
     assert format_byte_size(size) == text

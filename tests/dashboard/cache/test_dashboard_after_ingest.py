@@ -1,4 +1,4 @@
-"""Whatever is taken in, changed or thrown away, a page made of what is remembered is the page that is made from nothing."""
+"""Tests that cached pages equal uncached pages after any ingest, change or prune."""
 
 from __future__ import annotations
 
@@ -51,9 +51,9 @@ ASKS = (
 
 
 class Act(Struct, frozen=True):
-    """What somebody does: with the invocation number ``which``, which began so many hours ago (its place is its age).
+    """One change to the history, applied to invocation number ``which``. A higher number is an older invocation.
 
-    ``verdicts``: of the scenarios in their order; None: it says nothing of one.
+    ``verdicts`` has one entry per scenario, in order. None means that the scenario has no result.
     """
 
     what: Literal["ingest", "prune", "mark", "unmark", "deliver"]
@@ -75,7 +75,10 @@ ACTS = st.builds(
 
 
 def taken_in(act: Act) -> tuple[PastInvocation, list[PastScenario]]:
-    """The same number began at the same instant, whatever is said of it: a run that goes on, or that is judged anew."""
+    """Return the invocation and results that a change ingests.
+
+    The same number always has the same start time, which models an invocation that continues or is evaluated again.
+    """
     subject = {"commit": f"c{act.which}", "branch": act.branch, "version": f"1.{act.which // 3}"}
     results = [
         result(
@@ -96,7 +99,7 @@ def taken_in(act: Act) -> tuple[PastInvocation, list[PastScenario]]:
 
 
 class World:
-    """Those who write, each with a connection of its own, and the two who read."""
+    """A writer and a reader with separate connections. ``kept`` reads through the cache and ``plain`` bypasses it."""
 
     def __init__(self, writer: Database, reading: Database) -> None:
         self.writer, self.reading, self._marks = writer, reading, 0
@@ -129,7 +132,7 @@ def world(location: str, folder: Path) -> Iterator[World]:
 
 
 def answers(reader: OverviewReader) -> dict[str, Any]:
-    """Every question that is remembered, answered."""
+    """Return the result of every query that the cache stores."""
     names = [f"I{number}" for number in range(10)]
     return {
         "known": reader.known(),
@@ -148,7 +151,7 @@ def in_order(cell: ResultCell) -> tuple[str, str]:
 
 
 def pages(reader: OverviewReader) -> dict[str, object]:
-    """Every overview, and what other programs read."""
+    """Render every overview page, one scenario page, the metrics, the badges and an API response."""
     sources = DataSources(
         reader=reader,
         settings=DashboardSettings(project="mesh", policy=policy(POLICY), served=True),
@@ -169,7 +172,9 @@ def pages(reader: OverviewReader) -> dict[str, object]:
 @settings(max_examples=examples(12), deadline=None)
 @given(st.lists(ACTS, min_size=1, max_size=12))
 def test_after_any_change_every_answer_is_the_one_that_is_made_from_nothing(acts: list[Act]) -> None:
-    """Late and grown ones, other branches, prunes, marks, several at once: memory says what the history says."""
+    """Cached results equal the database's after late or extended invocations, other branches, prunes and marks, alone or
+    batched.
+    """
     lived(acts)
 
 
@@ -177,19 +182,19 @@ def test_after_any_change_every_answer_is_the_one_that_is_made_from_nothing(acts
 @settings(max_examples=examples(80), deadline=None)
 @given(st.lists(ACTS, min_size=1, max_size=24))
 def test_after_many_changes_every_answer_is_the_one_that_is_made_from_nothing(acts: list[Act]) -> None:
-    """The same, in more and longer stories."""
+    """Cached results equal the database's over more and longer sequences of changes."""
     lived(acts)
 
 
 def lived(acts: list[Act]) -> None:
-    """Each act is done, and answers are looked at along the way, pages at the end."""
+    """Apply the changes, comparing cached and uncached queries along the way and pages at the end."""
     with tempfile.TemporaryDirectory() as folder:
         with opened(Path(folder) / "h"):
             pass
         with world(str(Path(folder) / "h"), Path(folder)) as held:
             for number, act in enumerate(acts):
                 held.do(act)
-                if number % 3 != 1:  # sometimes nobody looks in between
+                if number % 3 != 1:  # sometimes no query runs between two changes
                     assert answers(held.kept) == answers(held.plain)
             assert pages(held.kept) == pages(held.plain)
 
@@ -213,9 +218,11 @@ STORY = (
 
 @pytest.mark.slow
 def test_every_page_follows_a_story_in_either_database(location: str, tmp_path: Path) -> None:
-    """New, late, on another branch, grown, marked, taken back, pruned, pruned that was never there, and brought again.
+    """Cached pages stay correct through a fixed sequence of ingests, marks and prunes.
 
-    The pages are dear: all of them are compared after each act in `make nightly`, else at the end.
+    The sequence covers new, late, extended and re-ingested invocations, another branch, a withdrawn mark, and pruning an
+    unknown invocation. Pages are slow to render, so they are compared after each change only in `make nightly`, and otherwise
+    at the end.
     """
     with world(location, tmp_path) as held:
         for act in STORY:
@@ -226,7 +233,7 @@ def test_every_page_follows_a_story_in_either_database(location: str, tmp_path: 
 
 
 def test_heads_are_the_results_without_their_runs(location: str, tmp_path: Path) -> None:
-    """In the order in which they were announced, in a database and in memory; of what is not known there are none."""
+    """The database and the in-memory history return results in announced order, and none for an unknown invocation."""
     with world(location, tmp_path) as held:
         held.do(STORY[0])
         past, results = taken_in(STORY[0])
@@ -236,7 +243,7 @@ def test_heads_are_the_results_without_their_runs(location: str, tmp_path: Path)
 
 
 def test_what_changed_is_named_and_nothing_else(location: str, tmp_path: Path) -> None:
-    """Each act names its invocation; what only touches other tables names none."""
+    """Each change reports its own invocation, and a change to other tables reports none."""
     with open_history_at(location, ManualClock(wall_ns=NOW), artifacts=str(tmp_path / "a")) as history:
         held = World(history.database, history.database)
         moment = changed_since(history.database, None).moment
@@ -248,7 +255,7 @@ def test_what_changed_is_named_and_nothing_else(location: str, tmp_path: Path) -
             assert told.invocations == (frozenset() if act.what == "deliver" or gone else {f"I{act.which}"}), act
             moment = told.moment
         assert changed_since(history.database, moment).invocations == frozenset()
-        history.database._close_watch_connection()  # as after an error: it may be another database now
+        history.database._close_watch_connection()  # as after an error: the database may have been replaced
         history.database.state()
         assert changed_since(history.database, moment).invocations is None
 
@@ -257,7 +264,9 @@ def test_what_changed_is_named_and_nothing_else(location: str, tmp_path: Path) -
     ("xact", "seen"), [(9, True), (10, False), (11, True), (12, False), (14, True), (15, False), (16, False), (150, False)]
 )
 def test_a_snapshot_saw_what_was_committed_before_it(xact: int, seen: bool) -> None:
-    """All before its first, none from its end on, and in between those that were not under way."""
+    """A snapshot sees transactions below its minimum, none from its maximum on, and those in between that
+    were not in progress.
+    """
     assert is_visible_in_snapshot(xact, "10:15:10,12") is seen
     assert is_visible_in_snapshot(9, "10:10:")
     assert not is_visible_in_snapshot(10, "10:10:")
@@ -265,9 +274,9 @@ def test_a_snapshot_saw_what_was_committed_before_it(xact: int, seen: bool) -> N
 
 @pytest.mark.slow
 def test_a_change_that_is_committed_after_a_younger_one_is_not_missed(tmp_path: Path) -> None:
-    """In PostgreSQL two transactions may end in the other order than they began: each is named once it can be seen."""
+    """PostgreSQL transactions may commit in a different order than they began. Each is reported once it is visible."""
     with server() as url, world(url, tmp_path) as held:
-        held.reading.state()  # begins to watch
+        held.reading.state()  # starts watching for changes
         before = changed_since(held.reading, None).moment
         with held.writer.writing() as slow:
             index_writes.put_invocation(slow, *taken_in(STORY[0]), bundle="b")

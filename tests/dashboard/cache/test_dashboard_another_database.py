@@ -1,4 +1,4 @@
-"""The database is another one meanwhile, or tells less: put back from a copy, replaced, a replica, without triggers."""
+"""Tests for the cache when the database is restored, replaced, a replica, or missing its triggers."""
 
 from __future__ import annotations
 
@@ -28,12 +28,13 @@ from meshkit_chaos.history.location_parser import open_history_at
 
 @contextlib.contextmanager
 def begun(folder: Path) -> Iterator[World]:
+    """Create an empty history in ``folder`` and yield a cache harness for it."""
     with opened(folder), world(str(folder), folder) as held:
         yield held
 
 
 def copied(source: Database, target: Path) -> None:
-    """Into the file as it is, as SQLite's own backup and ``.restore`` do it."""
+    """Copy a database into an existing file in place, as SQLite's backup and ``.restore`` do."""
     with sqlite3.connect(source.name) as taken, sqlite3.connect(target) as given:
         taken.backup(given)
     taken.close()
@@ -41,7 +42,7 @@ def copied(source: Database, target: Path) -> None:
 
 
 def test_an_older_copy_that_was_restored_and_grew_again_is_read_anew(tmp_path: Path) -> None:
-    """Its numbers went on from where the copy was: they do not tell what the copy lacks."""
+    """Change numbers continue from the restored copy, so they cannot show what the copy lacks. The cache must reload."""
     with begun(tmp_path / "h") as held:
         held.do(Act("ingest", 4, ("pass", "pass", "pass")))
         with opened(tmp_path / "copy") as copy:
@@ -57,7 +58,7 @@ def test_an_older_copy_that_was_restored_and_grew_again_is_read_anew(tmp_path: P
 
 @pytest.mark.parametrize("asked", [True, False])
 def test_a_folder_in_the_place_of_the_folder_is_the_history_from_then_on(tmp_path: Path, asked: bool) -> None:
-    """As after it was moved away and made again: whoever holds the old file open must not go on reading it."""
+    """After the directory is moved away and recreated, a reader that holds the old file open must switch to the new one."""
     place, other = tmp_path / "h", tmp_path / "other"
     with begun(place) as held:
         held.do(Act("ingest", 4, ("pass", "pass", "pass")))
@@ -76,7 +77,7 @@ def test_a_folder_in_the_place_of_the_folder_is_the_history_from_then_on(tmp_pat
 
 
 def test_a_file_that_is_gone_is_told_and_not_made(tmp_path: Path, golden) -> None:
-    """What is remembered of it would be told of nothing."""
+    """A deleted database file raises an error, because the cached results would describe a history that no longer exists."""
     with begun(tmp_path / "h") as held:
         held.do(Act("ingest", 4, ("pass", "pass", "pass")))
         assert len(held.kept.newest(9)) == 1
@@ -88,7 +89,7 @@ def test_a_file_that_is_gone_is_told_and_not_made(tmp_path: Path, golden) -> Non
 
 
 def test_without_its_triggers_a_database_tells_that_anything_may_have_changed(location: str, tmp_path: Path) -> None:
-    """A migration or a tool that makes a table anew takes them away."""
+    """The cache stays correct without triggers, which a migration or a tool that recreates a table can drop."""
     with world(location, tmp_path) as held:
         held.do(STORY[0])
         assert answers(held.kept) == answers(held.plain)
@@ -105,7 +106,7 @@ def test_without_its_triggers_a_database_tells_that_anything_may_have_changed(lo
 @pytest.mark.slow
 @pytest.mark.parametrize("whole", [True, False], ids=["one-transaction", "step-by-step"])
 def test_a_dump_that_is_put_back_is_read_anew(tmp_path: Path, whole: bool) -> None:
-    """It comes with the changes of its own past, which are all older than what was asked last."""
+    """A restored dump is reloaded, although all its change records are older than the last query."""
     with server() as url, world(url, tmp_path) as held:
         held.do(STORY[0])
         dump = subprocess.run([programs() / "pg_dump", "--clean", url], check=True, capture_output=True).stdout
@@ -122,7 +123,7 @@ def test_a_dump_that_is_put_back_is_read_anew(tmp_path: Path, whole: bool) -> No
 
 @pytest.mark.slow
 def test_emptied_tables_are_read_anew(tmp_path: Path) -> None:
-    """PostgreSQL empties a table without a word to the triggers of its rows."""
+    """The cache notices a truncated table, although PostgreSQL's TRUNCATE fires no row triggers."""
     with server() as url, world(url, tmp_path) as held:
         held.do(STORY[0])
         assert len(held.kept.newest(9)) == 1
@@ -134,7 +135,7 @@ def test_emptied_tables_are_read_anew(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_replica_tells_what_was_committed_beside_an_older_transaction(tmp_path: Path) -> None:
-    """A replica's snapshots do not say which transactions are under way, and stay the same when one of them ends."""
+    """The cache follows a replica, whose snapshots list no transactions in progress and do not change when one ends."""
     with (
         server() as url,
         standby(url) as copy,
@@ -165,7 +166,7 @@ def test_a_replica_tells_what_was_committed_beside_an_older_transaction(tmp_path
 
 @pytest.mark.parametrize("revision", ["0001", "0002", "0003"])
 def test_a_database_of_every_earlier_schema_notes_changes_once_it_is_opened(tmp_path: Path, revision: str) -> None:
-    """The triggers come with the migration, and what is written afterwards is named."""
+    """Migrating from any earlier schema adds the triggers, so later writes are reported as changes."""
     engine = sa.create_engine(f"sqlite:///{tmp_path / 'index.sqlite'}")
     with engine.begin() as connection:
         config = Config()
@@ -191,7 +192,7 @@ RIGHTS = (
 
 @pytest.mark.slow
 def test_users_with_few_rights_note_changes_and_are_told_of_them(tmp_path: Path) -> None:
-    """Who takes results in may write the tables and make none; who looks may read them."""
+    """Change tracking works for a writer that cannot create tables and for a reader that can only select."""
     with server() as url, world(url, tmp_path) as owned, contextlib.ExitStack() as stack:
         with owned.writer.writing() as connection:
             for statement in RIGHTS:
@@ -214,7 +215,7 @@ def test_users_with_few_rights_note_changes_and_are_told_of_them(tmp_path: Path)
 
 @pytest.mark.slow
 def test_rows_that_a_subscription_brings_are_named_by_nobody(tmp_path: Path) -> None:
-    """They come with the numbers of another server's transactions, and call no trigger."""
+    """The cache sees rows from a subscription, although they carry another server's transaction ids and fire no trigger."""
     with server() as url, world(url, tmp_path) as held:
         held.do(STORY[0])
         assert len(held.kept.newest(9)) == 1

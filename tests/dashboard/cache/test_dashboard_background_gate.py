@@ -1,4 +1,4 @@
-"""The gate decides beside the pages and gives way to them: it waits for those being made, and is never stopped by them."""
+"""Tests that the background gate decision yields to page rendering but is never blocked by it for good."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HISTORY = history(*(result("pass", scenario=name, hours=hours) for name in NAMES
 
 
 def test_work_waits_until_the_last_page_is_made() -> None:
-    """As long as one page of several is being made, whoever gives way goes on waiting."""
+    """Background work keeps waiting as long as any page is still rendering."""
     traffic, went_on = RenderTracker(), threading.Event()
     first, second = threading.Event(), threading.Event()
     both = threading.Barrier(3)
@@ -45,7 +45,7 @@ def test_work_waits_until_the_last_page_is_made() -> None:
 
 
 def test_a_page_that_never_ends_does_not_stop_the_work() -> None:
-    """After a moment it goes on beside the page."""
+    """The wait for a page times out, so background work continues while the page renders."""
     traffic = RenderTracker()
     with traffic.page():
         assert not traffic.wait_until_idle(0.001)
@@ -53,7 +53,7 @@ def test_a_page_that_never_ends_does_not_stop_the_work() -> None:
 
 
 def test_nobody_gives_way_to_a_page_that_waits_for_the_work() -> None:
-    """A page that waits for the decision does not keep it from being made, and is then a page again."""
+    """A page that waits for the decision does not count as rendering until the wait is over."""
     traffic = RenderTracker()
     beside = BackgroundGate(lambda: "", ManualClock(), wait_s=PATIENT, traffic=traffic)
 
@@ -64,13 +64,13 @@ def test_nobody_gives_way_to_a_page_that_waits_for_the_work() -> None:
     with traffic.page():
         assert beside.answer("", decide).current
         assert traffic.active_count == 1
-    with traffic.aside():  # this thread makes none
+    with traffic.aside():  # this thread is not rendering a page
         assert traffic.active_count == 0
     assert traffic.active_count == 0
 
 
 def test_a_question_in_parts_has_the_answer_of_the_whole_one() -> None:
-    """Of many scenarios a few are asked for at once, and before each part it gives way."""
+    """A query for many scenarios runs in batches, yields before each batch, and returns the same results."""
     gave_way: list[int] = []
     polite = YieldingReader(HISTORY, lambda: gave_way.append(1))
     for ask in (
@@ -89,7 +89,7 @@ def test_a_question_in_parts_has_the_answer_of_the_whole_one() -> None:
 
 
 def test_after_a_decision_that_took_seconds_no_page_waits_for_the_next() -> None:
-    """It could not be made in time, so waiting would only make the page later."""
+    """After a decision that took seconds, pages skip the wait, because the next decision would not be ready in time either."""
     state, clock, may = ["one"], ManualClock(), threading.Event()
     beside = BackgroundGate(lambda: state[0], clock, wait_s=0.05)
 
@@ -105,6 +105,6 @@ def test_after_a_decision_that_took_seconds_no_page_waits_for_the_next() -> None
         assert may.wait(PATIENT)
         return None
 
-    beside._wait_s = PATIENT  # a page that waited would now be seen to
+    beside._wait_s = PATIENT  # makes any wait by the page noticeable
     assert not beside.answer("", waits).current
     may.set()

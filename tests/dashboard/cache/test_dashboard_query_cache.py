@@ -1,4 +1,4 @@
-"""What is remembered between pages: never longer than it is true. And the gate's decision, which pages do not wait for."""
+"""Tests that cached queries are never stale, and that pages do not wait for the gate's decision."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ DECISION = decided(history(result("pass")))
 
 
 def test_what_was_taken_in_or_marked_is_shown_at_once(location: str, tmp_path: Path) -> None:
-    """After each change by another connection every question is answered anew, as a reader without memory answers it."""
+    """After each change by another connection, the cached reader returns the same results as an uncached one."""
     evidence, clock, artifacts = evidence_of(TWO), ManualClock(wall_ns=START), str(tmp_path / "artifacts")
     with (
         open_history_at(location, clock, artifacts=artifacts) as writer,
@@ -51,7 +51,7 @@ def in_order(cell: ResultCell) -> tuple[str, str]:
 
 
 def same_answers(kept: CachedReader, plain: DatabaseOverview) -> None:
-    for _ in range(2):  # the second time from memory
+    for _ in range(2):  # the second pass reads from the cache
         names = [one.invocation for one in plain.newest(9)]
         assert kept.newest(9) == plain.newest(9)
         assert kept.invocation_times() == plain.invocation_times() == tuple(one.at for one in plain.invocations())
@@ -65,7 +65,7 @@ def same_answers(kept: CachedReader, plain: DatabaseOverview) -> None:
 
 
 def test_a_question_is_asked_once_while_nothing_changes(tmp_path: Path) -> None:
-    """The database's word for its state stays the same, also for many threads; any change gives another."""
+    """The database's state token is stable across threads, and any write changes it."""
     with opened(tmp_path / "history") as held:
         with ThreadPoolExecutor(8) as pool:
             words = set(pool.map(lambda _: held.database.state(), range(50)))
@@ -76,17 +76,17 @@ def test_a_question_is_asked_once_while_nothing_changes(tmp_path: Path) -> None:
 
 
 def test_a_change_is_seen_though_the_connection_that_looked_was_lost(tmp_path: Path) -> None:
-    """A new connection of SQLite counts from the beginning, so its count alone could be a word that was said before."""
+    """A new SQLite connection restarts its change counter, so the counter alone could repeat an earlier state token."""
     with opened(tmp_path / "history") as held:
         before = held.database.state()
-        held.database._close_watch_connection()  # as after an error of the database
+        held.database._close_watch_connection()  # as after a database error
         with closing(sqlite3.connect(tmp_path / "history" / "index.sqlite")) as other, other:
             other.execute("INSERT INTO pruned (invocation, at) VALUES ('I', 1)")
         assert held.database.state() != before
 
 
 def test_only_a_few_answers_are_kept_and_those_of_an_older_state_never() -> None:
-    """The one that nobody wanted for longest goes; another state empties all."""
+    """The least recently used entry is evicted, and a new database state clears the cache."""
     made: list[str] = []
     state = ["one"]
     kept = VersionedCache(HistoryVersions(lambda: state[0], assume_all_changed), capacity=2)
@@ -98,7 +98,7 @@ def test_only_a_few_answers_are_kept_and_those_of_an_older_state_never() -> None
 
 
 def test_what_could_not_be_read_is_not_kept() -> None:
-    """An error is told to whoever asked, and the next one asks again."""
+    """An error is raised to the caller, and the next call runs the query again."""
     kept = VersionedCache(HistoryVersions(lambda: "", assume_all_changed), capacity=2)
 
     def fails() -> str:
@@ -110,7 +110,7 @@ def test_what_could_not_be_read_is_not_kept() -> None:
 
 
 def test_a_page_does_not_wait_for_a_slow_decision_and_is_told_so() -> None:
-    """Until it is made nothing is said to be decided; afterwards it is there, and is made once."""
+    """There is no decision until the slow one finishes. It is then returned, and was computed only once."""
     may, begun, clock = threading.Event(), [], ManualClock()
 
     def slow() -> Decision:
@@ -130,7 +130,7 @@ def test_a_page_does_not_wait_for_a_slow_decision_and_is_told_so() -> None:
 
 
 def test_a_decision_about_an_older_state_is_never_told_as_the_one_of_now() -> None:
-    """After a change, or with other overrides, the page shows it as what was said before, until there is a new one."""
+    """After a change, or with different overrides, the old decision is marked as outdated until a new one is ready."""
     state, blocked = ["one"], threading.Event()
     beside = BackgroundGate(lambda: state[0], ManualClock(), wait_s=PATIENT)
     assert beside.answer("", lambda: DECISION).current
@@ -151,7 +151,7 @@ def test_a_decision_about_an_older_state_is_never_told_as_the_one_of_now() -> No
 
 
 def test_a_decision_is_made_again_when_it_has_grown_old() -> None:
-    """Time alone lets evidence grow old; a decision that took a second is good for some of them."""
+    """A decision expires after a multiple of the time that it took to compute, because evidence goes stale with time alone."""
     clock, made = ManualClock(), []
 
     def decide() -> Decision:
@@ -169,7 +169,7 @@ def test_a_decision_is_made_again_when_it_has_grown_old() -> None:
 
 
 def test_what_broke_while_deciding_is_told_and_tried_again() -> None:
-    """An unreadable history is no decision, and no page hides it."""
+    """An unreadable history raises an error that no page hides, and the next request tries again."""
     beside = BackgroundGate(lambda: "", ManualClock(), wait_s=PATIENT)
 
     def breaks() -> Decision:
@@ -181,7 +181,7 @@ def test_what_broke_while_deciding_is_told_and_tried_again() -> None:
 
 
 def test_a_decision_that_nobody_asked_for_all_night_does_not_speak_for_now() -> None:
-    """Until there is a new one it is only what was said before: meanwhile its evidence may have grown too old."""
+    """A decision that is hours old is marked as outdated, because its evidence may have gone stale."""
     clock, blocked = ManualClock(), threading.Event()
     beside = BackgroundGate(lambda: "", clock, wait_s=0.05)
     while not beside.answer("", lambda: DECISION).current:
@@ -198,7 +198,10 @@ def test_a_decision_that_nobody_asked_for_all_night_does_not_speak_for_now() -> 
 
 
 def test_what_broke_when_nobody_waited_any_more_is_told_to_the_next_one() -> None:
-    """Else a page would say for ever that the gate is deciding."""
+    """An error that occurs after the wait has ended goes to the next caller.
+
+    Otherwise pages would show the gate as deciding forever.
+    """
     clock, may = ManualClock(), threading.Event()
     beside = BackgroundGate(lambda: "", clock, wait_s=0.01)
 

@@ -1,4 +1,4 @@
-"""What changed beside the commit: no build is suspected where a setting changed with it."""
+"""Tests that no build is suspected when a setting changed together with the commit."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def ran(plan: str, *, tool: str = "1.0", environment_class: str = "lab-1") -> Pa
 
 
 def test_a_setting_is_told_where_the_plan_is_another() -> None:
-    """Equal plans, and results without any, leave only the build."""
+    """Only differing plans count as a changed setting. Equal or missing plans leave the build as the only suspect."""
     assert describe_other_changes(ran("a"), ran("b")) == (SETTING,)
     assert describe_other_changes(ran("a"), ran("a")) == ()
     assert describe_other_changes(ran(""), ran("b")) == ()
@@ -27,7 +27,7 @@ def test_a_setting_is_told_where_the_plan_is_another() -> None:
 
 
 def test_other_moments_of_the_strike_are_named(golden) -> None:
-    """What fails since strikes are spread may always have failed there."""
+    """A new injection window is reported, because a scenario may always have failed at the new offsets."""
     before, after = ran("a"), ran("a")
     spread = structs.replace(after, runs=tuple(structs.replace(run, moment=1, spread=10) for run in after.runs))
     assert describe_other_changes(before, spread) == golden
@@ -35,19 +35,19 @@ def test_other_moments_of_the_strike_are_named(golden) -> None:
 
 
 def test_a_plan_that_differs_every_night_explains_nothing() -> None:
-    """Some documents name the build that they deploy."""
+    """A plan that always differs explains nothing, because some YAML files name the build that they deploy."""
     assert describe_other_changes(ran("b"), ran("c"), earlier=ran("a")) == ()
     assert describe_other_changes(ran("b"), ran("c"), earlier=ran("b")) == (SETTING,)
 
 
 def test_another_environment_and_another_tool_are_named(golden) -> None:
-    """With what they were and are."""
+    """A changed environment class or tool version is reported with its old and new value."""
     found = describe_other_changes(ran("a"), ran("a", tool="1.1", environment_class="lab-2"))
     assert found == golden
 
 
 def test_a_step_that_came_with_a_setting_blames_no_build(golden) -> None:
-    """The page of the scenario says what changed with it, and shows no way to the commits in between."""
+    """The scenario page reports the changed setting and does not link to the commit range."""
     results = []
     for night in range(40):
         late = night >= 25
@@ -60,7 +60,7 @@ def test_a_step_that_came_with_a_setting_blames_no_build(golden) -> None:
 
 
 def test_the_first_failure_after_a_setting_changed_blames_no_build(golden) -> None:
-    """One night is too few to show a change, and enough to know what else is another. Without a setting nothing is said."""
+    """One failure cannot show a lasting change, but a changed setting is still reported. Otherwise there is no explanation."""
     old = [structs.replace(ran("a"), at=at, invocation=f"I{at}") for at in (2, 1)]
     failed = structs.replace(result("fail", runs=(structs.replace(one_run("fail"), plan_digest="b", tool="1.0"),)), at=3)
     found = explain_failure([failed, *old], branch="main", compare="https://forge/{last}...{first}")

@@ -1,4 +1,4 @@
-"""Where a series changed for good: laws, an exact comparison, and how often it is wrong, by seeded simulation."""
+"""Tests for change point detection: properties, comparison with exact results, and error rates by seeded simulation."""
 
 from __future__ import annotations
 
@@ -37,19 +37,20 @@ spans = some.lists(
 
 
 def seen(times: Sequence[float], every: int = 250 * MS) -> list[TimeInterval]:
-    """Times in seconds as a run sees them: between two rounds."""
+    """Convert times in seconds to the intervals between two samples that a run would observe."""
     rounds = [int(one * 1e9) // every for one in times]
     return [TimeInterval(one * every, (one + 1) * every) for one in rounds]
 
 
 def usual(chance: random.Random, count: int, scale: float = 1.0) -> list[float]:
+    """Draw ``count`` random recovery times in seconds, with a mean of about 1.4 s times ``scale``."""
     return [chance.gammavariate(40, 0.034) * scale for _ in range(count)]
 
 
 @settings(deadline=None)
 @given(spans)
 def test_scores_count_what_is_surely_ordered(times: list[TimeInterval]) -> None:
-    """A score is the number of times that this one surely exceeds, less those that surely exceed it, as the gate compares."""
+    """A score is the number of certainly shorter times minus the number of certainly longer ones, as the gate compares them."""
     expected = [sum(is_certainly_longer(one, other) - is_certainly_longer(other, one) for other in times) for one in times]
     assert gehan_scores(times) == expected
 
@@ -57,7 +58,7 @@ def test_scores_count_what_is_surely_ordered(times: list[TimeInterval]) -> None:
 @settings(max_examples=examples(60), deadline=None)
 @given(some.lists(some.integers(-6, 6), min_size=2, max_size=9), some.data())
 def test_the_chance_is_never_below_the_exact_one(scores: list[int], data: some.DataObject) -> None:
-    """Counting every way to draw the runs gives at most what is told: it is a bound, not an estimate."""
+    """The p-value is an upper bound on the exact value that enumerating all selections of runs gives."""
     place = data.draw(some.integers(1, len(scores) - 1))
     late = scores[place:]
     distance = sum(late) - sum(scores) * len(late) / len(scores)
@@ -69,7 +70,7 @@ def test_the_chance_is_never_below_the_exact_one(scores: list[int], data: some.D
 @settings(max_examples=examples(50), deadline=None)
 @given(spans.filter(lambda times: len(times) >= 2), some.data())
 def test_the_order_within_a_side_says_nothing(times: list[TimeInterval], data: some.DataObject) -> None:
-    """Reordering the runs before a place, or those after it, leaves the chance of their difference as it was."""
+    """Reordering the runs before or after a split leaves the p-value unchanged."""
     place = data.draw(some.integers(1, len(times) - 1))
     mixed = [*data.draw(some.permutations(times[:place])), *data.draw(some.permutations(times[place:]))]
     one, other = (gehan_scores(each) for each in (times, mixed))
@@ -87,7 +88,7 @@ def test_the_order_within_a_side_says_nothing(times: list[TimeInterval], data: s
     ],
 )
 def test_what_is_planted_in_the_demo_is_found(scenario: str, after: int | None) -> None:
-    """The step and the creep of the demo's history are found, not before they begin; a scenario without one shows none."""
+    """The demo's step and gradual slowdown are found no earlier than they begin, and a steady scenario shows no change."""
     ran = list_nights()
     times = seen([build_world(night, scenario, 1).election.ns / 1e9 for night in ran])
     found = find_time_changes(times, level=0.005)
@@ -96,7 +97,7 @@ def test_what_is_planted_in_the_demo_is_found(scenario: str, after: int | None) 
 
 
 def test_a_side_that_is_wholly_above_has_the_exact_chance() -> None:
-    """Eight runs that are all slower than forty others: one order in 48 over 8."""
+    """Eight runs that are all slower than forty others have a p-value of about 1 / C(48, 8)."""
     scores = gehan_scores([TimeInterval(1, 2)] * 40 + [TimeInterval(5, 6)] * 8)
     assert score_sum_p_value(scores, 40, 8 * 40.0) == pytest.approx(1 / comb(48, 8), rel=0.2)
 
@@ -104,7 +105,7 @@ def test_a_side_that_is_wholly_above_has_the_exact_chance() -> None:
 @settings(deadline=None)
 @given(spans, some.integers(0, 10**12), some.integers(1, 1000))
 def test_another_zero_or_another_unit_changes_nothing(times: list[TimeInterval], more: int, unit: int) -> None:
-    """Only the order of the times is looked at."""
+    """Shifting or scaling all times has no effect, because only their order matters."""
     moved = [TimeInterval(one.lo * unit + more, None if one.hi is None else one.hi * unit + more) for one in times]
     assert find_time_changes(moved, level=0.5) == find_time_changes(times, level=0.5)
 
@@ -112,7 +113,7 @@ def test_another_zero_or_another_unit_changes_nothing(times: list[TimeInterval],
 @settings(deadline=None)
 @given(spans)
 def test_told_backwards_every_change_is_the_other_way_round(times: list[TimeInterval]) -> None:
-    """A first split of a reversed series is as sure, and goes in the other direction."""
+    """The first split of a reversed series is equally significant and has the opposite direction."""
     forth, back = (find_time_changes(one, level=0.05) for one in (times, times[::-1]))
     assert bool(forth) == bool(back)
     if len(forth) == len(back) == 1 and forth[0].at == len(times) - back[0].at:
@@ -124,7 +125,7 @@ def test_told_backwards_every_change_is_the_other_way_round(times: list[TimeInte
 @given(some.integers(8, 40), some.integers(8, 40), spans.filter(bool))
 @example(8, 21, [TimeInterval(0, 0), TimeInterval(0, None), TimeInterval(0, None)])
 def test_a_step_beyond_all_earlier_runs_is_found_where_it_is(before: int, after: int, slow: list[TimeInterval]) -> None:
-    """However the later times differ among themselves: if all are surely longer, the first of them is a suspect."""
+    """If all later times are certainly longer, the first of them is a suspect, however much they vary."""
     late = [TimeInterval(one.lo + 1000, None if one.hi is None else one.hi + 1000) for one in (slow * after)[:after]]
     found = find_time_changes([TimeInterval(10, 20)] * before + late, level=0.05)
     assert any(one.earliest <= before <= one.latest and one.up for one in found)
@@ -134,32 +135,32 @@ def test_a_step_beyond_all_earlier_runs_is_found_where_it_is(before: int, after:
 @settings(deadline=None)
 @given(some.lists(some.integers(0, 1000), max_size=40))
 def test_times_that_may_all_be_equal_never_changed(starts: list[int]) -> None:
-    """Intervals that all overlap say nothing of an order, however they are placed."""
+    """Intervals that all overlap have no certain order, so they show no change."""
     assert find_time_changes([TimeInterval(one, 1000) for one in starts], level=0.9) == ()
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 2 * MIN_SEGMENT_RUNS - 1])
 def test_too_few_runs_show_no_change(count: int) -> None:
-    """With nothing, one or a handful of runs there is no change to be told."""
+    """No change is reported for an empty series or for a handful of runs."""
     assert find_time_changes([TimeInterval(one * 100, one * 100 + 1) for one in range(count)], level=0.05) == ()
     assert find_failure_rate_changes([one % 2 == 0 for one in range(count)], level=0.05) == ()
 
 
 def test_a_change_lies_only_between_builds() -> None:
-    """Where runs of one invocation differ, the change is told before or after it, never within."""
+    """A change is placed before or after an invocation, never between its runs."""
     times = [TimeInterval(1, 2)] * 21 + [TimeInterval(5, 6)] * 21
     places = [one for one in range(42) if one % 4 == 0]
     assert [one.at for one in find_time_changes(times, positions=places, level=0.05)] == [20]
 
 
 def test_up_and_down_again_are_two_changes() -> None:
-    """A bad month that is over has a beginning and an end."""
+    """A slow period that has ended is reported as one change up and one change down."""
     found = find_time_changes([TimeInterval(1, 2)] * 30 + [TimeInterval(5, 6)] * 30 + [TimeInterval(2, 3)] * 20, level=0.005)
     assert [(one.at, one.up) for one in found] == [(30, True), (60, False)]
 
 
 def test_a_spell_that_came_and_went_has_two_edges() -> None:
-    """A bad fortnight in the middle leaves both halves alike; it is found all the same."""
+    """Two bad weeks in the middle of a series are found, although both halves look alike."""
     found = find_time_changes([TimeInterval(1, 2)] * 30 + [TimeInterval(5, 6)] * 14 + [TimeInterval(1, 2)] * 30, level=0.005)
     assert [(one.at, one.up) for one in found] == [(30, True), (44, False)]
     failed = find_failure_rate_changes([False] * 30 + [True, True, False, True] * 3 + [False] * 30, level=0.005)
@@ -167,7 +168,7 @@ def test_a_spell_that_came_and_went_has_two_edges() -> None:
 
 
 def shows(seed: int, kind: str, level: float) -> bool:
-    """Whether a series that never changed shows a change."""
+    """Return whether a change is detected in a simulated series that has none."""
     chance = random.Random(seed)
     if kind == "failures":
         return bool(find_failure_rate_changes([chance.random() < 0.2 for _ in range(NIGHTS)], level=level))
@@ -179,20 +180,20 @@ def shows(seed: int, kind: str, level: float) -> bool:
 
 @pytest.mark.parametrize("kind", ["fine", "coarse", "open", "failures"])
 def test_few_series_that_never_changed_show_a_change(kind: str) -> None:
-    """At a level of 20 % at most so many of 150 unchanged series do, within three deviations."""
+    """At a level of 20 %, at most 20 % of 150 unchanged series show a change, within three standard deviations."""
     assert sum(shows(seed, kind, 0.2) for seed in range(150)) <= 150 * 0.2 + 3 * (150 * 0.2 * 0.8) ** 0.5
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["fine", "coarse", "open", "failures"])
 def test_one_unchanged_page_in_a_hundred_at_most_shows_a_change(kind: str) -> None:
-    """At the level of a page: at most 1 % of 1,500 unchanged series do."""
+    """At the level that a page uses, at most 1 % of 1,500 unchanged series show a change."""
     assert sum(shows(seed, kind, 0.01) for seed in range(1500)) <= 15
 
 
 @pytest.mark.parametrize(("before", "after", "least"), [(60, 5, 0.5), (60, 8, 0.95), (30, 8, 0.95), (15, 15, 0.95)])
 def test_a_doubling_is_found_within_eight_nights(before: int, after: int, least: float) -> None:
-    """Times that double, with a spread of a sixth, seen every 250 ms: so many nights after it the page tells, nearly always."""
+    """A doubling is nearly always detected within eight nightly runs, with a spread of one sixth and samples every 250 ms."""
     found = 0
     for seed in range(60):
         chance = random.Random(seed)
@@ -202,7 +203,7 @@ def test_a_doubling_is_found_within_eight_nights(before: int, after: int, least:
 
 
 def test_the_range_holds_the_true_place() -> None:
-    """In at least nine of ten histories with a step of a half the truth is within the range that is told."""
+    """For a step of 50 %, the reported range contains the true position in at least nine of ten histories."""
     told = held = 0
     for seed in range(80):
         chance = random.Random(seed)
@@ -215,7 +216,7 @@ def test_the_range_holds_the_true_place() -> None:
 
 
 def test_a_creep_becomes_steps_upward() -> None:
-    """A series that grows by 3 % a night shows steps, and all of them go up."""
+    """A series that grows by 3 % per nightly run shows several steps, all upward."""
     chance = random.Random(7)
     times = [*usual(chance, 50), *(one * 1.03**night for night, one in enumerate(usual(chance, 40)))]
     found = find_time_changes(seen(times), level=0.005)
@@ -224,8 +225,7 @@ def test_a_creep_becomes_steps_upward() -> None:
 
 
 def test_runs_that_hang_together_show_more_changes_than_stated() -> None:
-    """With a good or a bad fortnight for all runs in it, series show changes far more often than the level: nothing is
-    promised there."""
+    """The level is not guaranteed for correlated runs: series with good and bad fortnights show changes far more often."""
     wrong = 0
     for seed in range(60):
         chance = random.Random(seed)
@@ -236,7 +236,7 @@ def test_runs_that_hang_together_show_more_changes_than_stated() -> None:
 
 
 def test_thousands_of_runs_are_looked_at() -> None:
-    """Five thousand runs with one step show that step."""
+    """A single step is found in a series of five thousand runs."""
     chance = random.Random(1)
     found = find_time_changes(seen([*usual(chance, 3000), *usual(chance, 2000, 1.6)], every=10 * MS), level=0.005)
     assert any(abs(one.at - 3000) <= 20 and one.up for one in found)
@@ -244,7 +244,7 @@ def test_thousands_of_runs_are_looked_at() -> None:
 
 @given(some.integers(6, 11), some.data())
 def test_the_chance_of_such_a_place_anywhere_is_exact(runs: int, data: some.DataObject) -> None:
-    """Every order of the runs is counted: in that share of them some place is as unequal."""
+    """The p-value equals the share of all orderings of the runs in which some split is at least as extreme."""
     failures = data.draw(some.integers(1, runs - 1))
     p = data.draw(some.sampled_from([0.02, 0.1, 0.3, 0.6]))
 

@@ -1,4 +1,4 @@
-"""The page that compares: what it shows unasked, what can be asked for, and that it tells only what is sure."""
+"""Tests for the comparison page: its defaults, its parameters, and that it reports only significant differences."""
 
 from __future__ import annotations
 
@@ -36,6 +36,7 @@ def night(
 
 
 def text_of(held: MemoryHistory, parameters: Mapping[str, str] | None = None, *, served: bool = True) -> str:
+    """Render the comparison page and return its main text without markup."""
     settings = DashboardSettings(project="mesh", served=served)
     page = Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(
         paths.COMPARE, parameters or {}
@@ -54,7 +55,9 @@ SLOWER = [*(night(number, "1.0", 1 + number % 3 / 10) for number in range(20)),
 
 
 def test_releases_that_struck_at_other_moments_are_not_compared(golden) -> None:
-    """The first release whose strikes are spread is slower, and nobody knows whether the one before was."""
+    """The first release with an injection window may only seem slower, because the previous one was not measured at those
+    offsets.
+    """
 
     def spread(results: Sequence[PastScenario]) -> list[PastScenario]:
         return [
@@ -71,7 +74,7 @@ def test_releases_that_struck_at_other_moments_are_not_compared(golden) -> None:
 
 
 def test_unasked_it_compares_builds_and_releases() -> None:
-    """The newest build stands beside the one before it, and the newest release beside the one before, in both modes."""
+    """By default, the server and the export compare the newest build and the newest release with their predecessors."""
     for served in (True, False):
         shown = text_of(history(*SLOWER), served=served)
         assert "The newest build and the previous build" in shown
@@ -80,14 +83,14 @@ def test_unasked_it_compares_builds_and_releases() -> None:
 
 
 def test_files_say_that_choosing_needs_a_server() -> None:
-    """An export has no form that nobody would answer."""
+    """An export points to the serve command, because nothing could handle a form."""
     held = history(*SLOWER)
     assert "meshkit-chaos dashboard serve" in text_of(held, served=False)
     assert "meshkit-chaos dashboard serve" not in text_of(held)
 
 
 def test_the_newest_night_stands_beside_the_last_that_passed() -> None:
-    """A night that fails is compared with the last one before it began to, not with the bad one before it."""
+    """A failing nightly run is compared with the last one that passed, not with the previous failure."""
     bad = [night(number, "1.1", 7, "fail") for number in (40, 41)]
     shown = text_of(history(*SLOWER, *bad))
     section = shown.partition("the last one that passed")[2]
@@ -97,7 +100,7 @@ def test_the_newest_night_stands_beside_the_last_that_passed() -> None:
 
 
 def test_unasked_it_stays_on_one_branch() -> None:
-    """A night of a release branch between those of main is neither the build before the newest nor the last that passed."""
+    """A nightly run of a release branch is never chosen as the previous build or the last pass of main."""
     main = [_on(night(number, "1.1", 1 if number < 3 else 7, "pass" if number < 3 else "fail"), "main") for number in range(6)]
     other = _on(night(7, "1.0", 1), "release/1.0")
     shown = text_of(history(*main, other, _on(night(8, "1.1", 7, "fail"), "main")))
@@ -116,7 +119,7 @@ def _on(one: PastScenario, branch: str) -> PastScenario:
 
 
 def test_the_best_release_is_compared_with_where_it_is_another(golden) -> None:
-    """A creep of one release after the other is seen against the best of them."""
+    """Comparing with the best release reveals a gradual decline over several releases."""
     best = [night(number, "0.9", 1.0) for number in range(20)]
     flaky = [night(number, "1.0", 1.0, "fail" if number % 2 else "pass") for number in range(20, 40)]
     newest = [night(number, "1.1", 1.0, "fail" if number % 3 else "pass") for number in range(40, 60)]
@@ -127,7 +130,7 @@ def test_the_best_release_is_compared_with_where_it_is_another(golden) -> None:
 
 
 def test_two_releases_are_asked_for_by_name() -> None:
-    """All scenarios of both are shown, those without a sure difference as well."""
+    """All scenarios of both releases are shown, including those without a significant difference."""
     steady = [night(number, "1.0" if number < 20 else "1.1", 1.0, scenario="steady") for number in range(40)]
     held = history(*SLOWER, *steady)
     shown = text_of(held, {"before": "release:1.0", "after": "release:1.1"})
@@ -148,14 +151,14 @@ def test_two_releases_are_asked_for_by_name() -> None:
     ],
 )
 def test_what_is_not_there_is_compared_with_nothing(before: str, after: str) -> None:
-    """A name that nothing is called, or two of different kinds, makes no comparison and says so."""
+    """An unknown name, or two names of different kinds, gives an explanation instead of a comparison."""
     shown = text_of(history(*SLOWER), {"before": before, "after": after})
     assert "at least one of them was not found" in shown or "two invocations" in shown
     assert "differ:" not in shown
 
 
 def test_two_runs_stand_beside_each_other_with_their_drawings(tmp_path: Path) -> None:
-    """Both courses are drawn from their evidence, with the difference of their times above."""
+    """Both timelines are drawn from their evidence, and their element ids do not collide."""
     with opened(tmp_path / "history") as held:
         for number in range(2):
             held.add(written(variant(evidence_of(TWO), number * 90_000), tmp_path / f"out{number}"))
@@ -174,14 +177,14 @@ def test_two_runs_stand_beside_each_other_with_their_drawings(tmp_path: Path) ->
 
 
 def test_runs_without_evidence_are_compared_by_what_the_index_knows() -> None:
-    """Their intervals stand beside each other, and each drawing says why it is missing."""
+    """The intervals from the index are compared, and each missing chart is explained."""
     shown = text_of(history(*SLOWER), {"before": "run:R1leader-killed1", "after": "run:R30leader-killed1"})
     assert "slower by at least" in shown
     assert shown.count("the evidence bundle of this run is not available") == 2
 
 
 def test_equal_releases_seldom_differ() -> None:
-    """Of 200 pairs of releases from one distribution at most three tables tell a difference: the stated error is one in 100."""
+    """At most three of 200 pairs of releases from one distribution show a difference. The stated error rate is 1 in 100."""
     wrong = 0
     for seed in range(200):
         chance = random.Random(seed)
@@ -197,7 +200,7 @@ def test_equal_releases_seldom_differ() -> None:
 
 
 def test_the_luckiest_of_several_is_not_a_release_that_the_newest_is_worse_than() -> None:
-    """Of so many alike, one that never failed is no wonder: what is sure of one pair is not sure of the best of many."""
+    """A difference that is significant for one pair is not for the best of several releases, which may just have been lucky."""
     lucky = of("a", *(night(number, "a", 1) for number in range(12)))
     newest = of("b", *(night(20 + number, "b", 1, "fail" if number < 8 else "pass") for number in range(12)))
     assert "1 of 1" in compare_releases("t", lucky, newest, page_path="x").sentence
@@ -205,7 +208,7 @@ def test_the_luckiest_of_several_is_not_a_release_that_the_newest_is_worse_than(
 
 
 def test_a_scenario_of_one_release_only_is_told() -> None:
-    """It is no equal, and no pass of the other side."""
+    """A scenario that only one release ran counts neither as equal nor as a pass for the other."""
     made = compare_releases("t", of("a", night(1, "a", 1)), of("b", night(2, "b", 1, scenario="new")), page_path="x")
     assert [(row.scenario, row.before is None, row.after is None) for row in made.rows] == [
         ("leader-killed", False, True),
@@ -215,14 +218,14 @@ def test_a_scenario_of_one_release_only_is_told() -> None:
 
 
 def test_a_release_without_evidence_is_not_the_best() -> None:
-    """Nothing failed where nothing was tried, and that is no merit."""
+    """A release without results has no failures, but is never chosen as the best."""
     empty, bad = of("empty"), of("bad", night(1, "bad", 7, "fail"))
     assert find_best_release([empty, bad]) is bad
     assert find_best_release([empty]) is None
 
 
 def test_the_form_offers_what_is_shown() -> None:
-    """With two branches, the one before the newest night in time is not the one that it is compared with."""
+    """With two branches, the form selects the compared invocations, not simply the two newest."""
     own = {"version": "1.1", "branch": "main"}
     nights = [result("pass", hours=2 + 24 * n, subject={**own, "commit": f"c{n}"}, invocation=f"M{n}") for n in range(2)]
     between = result("pass", hours=3, subject={**own, "branch": "release", "commit": "r"}, invocation="B")

@@ -1,4 +1,4 @@
-"""Coverage: what was proved under which fault, how long ago, and what never was."""
+"""Tests for the coverage page: which modules were tested under which faults, and how long ago."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ KINDS = ("kill", "pause", "partition")
 def proved(
     verdict: VerdictName = "pass", *, days: float = 0.1, module: str = "leadership", fault: str = "kill"
 ) -> PastScenario:
+    """Return a result that tested ``module`` under ``fault``, ``days`` days ago."""
     run = one_run(verdict, faults=(fault,))
     return result(verdict, hours=24 * days, modules=(module,), runs=(run,), scenario=f"{module}-{fault}")
 
@@ -31,19 +32,19 @@ def made(*results: PastScenario, within: dict[str, Duration] | None = None) -> C
 
 @pytest.mark.parametrize(("days", "age"), [(1, "new"), (10, "ageing"), (31, "old")])
 def test_a_proof_ages(days: float, age: str) -> None:
-    """After a week it fades, after thirty days it is old, however it went."""
+    """Coverage is marked as ageing after a week and as old after thirty days, whatever the verdict."""
     assert made(proved(days=days)).rows[0].proofs[0].age == age
 
 
 def test_the_policy_says_how_old_a_proof_may_be(golden) -> None:
-    """A module that must be exercised within days has an old proof sooner, and the sentence on top counts it."""
+    """A shorter limit in the policy makes a module's coverage old sooner, and the summary counts it."""
     found = made(proved(days=4), within={"leadership": Duration.parse("3d")})
     assert found.rows[0].proofs[0].age == "old"
     assert found.sentence == golden
 
 
 def test_a_module_in_two_spellings_is_one() -> None:
-    """What one scenario proved of it is proved, and the policy's limit holds for it."""
+    """Different spellings of a module share one row, and the policy's limit applies to all of them."""
     found = made(
         proved(days=4), proved(days=5, module="Leadership", fault="pause"), within={"LEADERSHIP": Duration.parse("3d")}
     )
@@ -51,7 +52,7 @@ def test_a_module_in_two_spellings_is_one() -> None:
 
 
 def test_what_was_never_exercised_is_named() -> None:
-    """Kinds that bit nowhere, and modules that nothing bit in, also one that only the policy knows."""
+    """Fault kinds and modules in which no fault took effect are listed, including a module that only the policy names."""
     found = made(proved(), proved("inconclusive", module="shards"), within={"gossip": Duration.parse("7d")})
     assert found.never == ("pause", "partition")
     assert found.bare == ("gossip", "shards")
@@ -59,17 +60,17 @@ def test_what_was_never_exercised_is_named() -> None:
 
 
 def test_a_newer_failure_is_the_proof() -> None:
-    """The newest run counts, not the best one."""
+    """A cell shows the newest run, not the best one."""
     assert made(proved(days=3), proved("fail", days=1)).rows[0].proofs[0].verdict == "fail"
 
 
 def test_a_filter_finds_modules_by_their_faults(golden) -> None:
-    """By kind and by age."""
+    """A row's search text contains its fault kinds and their age."""
     assert made(proved(days=31)).rows[0].search == golden
 
 
 def test_nothing_is_covered_by_nothing() -> None:
-    """No scenario: no row, and no combination that could look good."""
+    """Without scenarios, the matrix has no rows and no exercised cells."""
     found = made()
     assert (found.rows, found.exercised, found.cells) == ((), 0, 0)
 
@@ -82,7 +83,7 @@ def of_class(name: str) -> PastScenario:
 
 @pytest.mark.parametrize("wanted", ["production-like", "prod*"])
 def test_what_the_gate_takes_for_no_proof_looks_like_none(wanted: str) -> None:
-    """Where the policy wants modules exercised in a class of environments, a run on a laptop exercises none of them."""
+    """If the policy requires an environment class, a run on a laptop covers no module, just as for the gate."""
     laptop, alike = of_class("laptop"), of_class("production-like")
     rules = structs.replace(policy(), environment_class=wanted, exercised_within={"leadership": Duration.parse("7d")})
 

@@ -1,4 +1,4 @@
-"""The pages of deliveries: in parts, what needs somebody first, each once, and small enough for a phone."""
+"""Tests for the pagination of the deliveries page: order, completeness and page size."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from meshkit_chaos.notify.message_content import Message
 
 
 def told(number: int, state: DeliveryState = "delivered", *, title: str = "About") -> Delivery:
-    """The higher its number, the older it is."""
+    """Return a delivery. A higher number makes it older."""
     message = Message(title=f"{title} {number:04}", lead="", tone="bad")
     action = NotifyAction(
         key=f"v1:{number}", channel="chat", thread=f"{number}", occasion="summary", message=message, reason="r",
@@ -38,7 +38,7 @@ def site(held: Sequence[Delivery], *, served: bool = False) -> Site:
 
 
 def exported(held: Sequence[Delivery]) -> dict[str, str]:
-    """The parts in the order of their numbers: an export writes the first page last."""
+    """Return the exported delivery pages in page order. An export itself writes the first page last."""
     pages = {path: text for path, text in site(held).every() if path.startswith("deliveries")}
     return {path: pages[path] for path in sorted(pages, key=lambda path: int(path.partition("/")[2].partition(".")[0] or 1))}
 
@@ -48,7 +48,7 @@ def titles(page: str) -> list[str]:
 
 
 def test_every_delivery_stands_on_one_part_those_that_need_somebody_first() -> None:
-    """All parts together hold each once; an old one that died is on the first page, at the top."""
+    """Each delivery is on exactly one page, and an old dead delivery is at the top of the first page."""
     held = [told(number, "dead" if number == 333 else "delivered") for number in range(400)]
     pages = exported(held)
     assert list(pages) == ["deliveries.html", *(f"deliveries/{part}.html" for part in range(2, len(pages) + 1))]
@@ -59,14 +59,14 @@ def test_every_delivery_stands_on_one_part_those_that_need_somebody_first() -> N
 
 
 def test_a_server_gives_the_same_parts() -> None:
-    """Whatever the export writes, the server answers at the same path with the same text."""
+    """The server returns the same text at every path that the export writes."""
     held = [told(number) for number in range(200)]
     for path, text in exported(held).items():
         assert site(held).page(path) == text
 
 
 def test_parts_lead_to_each_other() -> None:
-    """Every link to a part leads to a page that is there, and the header says on each how everything stands."""
+    """Every pagination link leads to an existing page, and each page shows the overall status."""
     pages = exported([told(number, "dead" if number == 7 else "delivered") for number in range(200)])
     for path, text in pages.items():
         assert "1 delivery needs attention" in text
@@ -79,12 +79,12 @@ def test_parts_lead_to_each_other() -> None:
 
 @pytest.mark.parametrize("path", ["deliveries/1.html", "deliveries/9.html", "deliveries/02.html", "deliveries/x.html"])
 def test_what_is_no_part_is_no_page(path: str) -> None:
-    """There is one path for each part, and none beyond the last."""
+    """Each page has exactly one path, and there is no page after the last."""
     assert site([told(number) for number in range(200)]).page(path) is None
 
 
 def test_long_texts_make_more_parts_and_no_large_page() -> None:
-    """However long titles and errors are, a part stays below 300 kB."""
+    """Each page stays below 300 kB, however long the titles and errors are."""
     held = [told(number, "dead", title="\N{GRINNING FACE}" * 150) for number in range(NEWEST_DELIVERIES)]
     pages = exported(held)
     assert max(len(text.encode()) for text in pages.values()) < 300_000
@@ -92,7 +92,7 @@ def test_long_texts_make_more_parts_and_no_large_page() -> None:
 
 
 def test_a_full_house_says_that_older_ones_are_elsewhere() -> None:
-    """Where more were sent than pages hold, the last part says who lists the rest; else nothing is said."""
+    """The last page has a note about older deliveries only if some did not fit."""
     pages = list(exported([told(number) for number in range(NEWEST_DELIVERIES + 5)]).values())
     assert f"These pages show only the latest {NEWEST_DELIVERIES}" in pages[-1]
     assert not [page for page in pages[:-1] if "These pages show only the latest" in page]
@@ -100,7 +100,7 @@ def test_a_full_house_says_that_older_ones_are_elsewhere() -> None:
 
 
 def test_a_server_searches_all_parts() -> None:
-    """A delivery that no first page has any more is found by its words, and each part says where to look."""
+    """The search finds a delivery on a later page, and served pages link to the search."""
     served = site([told(number) for number in range(NEWEST_DELIVERIES)], served=True)
     found = served.page(paths.SEARCH, {"q": f"about {NEWEST_DELIVERIES - 1}"}) or ""
     assert f"About {NEWEST_DELIVERIES - 1}" in found
@@ -109,7 +109,7 @@ def test_a_server_searches_all_parts() -> None:
 
 
 def test_few_deliveries_are_one_page_without_parts() -> None:
-    """A page that holds all of them has nothing to lead to."""
+    """There is no pagination when all deliveries fit on one page."""
     pages = exported([told(number) for number in range(MAX_ROWS)])
     assert list(pages) == [paths.DELIVERIES]
     assert "Pages of deliveries" not in pages[paths.DELIVERIES]

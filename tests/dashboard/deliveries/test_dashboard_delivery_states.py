@@ -1,4 +1,4 @@
-"""The states of deliveries: which ones need somebody, and which ones are no good sign."""
+"""Tests for how delivery states are shown: which need attention, and which count as success."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def told(state: DeliveryState, *, channel: str = "chat", **changes: Any) -> Deli
 
 
 def test_what_needs_somebody_stands_first_with_what_to_do(golden) -> None:
-    """Dead and ambiguous ones name the key to settle them by; the others do not."""
+    """Dead and ambiguous deliveries come first, and only they show the key that is needed to resolve them."""
     page = build_deliveries_page(
         [told("delivered"), told("pending", attempts=3), told("dead"), told("superseded"), told("ambiguous")]
     )
@@ -40,7 +40,7 @@ def test_what_needs_somebody_stands_first_with_what_to_do(golden) -> None:
 
 
 def test_channels_are_counted_by_state() -> None:
-    """The channel that needs somebody stands first."""
+    """Each channel has a count per state, and a channel that needs attention comes first."""
     page = build_deliveries_page(
         [told("delivered"), told("delivered"), told("dead", channel="tracker"), told("delivered", channel="tracker")]
     )
@@ -51,14 +51,14 @@ def test_channels_are_counted_by_state() -> None:
 
 
 def test_only_states_that_occur_are_explained() -> None:
-    """What is ambiguous is said where something is."""
+    """The legend explains only the states that appear on the page."""
     assert [state for state, _, _ in build_deliveries_page([told("ambiguous")]).states] == ["ambiguous"]
     assert set(STATE_MEANINGS) >= {"dead", "ambiguous", "pending", "sending", "delivered", "superseded"}
 
 
 @pytest.mark.parametrize("state", ["pending", "sending", "superseded"])
 def test_what_did_not_arrive_is_not_green(state: DeliveryState) -> None:
-    """Only what a channel took is shown as good."""
+    """Only a message that the channel accepted is shown as a success."""
     page = build_deliveries_page([told(state)])
     assert page.lines[0].tone == "not-run"
     assert page.channels[0].tone == "not-run"
@@ -71,7 +71,7 @@ def dropped(by: str = "ann", **changes: Any) -> Delivery:
 
 
 def test_what_a_person_dropped_needs_nobody_and_was_not_delivered(golden) -> None:
-    """It is an end: who dropped it, and when, is told; no command is offered, and nothing of it is green or red."""
+    """A dropped delivery shows who dropped it and when. It offers no command and is neither green nor red."""
     page = build_deliveries_page([told("delivered"), dropped()])
     assert page.sentence == golden
     assert page.tone == "pass"
@@ -84,7 +84,7 @@ def test_what_a_person_dropped_needs_nobody_and_was_not_delivered(golden) -> Non
 
 
 def test_what_was_only_dropped_is_no_good_sign(golden) -> None:
-    """Where nothing arrived, nothing is green; who dropped it may be unknown."""
+    """Nothing is green if nothing was delivered. The person who dropped a delivery may be unknown."""
     page = build_deliveries_page([dropped(by="")])
     assert page.tone == "not-run"
     assert page.channels[0].tone == "not-run"
@@ -92,7 +92,7 @@ def test_what_was_only_dropped_is_no_good_sign(golden) -> None:
 
 
 def test_one_that_died_still_needs_somebody_beside_one_that_was_dropped(golden) -> None:
-    """Dropping one settles no other."""
+    """Dropping one delivery does not resolve another."""
     page = build_deliveries_page([dropped(), told("dead")])
     assert page.sentence == golden
     assert page.tone == "fail"
@@ -100,13 +100,13 @@ def test_one_that_died_still_needs_somebody_beside_one_that_was_dropped(golden) 
 
 
 def test_what_is_settled_raises_no_alarm() -> None:
-    """That a later message says it, or that it was refused before a person dropped it, is told quietly; an error is not."""
+    """The errors of superseded and dropped deliveries are marked as resolved, but the error of a dead one is not."""
     page = build_deliveries_page([dropped(), told("superseded", error="said by another"), told("dead", error="refused")])
     assert {one.state: one.settled for one in page.lines} == {"dropped": True, "superseded": True, "dead": False}
 
 
 def test_metrics_tell_dropped_from_dead() -> None:
-    """The alert that comes with the tool asks for dead ones: a person's decision must not wake anybody."""
+    """The bundled alert queries dead deliveries, so a delivery that was dropped on purpose must not count as dead."""
     clock = ManualClock(wall_ns=NOW)
     held = (dropped(), told("dead"), told("delivered"))
     feeds = StatusFeeds(
@@ -124,5 +124,5 @@ def test_metrics_tell_dropped_from_dead() -> None:
 
 
 def test_nothing_sent_is_no_good_sign() -> None:
-    """An empty outbox has no tone of success."""
+    """An empty outbox is not shown as a success."""
     assert build_deliveries_page(()).tone == "not-run"

@@ -1,4 +1,4 @@
-"""The gate's page: its log with every finding, how often overrides were used, and what a changed log looks like."""
+"""Tests for the gate page: the decision log, its findings, override usage, and altered logs."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ overrides:
 
 
 def log_of(*bodies: tuple[int, dict[str, Any]], kind: str = "decision") -> bytes:
-    """A whole log of these bodies, each at its instant."""
+    """Return a valid gate log with one entry for each pair of timestamp and body."""
     lines, before = b"", GENESIS_HASH
     for seq, (at, body) in enumerate(bodies):
         entry = seal_entry(LogEntry(seq=seq, at=at, kind=kind, body=body, before=before))
@@ -61,7 +61,7 @@ def page(log: bytes | None, held: MemoryHistory | None = None) -> str:
 
 
 def test_decisions_are_counted_by_month(golden) -> None:
-    """Newest month first, with how often an override was used and what so few decisions can say of that."""
+    """Months are listed newest first, with the share of decisions that used an override and its confidence interval."""
     made = build_decision_log(
         verify_log(log_of((NOW - 60 * DAY, PASSED), (NOW - 2 * DAY, WAIVED), (NOW - DAY, FAILED), (NOW, PASSED)))
     )
@@ -74,7 +74,7 @@ def test_decisions_are_counted_by_month(golden) -> None:
 
 
 def test_an_override_in_a_blocked_decision_opened_nothing() -> None:
-    """The bar of a month shows as opened by overrides only what was open."""
+    """A month's bar shows a decision as opened by an override only if the gate was open."""
     blocked = {**WAIVED, "open": False}
     (month,) = build_decision_log(verify_log(log_of((NOW - DAY, blocked), (NOW, PASSED)))).months
     assert (month.opened, month.waived) == (1, 1)
@@ -82,7 +82,7 @@ def test_an_override_in_a_blocked_decision_opened_nothing() -> None:
 
 
 def test_each_decision_opens_to_its_findings(golden) -> None:
-    """What was not good stands in its entry, with the overrides and the hashes; the newest stands first."""
+    """Entries are listed newest first, each with its problems, overrides and hashes."""
     made = build_decision_log(verify_log(log_of((NOW - DAY, WAIVED), (NOW, FAILED))))
     newest, older = made.entries
     assert (newest.what, newest.findings[0][:2]) == ("blocked", ("leader-killed", "failed"))
@@ -94,14 +94,14 @@ def test_each_decision_opens_to_its_findings(golden) -> None:
 
 
 def test_an_entry_is_found_by_what_failed_and_by_its_build() -> None:
-    """A filter looks in scenarios, codes, builds and hashes."""
+    """An entry's search text contains its scenarios, codes, build and hash."""
     [entry] = build_decision_log(verify_log(log_of((NOW, FAILED)))).entries
     for word in ("leader-killed", "failed", "blocked", "c0ffee", entry.hash):
         assert word in entry.search
 
 
 def test_a_long_log_lists_the_newest_and_counts_the_others() -> None:
-    """Nothing is left out in silence."""
+    """The page reports how many older entries it omits."""
     made = build_decision_log(verify_log(log_of(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3)))))
     assert (len(made.entries), made.left) == (MAX_ENTRIES, 3)
     assert "3 older entries" in page(log_of(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3))))
@@ -110,14 +110,14 @@ def test_a_long_log_lists_the_newest_and_counts_the_others() -> None:
 @pytest.mark.parametrize("at", [-1, 10**30, 253_402_300_800 * 10**9])
 @pytest.mark.parametrize("odd", [{}, {"items": 3, "overrides": [1]}, {"subject": [], "items": [{}], "open": "yes"}])
 def test_whatever_a_changed_log_holds_is_shown_and_nothing_breaks(at: int, odd: dict[str, Any]) -> None:
-    """Values that no decision has are text, and never open."""
+    """An entry with impossible values renders without an error and is never shown as open."""
     [entry] = build_decision_log(verify_log(log_of((at, odd)))).entries
     assert (entry.what, entry.when) == ("blocked", "invalid time")
     assert page(log_of((at, odd)))
 
 
 def test_a_changed_line_is_told_with_what_to_do() -> None:
-    """The page says which line, and that nothing is waived by such a log."""
+    """The page names the altered line and explains that the log's overrides are ignored."""
     lines = log_of((NOW - DAY, PASSED), (NOW, FAILED)).replace(b'"open":false', b'"open":true ')
     shown = page(lines)
     assert "The log was altered" in shown
@@ -126,19 +126,19 @@ def test_a_changed_line_is_told_with_what_to_do() -> None:
 
 
 def test_a_torn_line_is_told() -> None:
-    """A writer that died left an unfinished line."""
+    """The page reports an unfinished line that a crashed writer left behind."""
     assert "incomplete (7 bytes)" in page(log_of((NOW, PASSED)) + b'{"seq":')
 
 
 def test_without_a_log_the_page_says_how_to_have_one() -> None:
-    """The empty state names the option and the command that writes it."""
+    """Without a log, the page names the option and the command that writes one."""
     shown = page(None)
     assert "No gate log was specified. Pass" in shown
     assert "gate check --log" in shown
 
 
 def test_an_override_says_what_the_gate_made_of_it(golden) -> None:
-    """One that has not ended and is not used is not shown as if it held."""
+    """An unexpired override that the gate did not use is not shown as being in effect."""
     assert "used for this build" in page(None)
     assert "not used: " in page(None, history(result("fail", commit="beef")))
     here = structs.replace(GRANTED, protected=False)
@@ -150,7 +150,7 @@ def test_an_override_says_what_the_gate_made_of_it(golden) -> None:
 
 
 def test_comparisons_are_a_table() -> None:
-    """Each objective against each release in a row, not in prose."""
+    """Comparisons of objectives with earlier releases are shown as table rows."""
     rules = policy(
         "version: 1\nmatch: commit\nrequirements: [{id: a, scenarios: [leader-killed], regression: on}]\n"
         "regression: {false_alarms: 5%, baseline: {subject: {branch: main}, releases_by: version, lag: 0s, at_least: 5}}\n"
@@ -169,11 +169,11 @@ def test_comparisons_are_a_table() -> None:
 
 
 def test_no_page_believes_a_changed_log() -> None:
-    """A waiver marks its cell, and a decision its scenario's time line; of a changed log neither is shown as if it held."""
+    """Waivers appear in the grid and decisions in the scenario's timeline only if the log is intact."""
     held = history(result("fail", hours=2))
     log = log_of((NOW - DAY, PASSED), (NOW - HOUR, WAIVED))
     for told, believed in ((log, True), (log.replace(b'"seq":0', b'"seq":7', 1), False)):
-        files = GateFiles(overrides=lambda: GRANTED, log=lambda told=told: told)  # type: ignore[misc]  # bound at once
+        files = GateFiles(overrides=lambda: GRANTED, log=lambda told=told: told)  # type: ignore[misc]  # binds the loop variable
         made = Site(
             DataSources(
                 reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW), gate_files=files

@@ -1,4 +1,7 @@
-"""The pages decide as the gate does. With a repository, records and a log around it, ``gate_repository`` asks both."""
+"""Tests that the dashboard decides as the gate does.
+
+``gate_repository`` compares them with a real repository, records and log.
+"""
 
 from __future__ import annotations
 
@@ -12,12 +15,12 @@ from meshkit_chaos.gate.release_candidate import Subject
 
 
 def test_every_situation_of_the_gate_is_decided_alike_on_the_pages() -> None:
-    """Whatever the newest build is: open or closed for the same reasons, with the same overrides used and refused."""
+    """For the newest build, both reach the same decision for the same reasons, and use and reject the same overrides."""
     compared = set()
     for row in rows():
         reader, rules, file = history_of(row.results), policy(POLICIES[row.policy]), file_of(row.override) or Overrides()
         settings = DashboardSettings(project="mesh", policy=rules)
-        files = GateFiles(overrides=lambda file=file: file)  # type: ignore[misc]  # bound now
+        files = GateFiles(overrides=lambda file=file: file)  # type: ignore[misc]  # binds the loop variable
         pages = DataSources(reader=reader, settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files).decision()
         if pages is None:
             assert row.exit != 0, row

@@ -1,4 +1,4 @@
-"""Many nights and many scenarios: pages that hold them all, each once, and none too large; in a server and as files."""
+"""Tests that many nightly runs and scenarios are split into small pages without loss, both served and exported."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def site(held: OverviewReader, *, served: bool = False) -> Site:
 
 
 def nights(count: int, names: tuple[str, ...] = ("leader-killed",)) -> MemoryHistory:
-    """So many nights, one day apart."""
+    """Return a history of ``count`` nightly runs, one day apart."""
     held = MemoryHistory()
     for night in range(count):
         several = [one_of(name, night) for name in names]
@@ -57,7 +57,7 @@ def subject_of(night: int) -> dict[str, str]:
 
 def one_of(name: str, night: int, **changes: object) -> PastScenario:
     told = {"scenario": name, "invocation": f"I{night:04d}", "hours": 2 + 24 * night, "subject": subject_of(night)}
-    return result("pass", **{**told, **changes})  # type: ignore[arg-type]  # as result takes them
+    return result("pass", **{**told, **changes})  # type: ignore[arg-type]  # passed on to the result builder
 
 
 @given(
@@ -65,7 +65,7 @@ def one_of(name: str, night: int, **changes: object) -> PastScenario:
     st.integers(1, 9),
 )
 def test_pages_of_nights_hold_every_one_once(instants: list[int], count: int) -> None:
-    """From the newest page by its older ones to the last, each invocation stands on one page, and the way back is the same."""
+    """Paging from newest to oldest shows each invocation once, and the links back retrace the same pages."""
     way, shown, before = [], 0, None
     while True:
         here = find_page_span(instants, before, count=count)
@@ -83,7 +83,7 @@ def test_pages_of_nights_hold_every_one_once(instants: list[int], count: int) ->
 
 @given(st.lists(st.integers(1, 500), max_size=60), st.integers(1, 700))
 def test_parts_hold_every_row_in_order_and_are_no_larger_than_they_must(weights: list[int], most: int) -> None:
-    """Together they are all rows; a part is too large only where one row alone is."""
+    """The pages contain all rows in order, and a page exceeds the limit only if it has a single row."""
     told = [weights[one] for one in paginate_rows(weights, max_bytes=most)]
     assert [weight for part in told for weight in part] == weights
     assert all(sum(part) <= most or len(part) == 1 for part in told)
@@ -101,7 +101,7 @@ def link(page: str, name: str) -> str | None:
 
 @pytest.mark.parametrize("served", [True, False])
 def test_older_nights_are_reached_link_by_link_and_newer_ones_back(served: bool) -> None:
-    """Every night of a hundred stands on one of the pages, and the links lead there and back."""
+    """Each of a hundred nightly runs is on one page, and the links lead there and back."""
     made = site(nights(100), served=served)
     path, seen, way = paths.GRID, [], []
     while True:
@@ -119,7 +119,7 @@ def test_older_nights_are_reached_link_by_link_and_newer_ones_back(served: bool)
 
 
 def test_all_pages_of_the_grid_are_made_and_lead_to_each_other() -> None:
-    """Of older nights and of further scenarios: every scenario once for each page of nights, and no link leads nowhere."""
+    """Each scenario appears once for each page of nightly runs, and no grid link is broken."""
     names = tuple(f"scenario-{number:03d}" for number in range(60))
     made = sources(nights(40, names))
     pages = {paths.GRID: Site(made).page(paths.GRID) or "", **dict(render_all_grid_subpages(made))}
@@ -133,14 +133,14 @@ def test_all_pages_of_the_grid_are_made_and_lead_to_each_other() -> None:
 
 
 def test_an_export_has_the_older_nights(tmp_path: Path) -> None:
-    """They are files, and the newest page leads to them."""
+    """The export writes pages for older nightly runs, and the newest page links to them."""
     export_site(site(nights(35)), tmp_path / "site", progress=lambda _: None)
     older = link((tmp_path / "site" / paths.GRID).read_text(), "Older runs") or ""
     assert columns((tmp_path / "site" / older).read_text()) == [f"I{night:04d}" for night in range(GRID_COLUMNS, 35)]
 
 
 def test_a_server_shows_the_nights_before_an_instant_and_rows_that_hold_words() -> None:
-    """``?before=`` and ``?q=`` narrow the grid over all its parts; what cannot be read or is not there is the newest page."""
+    """``?before=`` and ``?q=`` filter across all grid pages. An invalid ``before`` falls back to the newest page."""
     names = tuple(f"scenario-{number:03d}" for number in range(60))
     made = site(nights(40, names), served=True)
     assert columns(made.page(paths.GRID, {"before": str(NOW - 24 * HOUR)}))[0] == "I0001"
@@ -150,13 +150,13 @@ def test_a_server_shows_the_nights_before_an_instant_and_rows_that_hold_words() 
     for senseless in ("-1", "0", "x", "9" * 40, str(2**63)):
         assert columns(made.page(paths.GRID, {"before": senseless}))[0] == "I0000"
     assert made.page("grid/before-0.html") is None
-    assert made.page("grid/newest-1.html") is None  # it has another name
+    assert made.page("grid/newest-1.html") is None  # the first page has a different path
     assert made.page("grid/newest-99.html") is None
     assert made.page(f"grid/before-{'9' * 19}.html") is None
 
 
 def test_words_that_nothing_holds_show_no_row_and_say_so() -> None:
-    """The page stands, with what was looked for, escaped."""
+    """The page still renders, with a count of zero and the escaped search text."""
     page = site(nights(3), served=True).page(paths.GRID, {"q": "<script>no"}) or ""
     assert "<tr data-search" not in page
     assert 'value="&lt;script&gt;no"' in page
@@ -165,12 +165,12 @@ def test_words_that_nothing_holds_show_no_row_and_say_so() -> None:
 
 @pytest.fixture(scope="module")
 def large() -> CachedReader:
-    """Thirty nights of two thousand scenarios, read once."""
+    """A cached history of thirty nightly runs with two thousand scenarios."""
     return CachedReader(many(GRID_COLUMNS), lambda: "")
 
 
 def many(count: int) -> MemoryHistory:
-    """Two thousand scenarios of 40 modules; three in a hundred fail."""
+    """Return ``count`` nightly runs of two thousand scenarios in 40 modules. 3 % of them fail in the newest three."""
     held = MemoryHistory()
     for night in range(count):
         several = []
@@ -197,26 +197,27 @@ def test_no_page_is_large_with_two_thousand_scenarios(large: CachedReader, serve
         paths.run_page("R0-7-1"),
     ]
     texts = {path: made.page(path) for path in pages}
-    assert {path for path, text in texts.items() if text is None} <= {"by-version.html"}  # the usual page is by version
+    # The default page is already by version.
+    assert {path for path, text in texts.items() if text is None} <= {"by-version.html"}
     assert {path: len(text.encode()) for path, text in texts.items() if text and len(text.encode()) >= LARGEST} == {}
 
 
 def test_the_page_of_the_gate_is_not_large_either() -> None:
-    """It shows the items that come first, and says how many are left."""
+    """The gate page shows the first items and reports how many it omits."""
     page = Site(sources(many(1), rules=policy(POLICY))).page(paths.GATE) or ""
     assert len(page.encode()) < LARGEST
     assert f"{MANY - MAX_ITEMS} more are not shown" in page
 
 
 def test_the_first_rows_of_many_are_those_that_fail(large: CachedReader) -> None:
-    """Whoever opens the grid of two thousand scenarios sees what fails, without a filter."""
+    """The first page of a grid with two thousand scenarios shows the failures without a filter."""
     rows = re.findall(r'<tr data-search="([^"]*)', site(large).page(paths.GRID) or "")
     assert len(rows) >= 20
     assert all(" fail" in row for row in rows)
 
 
 def test_older_results_of_a_scenario_are_reached_link_by_link() -> None:
-    """From its page on, every result it ever had stands on one of the pages; those are files in an export, too."""
+    """The links from a scenario's page reach all its results, and the export renders the same pages."""
     made, count = sources(nights(520)), 520
     path, seen, way = paths.scenario_page("leader-killed"), set(), []
     while True:
@@ -233,7 +234,7 @@ def test_older_results_of_a_scenario_are_reached_link_by_link() -> None:
 
 
 def test_results_of_one_instant_do_not_fall_between_two_pages() -> None:
-    """Three clusters that began at once stand together on one of the pages, wherever a page ends."""
+    """No result is lost when a page boundary falls among three clusters that started at the same time."""
     held = MemoryHistory()
     for number in range(450):
         one = result("pass", invocation=f"I{number:04d}", hours=2 + 24 * (number // 3))
@@ -246,7 +247,7 @@ def test_results_of_one_instant_do_not_fall_between_two_pages() -> None:
 
 
 def test_a_hostile_name_has_its_older_results_too() -> None:
-    """Whatever stands in it: the link leads to the page, which shows it as text and nothing more."""
+    """The link to older results works for any scenario name, and the page escapes the name."""
     name = "a~41.5 <script>alert(1)</script>/..\u202e"
     held = nights(SCENARIO_RESULTS + 3, (name,))
     path = urljoin(paths.scenario_page(name), link(site(held).page(paths.scenario_page(name)) or "", "Older results") or "")
@@ -261,12 +262,12 @@ NO_PAGES = ("leader-killed.html", "leader-killed.x.html", "leader-killed.0.html"
 
 @pytest.mark.parametrize("file", NO_PAGES)
 def test_there_is_no_page_of_older_results_that_there_are_not(file: str) -> None:
-    """A name that was never written, an instant before everything and a scenario that is not known have none."""
+    """There is no page for a malformed name, a time before all results, or an unknown scenario."""
     assert site(nights(3)).page(f"older/{file}") is None
 
 
 def test_hundreds_of_modules_show_the_worst_and_say_how_many_are_left() -> None:
-    """Readiness stays small however many there are, and hides nothing that is worse than what it shows."""
+    """With hundreds of modules, the readiness page stays small and omits only the best ones."""
     held = MemoryHistory()
     several = [one_of(f"s{number:03d}", 0, modules=(f"m{number:03d}",)) for number in range(400)]
     several[390] = result("fail", scenario="s390", invocation="I0000", subject=subject_of(0), modules=("m390",))

@@ -1,4 +1,4 @@
-"""What other programs read: metrics, badges, alert rules. Green needs evidence, and no text of others becomes markup."""
+"""Tests for metrics, badges and alert rules: green needs evidence, and untrusted text never becomes markup."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def feeds(held: MemoryHistory, *, nightly: bool = False, now: int = NOW) -> Stat
 
 
 def samples(text: str) -> dict[str, float]:
-    """Each sample by its name and labels."""
+    """Return the value of each sample, keyed by metric name and labels."""
     return {line.rpartition(" ")[0]: float(line.rpartition(" ")[2]) for line in text.splitlines() if not line.startswith("#")}
 
 
@@ -43,7 +43,7 @@ def verdict_of(text: str, scenario: str) -> list[str]:
 
 
 def test_each_scenario_has_one_verdict() -> None:
-    """The newest result that counts gives it; one that people set aside does not count."""
+    """The verdict metric comes from the newest result that was not invalidated."""
     held = history(
         result("pass", invocation="I2", hours=2, runs=(one_run("pass", invalidated="wrong build"),)),
         result("fail", invocation="I1", hours=26),
@@ -55,7 +55,7 @@ def test_each_scenario_has_one_verdict() -> None:
 
 
 def test_what_was_announced_and_left_nothing_is_missing() -> None:
-    """An older pass does not stand in for it."""
+    """An older pass does not replace a result that was announced but never arrived."""
     held = history(result("pass", scenario="other", invocation="I2", hours=2), result("pass", invocation="I1", hours=26))
     newer = result("pass", scenario="other", invocation="I2", hours=2)
     held.add(invocation([newer], "leader-killed"), [newer])
@@ -65,7 +65,7 @@ def test_what_was_announced_and_left_nothing_is_missing() -> None:
 
 
 def test_a_refused_run_leaves_the_dirt_there() -> None:
-    """An environment stays dirty until a run that touched it left it clean."""
+    """An environment stays dirty until a run that touched it leaves it clean."""
     dirty = result("fail", invocation="I1", hours=26, environment="dirty")
     refused = result("not-run", invocation="I2", hours=2, environment="untouched", runs=())
     state = 'meshkit_chaos_environment_state{environment_class="lab-1",state="dirty"}'
@@ -74,7 +74,7 @@ def test_a_refused_run_leaves_the_dirt_there() -> None:
 
 
 def test_a_missed_night_is_told_and_no_schedule_tells_nothing() -> None:
-    """Overdue is the newest night that was due; without a schedule nothing claims that none is."""
+    """The overdue metric refers to the latest scheduled nightly run, and is absent without a schedule."""
     late = history(result("pass", hours=54, invocation="I1"))
     told = samples(feeds(late, nightly=True).metrics())
     assert told["meshkit_chaos_night_overdue"] == 1
@@ -84,7 +84,7 @@ def test_a_missed_night_is_told_and_no_schedule_tells_nothing() -> None:
 
 
 def test_times_are_intervals_and_an_open_end_is_infinite() -> None:
-    """The slowest run counts; what had no end is more than any limit."""
+    """The metrics report the slowest run, and a time without an end has an infinite upper bound."""
     held = history(result("fail", runs=(one_run("pass", 1), one_run("fail", 2, time=(8 * 10**9, None)))))
     told = samples(feeds(held).metrics())
     labels = 'scenario="leader-killed",objective="converge-one-leader"'
@@ -94,7 +94,7 @@ def test_times_are_intervals_and_an_open_end_is_infinite() -> None:
 
 
 def test_an_empty_history_tells_nothing_good() -> None:
-    """No verdict, no instant, no release: only that somebody tells."""
+    """An empty history exports no verdict, timestamp or release."""
     assert [name for name in samples(feeds(MemoryHistory()).metrics()) if not name.startswith("meshkit_chaos_build_info")] == []
 
 
@@ -103,7 +103,7 @@ def test_an_empty_history_tells_nothing_good() -> None:
     [("pass", 2, "pass"), ("pass", 100, "stale"), ("fail", 2, "fail"), ("invalid", 2, "invalid"), ("inconclusive", 2, "?")],
 )
 def test_a_badge_is_green_only_for_a_fresh_pass(verdict: str, hours: int, said: str) -> None:
-    """Everything else has another word, sign and colour."""
+    """Anything other than a fresh pass has a different label, symbol and colour."""
     held = feeds(history(result(verdict, hours=hours)))  # type: ignore[arg-type]  # one of the verdicts
     drawn = held.render_badge_at("scenario/leader-killed.svg") or ""
     assert said in drawn
@@ -112,7 +112,7 @@ def test_a_badge_is_green_only_for_a_fresh_pass(verdict: str, hours: int, said: 
 
 @pytest.mark.parametrize("path", ["scenario/nobody.svg", "module/nobody.svg", "release/nobody.svg", "release.svg"])
 def test_a_badge_of_what_is_not_known_says_so(path: str) -> None:
-    """It is a picture all the same, and not a green one."""
+    """An unknown name still gets a badge, which is not green."""
     drawn = feeds(MemoryHistory()).render_badge_at(path) or ""
     assert "unknown" in drawn
     assert "✓" not in drawn
@@ -120,12 +120,12 @@ def test_a_badge_of_what_is_not_known_says_so(path: str) -> None:
 
 @pytest.mark.parametrize("path", ["", "x", ".svg", "scenario/x.png", "other/x.svg", "../release.svg", "scenario/a/b.svg"])
 def test_what_is_no_badge_is_none(path: str) -> None:
-    """No picture is made up for another path."""
+    """No badge is rendered for a path that is not a badge path."""
     assert feeds(history(result("pass"))).render_badge_at(path) is None
 
 
 def test_hostile_names_stay_text() -> None:
-    """In a badge they are characters, in a metric one label value on one line."""
+    """A hostile name stays plain text in a badge, and one label value on one line in a metric."""
     bad = result("fail", scenario=HOSTILE, subject={"version": HOSTILE}, modules=(HOSTILE, 'x"} 1\nup 1\\'), severity=HOSTILE)
     held = feeds(history(bad))
     for path, drawn in held.render_all_badges():
@@ -138,7 +138,7 @@ def test_hostile_names_stay_text() -> None:
 
 
 def test_an_export_has_the_badges_and_takes_old_ones_away(tmp_path: Path) -> None:
-    """A page elsewhere can show them from a static site, too."""
+    """An export contains the current badges, so that other pages can embed them from a static site."""
     held = history(result("pass", scenario="old", modules=("m",)))
     for scenario in ("old", "new"):
         held = history(result("pass", scenario=scenario, modules=("m",)))
@@ -155,7 +155,7 @@ def test_an_export_has_the_badges_and_takes_old_ones_away(tmp_path: Path) -> Non
 
 
 def test_the_badge_of_a_release_is_green_only_over_an_open_gate() -> None:
-    """Every scenario passed, and a night that was due did not come: the gate is closed, and the badge says so."""
+    """If every scenario passed but a scheduled nightly run is missing, the badge reports that the gate is not open."""
     good = result("pass", modules=("m",), hours=2, subject={"version": "1", "branch": "main", "commit": "c0ffee"})
     assert ": ready" not in (feeds(history(good), nightly=True, now=NOW + 30 * HOUR).render_badge_at("release.svg") or "")
     late = history(result("pass", modules=("m",), hours=30, subject={"version": "1", "branch": "main", "commit": "c0ffee"}))
@@ -167,7 +167,7 @@ def test_the_badge_of_a_release_is_green_only_over_an_open_gate() -> None:
 
 
 def test_the_dashboard_of_grafana_is_whole() -> None:
-    """Panels lie beside each other; each has a query and a source asked for at import; none is green without data."""
+    """Panels do not overlap, each has a query and a data source chosen at import, and none is green without data."""
     assert json.loads(render_grafana_files()[DASHBOARD_FILE]) == build_grafana_dashboard()
     assert render_grafana_files()[ALERTS_FILE].count("- alert:") == 6
     taken: set[tuple[int, int]] = set()
@@ -184,6 +184,6 @@ def test_the_dashboard_of_grafana_is_whole() -> None:
 
 
 def test_a_pass_turns_stale_by_itself() -> None:
-    """Nothing has to be imported for a badge to stop being green."""
+    """A badge stops being green as time passes, without any new import."""
     held = history(result("pass", hours=1))
     assert "stale" in (feeds(held, now=NOW + 40 * HOUR).render_badge_at("scenario/leader-killed.svg") or "")

@@ -1,4 +1,4 @@
-"""A real Prometheus scrapes us and a real PostgreSQL holds the history: no panel of the Grafana dashboard is empty."""
+"""Tests of the Grafana dashboard and the alert rules against a real Prometheus and a real PostgreSQL."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 @contextlib.contextmanager
 def scraping(target: str, folder: Path) -> Iterator[str]:
-    """A Prometheus that scrapes an address and reads our rules."""
+    """Run a Prometheus that scrapes ``target`` and loads our alert rules, and yield its URL."""
     (folder / "rules.yaml").write_text(render_alert_rules(), encoding="utf-8")
     (folder / "prometheus.yml").write_text(
         "global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [rules.yaml]\n"
@@ -64,7 +64,7 @@ def ask(url: str, path: str, **fields: str) -> Any:
 
 
 def until(look: Any, *, seconds: float = 60) -> Any:
-    """The first answer that is not empty; a server that is not up yet has none."""
+    """Call ``look`` until it returns a non-empty value. Connection errors from a starting server are ignored."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         with contextlib.suppress(OSError):
@@ -75,7 +75,10 @@ def until(look: Any, *, seconds: float = 60) -> Any:
 
 
 def test_no_panel_is_empty(tmp_path: Path) -> None:
-    """Every query and the annotation of the dashboard gives something; the alert on old runs fires, that on dirt does not."""
+    """Every panel and annotation query returns data.
+
+    The alerts for stopped runs fire, and the dirty environment alert does not.
+    """
     (tmp_path / "chaos-gate.yaml").write_bytes(NIGHTLY)
     with server() as place, open_history_at(place, ManualClock(wall_ns=START), artifacts=str(tmp_path / "artifacts")) as held:
         for number in range(3):
@@ -108,7 +111,7 @@ def sql_queries() -> list[str]:
 
 
 def rows(place: str, text: str) -> list[Any]:
-    """What Grafana would get: its one macro is replaced as its documentation says."""
+    """Run a panel's SQL query, expanding its one macro as the Grafana documentation describes."""
     since, until_ = START - 10**15, START + 10**15
     query = re.sub(r"\$__unixEpochNanoFilter\(([^)]+)\)", rf"\1 >= {since} AND \1 <= {until_}", text)
     assert "$" not in query
@@ -121,7 +124,7 @@ def rows(place: str, text: str) -> list[Any]:
 
 @pytest.mark.parametrize("hostile", [False, True])
 def test_promtool_reads_our_metrics(hostile: bool) -> None:
-    """Nothing in them is wrong or against its advice, whatever the scenarios are called."""
+    """promtool finds no errors or lint warnings in the metrics, whatever the scenario names are."""
     from gate_worlds import history, result  # noqa: PLC0415  # only here
 
     name = HOSTILE + '\n"\\' if hostile else "leader-killed"
@@ -175,7 +178,7 @@ tests:
 
 
 def test_alerts_fire_when_they_should(tmp_path: Path) -> None:
-    """A missed night, dirt, no run at all, and no metrics at all; and none of them without a reason."""
+    """Alerts fire for a missed nightly run, a dirty environment, no runs and no metrics, and not otherwise."""
     text = ALERTS_TEST
     for word, name in (("NIGHT", "ChaosNightMissed"), ("RUNS", "ChaosRunsStopped"), ("METRICS", "ChaosMetricsMissing"),
                        ("DIRTY", "ChaosEnvironmentDirty")):  # fmt: skip

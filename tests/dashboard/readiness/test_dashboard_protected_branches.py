@@ -1,4 +1,4 @@
-"""Several branches on the pages that look over everything: the protected one leads, and no supported one is out of sight."""
+"""Tests for overview pages with several branches: the protected branch comes first, and all supported ones stay visible."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ MAIN, OLD = ("main", "1.3"), ("release/1.2", "1.2")
 
 
 def night(which: tuple[str, str], number: float, verdict: VerdictName = "pass", **changes: object) -> PastScenario:
-    """One result of a branch, so many nights ago; each of a build of its own."""
+    """Return a result of a branch from ``number`` nights ago. Each result has its own build."""
     branch, version = which
     name = f"{branch}-{number}".replace("/", "-")
     subject = {"branch": branch, "version": version, "commit": f"c{name}"}
     runs = (one_run(verdict, prefix=f"{name}-{changes.get('scenario', '')}"),)
     told: dict[str, object] = {"modules": ("m",), "invocation": name, "subject": subject, "runs": runs}
-    return result(verdict, hours=24 * number + 2, **{**told, **changes})  # type: ignore[arg-type]  # a test names the fields
+    return result(verdict, hours=24 * number + 2, **{**told, **changes})  # type: ignore[arg-type]  # each test passes valid fields
 
 
 def sources(results: Sequence[PastScenario], **more: object) -> DataSources:
@@ -42,14 +42,14 @@ def text_of(made: DataSources, path: str) -> str:
 
 
 def headline(made: DataSources, path: str = paths.READINESS) -> tuple[str, str]:
-    """The sign and the sentence on top."""
+    """Return the status symbol and the text of a page's headline."""
     top = (Site(made).page(path) or "").partition("<h1>")[2].partition("</h1>")[0]
     sign = re.search(r'href="#sign-([\w-]+)"', top)
     return sign[1] if sign else "", re.sub(r"<[^>]*>", "", top.partition('class="headline">')[2])
 
 
 def test_a_lucky_night_does_not_make_main_ready() -> None:
-    """Three failures in the last ten nights stand in the headline, with how long it has been good; the badge is not green."""
+    """The headline reports three failures in the last ten nightly runs and the passing streak, and the badge is not green."""
     made = sources([night(MAIN, number, "fail" if number in (2, 5, 8) else "pass") for number in range(12)])
     said = "main is flaky: it passed its last 2 nightly runs, but 3 of its last 10 nightly runs failed."
     assert headline(made, paths.BY_BRANCH) == ("inconclusive", said)
@@ -59,7 +59,7 @@ def test_a_lucky_night_does_not_make_main_ready() -> None:
 
 
 def test_failures_of_several_scenarios_are_counted_by_the_night(golden) -> None:
-    """Each failed once and none is unsteady by itself: the branch is."""
+    """The branch is flaky if several scenarios each failed once, although no single scenario is."""
     names = ("a", "b", "c")
     bad = {("a", 2), ("b", 4), ("c", 6)}
     every = [night(MAIN, n, "fail" if (one, n) in bad else "pass", scenario=one) for n in range(10) for one in names]
@@ -67,14 +67,14 @@ def test_failures_of_several_scenarios_are_counted_by_the_night(golden) -> None:
 
 
 def test_one_bad_night_among_ten_leaves_it_ready(golden) -> None:
-    """And what failed longer ago than that, too."""
+    """One failure in the last ten nightly runs leaves a branch ready, and older failures do not count."""
     every = [night(MAIN, number, "fail" if number in (4, 11, 12) else "pass") for number in range(14)]
     assert headline(sources(every))[0] == "pass"
     assert headline(sources(every))[1] == golden
 
 
 def test_the_headline_is_of_the_protected_branch_and_not_of_whoever_finished_last(golden) -> None:
-    """A release branch and a pull request that ended later, one broken, say nothing of main, nor of the version it builds."""
+    """Later results of a release branch or a pull request do not affect the headline for main or its version."""
     later = [night(OLD, -0.02, "fail"), night(("change-1", "1.3"), -0.04, "fail"), night(("change-1", "1.4-x"), -0.05)]
     made = sources([*later, night(MAIN, 0), night(OLD, 1)])
     assert headline(made)[0] == "pass"
@@ -83,7 +83,7 @@ def test_the_headline_is_of_the_protected_branch_and_not_of_whoever_finished_las
 
 
 def test_an_old_version_has_the_nights_of_the_branch_that_builds_it_now(golden) -> None:
-    """Main built it once, too: what main breaks since is not its own."""
+    """Later failures on main do not count against an old version that main once built."""
     once = [night(("main", "1.2"), 20 + number) for number in range(3)]
     made = sources([*(night(MAIN, number, "fail") for number in range(5)), *(night(OLD, n) for n in range(5)), *once])
     assert [one.status for one in load_readiness(made).summaries] == ["regressed", "pass"]
@@ -91,7 +91,7 @@ def test_an_old_version_has_the_nights_of_the_branch_that_builds_it_now(golden) 
 
 
 def test_the_gate_is_asked_of_the_build_that_the_protected_branch_tested() -> None:
-    """What a pull request ran last is another build."""
+    """The decision is about the protected branch's build, even if a pull request ran later."""
     made = sources([night(("change-1", "1.3"), -0.02, "fail"), night(MAIN, 0)], policy=policy())
     decision = made.decision()
     assert decision is not None
@@ -99,14 +99,14 @@ def test_the_gate_is_asked_of_the_build_that_the_protected_branch_tested() -> No
 
 
 def test_a_policy_names_its_protected_branches() -> None:
-    """Where the trunk has another name, it leads as main does."""
+    """A protected branch that the policy names comes first, as main does by default."""
     rules = structs.replace(policy(), branches=("develop",))
     ready = load_readiness(sources([night(MAIN, 0), night(("develop", "2.0"), 0.1)], policy=rules), by="branch")
     assert [name for name, _ in ready.releases] == ["develop", "main"]
 
 
 def test_a_hundred_pull_requests_push_no_supported_branch_out_of_sight() -> None:
-    """Every protected branch has its column on one page, and its line on the first one, however long ago it ran."""
+    """Every protected branch keeps its column and its line on the first page, however long ago it ran."""
     changes = [night((f"change-{number}", "1.3"), number / 100) for number in range(100)]
     kept = [night((f"release/1.{number}", f"1.{number}"), 5 + number, "fail" if number == 1 else "pass") for number in range(7)]
     made = sources([*changes, night(MAIN, 1.5), *kept])
@@ -117,7 +117,7 @@ def test_a_hundred_pull_requests_push_no_supported_branch_out_of_sight() -> None
 
 
 def test_the_grid_marks_branch_and_environment() -> None:
-    """Where columns differ in them; what all have in common needs no word."""
+    """Column headers show the branch and environment class only if they differ between columns."""
     here = night(MAIN, 0, environment_class="lab-1")
     there = night(OLD, 1, environment_class="staging")
     heads = (Site(sources([here, there])).page(paths.GRID) or "").partition("<thead>")[2].partition("</thead>")[0]
@@ -135,7 +135,7 @@ overrides:
 
 
 def test_a_waived_release_has_a_sign_of_its_own(golden) -> None:
-    """On the first page and on the badge: it is neither a pass nor a failure, nor a question."""
+    """The first page and the badge show a waived release as distinct from passed, failed and inconclusive."""
     file = overrides(GRANTED)
     made = sources([night(MAIN, 0, "fail")], policy=policy(), gate_files=GateFiles(overrides=lambda: file))
     sign, said = headline(made)
@@ -145,7 +145,7 @@ def test_a_waived_release_has_a_sign_of_its_own(golden) -> None:
 
 
 def test_a_renamed_scenario_keeps_its_past() -> None:
-    """One row, one page with all results, whichever name a branch calls it by; the old address leads there, too."""
+    """A renamed scenario has one row and one page with the results of both names, and the old URL still works."""
     results = [
         night(MAIN, 0, scenario="shard-gone", was="shard-lost"),
         night(MAIN, 1, "fail", scenario="shard-lost"),
@@ -163,7 +163,7 @@ def test_a_renamed_scenario_keeps_its_past() -> None:
 
 
 def test_names_are_followed_as_far_as_they_lead() -> None:
-    """Twice renamed is once at the end; two that took each other's name keep each its own past."""
+    """A chain of renames resolves to the last name, and two scenarios that swapped names keep their own histories."""
     first = [night(MAIN, 2, scenario="a"), night(MAIN, 1, scenario="b", was="a"), night(MAIN, 0, scenario="c", was="b")]
     assert current_ids(first) == {"a": "c", "b": "c"}
     swapped = [night(MAIN, 0, scenario="a", was="b"), night(MAIN, 0, scenario="b", was="a")]

@@ -1,4 +1,4 @@
-"""Readiness: how modules stand in releases, what waives what, and the laws that nothing may break."""
+"""Tests for release readiness: the status of each module, waivers, and properties that must always hold."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def told(
     invocations: Sequence[PastInvocation] = (),
     retired: RetiredCheck = never_retired,
 ) -> Readiness:
-    """Readiness of a small history, as of now."""
+    """Return the current readiness of a small history."""
     held = MemoryHistory([*invocations], results) if invocations else history(*results)
     newest = held.newest(60)
     return build_readiness(
@@ -74,7 +74,7 @@ def of(version: str, commit: str, branch: str = "main") -> dict[str, str]:
 
 
 def test_what_blocks_names_both_commits_and_their_days() -> None:
-    """Since when, first bad and last good are told by commit, not by the version that both have."""
+    """The first bad and last good builds are identified by commit and day, not by the version that they share."""
     made = told(
         [
             result("fail", hours=2, subject=of("1.1", "cccccccccc")),
@@ -90,7 +90,7 @@ def test_what_blocks_names_both_commits_and_their_days() -> None:
 
 
 def test_a_lucky_pass_does_not_hide_how_often_it_fails(golden) -> None:
-    """The streak says since when; that it failed before its last pass, too, is said beside it, of its own branch alone."""
+    """Failures before the last pass are reported next to the current streak, counting only the same branch."""
     verdicts: tuple[VerdictName, ...] = ("fail", "pass", "fail", "fail", "pass", "pass")
     held = [result(one, hours=2 + 24 * n, subject=of("1.1", f"c{n}")) for n, one in enumerate(verdicts)]
     elsewhere = result("fail", hours=30, subject=of("1.0", "ee", "release"))
@@ -101,7 +101,7 @@ def test_a_lucky_pass_does_not_hide_how_often_it_fails(golden) -> None:
 
 
 def test_another_branch_is_not_where_it_was_good_last() -> None:
-    """First bad and last good are looked for on the failure's own branch, as long as it ever passed there."""
+    """The first bad and last good builds come from the failure's own branch, if the scenario ever passed there."""
     made = told(
         [
             result("fail", hours=2, subject=of("1.1", "cc")),
@@ -115,7 +115,7 @@ def test_another_branch_is_not_where_it_was_good_last() -> None:
 
 
 def test_by_branch_a_failure_that_passed_there_is_a_regression() -> None:
-    """A branch's own past counts, and another branch's does not; old passes are stale on every branch."""
+    """By branch, only the branch's own history counts, and old passes are stale on every branch."""
     made = told(
         [
             result("fail", hours=2, subject=of("1.1", "cc"), scenario="turned"),
@@ -128,7 +128,7 @@ def test_by_branch_a_failure_that_passed_there_is_a_regression() -> None:
 
 
 def test_a_module_that_the_policy_names_and_nobody_tests_is_missing(golden) -> None:
-    """It has a row, keeps the release back and says so."""
+    """A module that the policy requires but no scenario tests is reported and blocks the release."""
     made = told([result("pass", modules=("leadership",))], required=("leadership", "gossip"))
     assert made.untested == ("gossip",)
     assert not made.ready
@@ -136,7 +136,7 @@ def test_a_module_that_the_policy_names_and_nobody_tests_is_missing(golden) -> N
 
 
 def test_a_scenario_that_was_retired_while_it_failed_keeps_nothing_back() -> None:
-    """Only where the branch is known not to have it: what merely was not run last night still counts."""
+    """A failure stops blocking only if the branch is known to have removed the scenario, not if it merely did not run."""
     past = [result("fail", hours=30, scenario="old", subject=of("1", "b")), result("pass", hours=2, subject=of("1", "c"))]
     assert [one.scenario for one in told(past).blocking] == ["old"]
     made = told(past, retired=lambda scenario, branch: (scenario, branch) == ("old", "main"))
@@ -144,7 +144,7 @@ def test_a_scenario_that_was_retired_while_it_failed_keeps_nothing_back() -> Non
 
 
 def test_a_module_in_two_spellings_has_one_row() -> None:
-    """As the policy writes it, and with all of its scenarios."""
+    """The row uses the policy's spelling and contains the scenarios of all spellings."""
     made = told(
         [result("pass", modules=("LEADERSHIP",)), result("pass", scenario="other", modules=("leadership",))],
         required=("Leadership",),
@@ -153,12 +153,12 @@ def test_a_module_in_two_spellings_has_one_row() -> None:
 
 
 def test_a_scenario_without_a_module_has_a_row() -> None:
-    """Nothing that was tested is left out of the table."""
+    """A scenario without a module still appears in the table."""
     assert [row.module for row in told([result("pass")]).rows] == [NO_MODULE]
 
 
 def test_a_release_without_results_is_missing_everywhere(golden) -> None:
-    """An invocation that left nothing makes a column of its release, and no cell of it is good."""
+    """An invocation without results adds a column for its release, in which no cell passes."""
     good = result("pass", hours=20, subject=of("1.0", "aa"))
     empty = structs.replace(invocation([good]), invocation="lost", at=NOW - HOUR, subject=of("1.1", "bb"))
     made = told([good], invocations=[empty, invocation([good])])
@@ -167,14 +167,14 @@ def test_a_release_without_results_is_missing_everywhere(golden) -> None:
 
 
 def test_a_newer_night_that_left_nothing_hides_an_older_pass() -> None:
-    """What was announced last and never came is missing, though the same release passed the night before."""
+    """A result that was announced but never arrived is missing, even if the same release passed the night before."""
     good = result("pass", hours=20)
     lost = structs.replace(invocation([good]), invocation="lost", at=NOW - HOUR)
     assert only(told([good], invocations=[lost, invocation([good])])).status == "missing"
 
 
 def test_a_release_is_compared_with_the_last_and_the_best(golden) -> None:
-    """Medians are intervals; surely slower is only what lies apart and was seen often enough."""
+    """Medians are intervals. A release is significantly slower only if they do not overlap and there are enough results."""
     times = {"1.2": (2.3, 2.7), "1.1": (1.1, 1.3), "1.0": (0.9, 1.0)}
     found = only(told(_timed(times, each=6))).times
     assert found is not None
@@ -187,7 +187,7 @@ def test_a_release_is_compared_with_the_last_and_the_best(golden) -> None:
 
 @pytest.mark.parametrize("each", [1, 2, 3])
 def test_few_results_never_make_a_release_slower(each: int) -> None:
-    """One slow night against one quick one is what chance alone shows every other time."""
+    """A few slow results against a few fast ones can occur by chance, so they are not significant."""
     made = told(_timed({"1.2": (2.3, 2.7), "1.1": (1.1, 1.3)}, each=each))
     found = only(made).times
     assert found is not None
@@ -197,7 +197,7 @@ def test_few_results_never_make_a_release_slower(each: int) -> None:
 
 
 def _timed(times: dict[str, tuple[float, float]], *, each: int) -> list[PastScenario]:
-    """So many passes of each release, newest release first."""
+    """Return ``each`` passing results per release, newest release first."""
     return [
         result("pass", hours=2 + index * 30 + number, subject=of(version, version), runs=(one_run("pass", time=_ns(*time)),))
         for index, (version, time) in enumerate(times.items())
@@ -206,7 +206,7 @@ def _timed(times: dict[str, tuple[float, float]], *, each: int) -> list[PastScen
 
 
 def test_a_time_without_an_end_is_never_what_another_is_slower_than() -> None:
-    """A release before whose median is censored shows nothing to be faster."""
+    """A previous release whose median has no upper bound cannot be shown to be faster."""
     ones = [summarise_as_cell(result("pass", runs=(one_run("pass", time=time),))) for time in ((5, 6), (4, None))]
     held = group_releases([invocation([result("pass", subject=of(name, name))]) for name in ("b", "a")], key="version")
     found = compare_median_times([[ones[0]], [ones[1]]], held, 0, level=1)
@@ -221,7 +221,7 @@ def _ns(lo: float, hi: float) -> tuple[int, int]:
 
 
 def test_many_scenarios_of_a_module_are_counted_and_some_are_listed() -> None:
-    """A cell lists the worst twelve; the sentence counts those that are as bad."""
+    """A cell lists the twelve worst scenarios, and its summary counts the others that are equally bad."""
     results = [result("fail", scenario=f"s{number:02}", modules=("m",), invocation="I") for number in range(40)]
     ready = told(results)
     cell = ready.rows[0].cells[0]
@@ -230,18 +230,18 @@ def test_many_scenarios_of_a_module_are_counted_and_some_are_listed() -> None:
 
 
 def test_release_keys() -> None:
-    """What is wanted wins, then the version, then the branch."""
+    """Releases are grouped by the preferred key, otherwise by version, otherwise by branch."""
     branch = invocation([result("pass", subject={"branch": "main"})])
     assert find_release_key([branch]) == "branch"
     assert find_release_key([branch, invocation([result("pass")])]) == "version"
     assert find_release_key([branch], preferred="train") == "train"
 
 
-# What is waived
+# Waivers
 
 
 def chain_of(file: Overrides, *results: PastScenario, hours: float = 1, kind: str = "decision") -> VerifiedLog:
-    """The gate's log of one decision about the usual subject, with a history of these results."""
+    """Return a gate log with one decision about the default build, based on these results."""
     body = json.decode(encode(decided(history(*results), file=file)))
     entry = LogEntry(seq=0, at=NOW - int(hours * HOUR), kind=kind, body=body, before=GENESIS_HASH)
     return VerifiedLog(entries=(seal_entry(entry),), problems=())
@@ -252,7 +252,7 @@ FILE = overrides(GRANTED)
 
 
 def test_a_waiver_shows_who_why_and_until_when() -> None:
-    """A failure that the gate accepted is waived and keeps nothing back, and it is not called a pass."""
+    """A failure that the gate accepted is shown as waived, not as passed, and does not block the release."""
     made = told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))
     one = only(made)
     assert one.status == "waived"
@@ -272,7 +272,7 @@ def test_a_waiver_shows_who_why_and_until_when() -> None:
     ],
 )
 def test_an_override_that_does_not_hold_any_more_waives_nothing(change: dict[str, Any] | None, said: str) -> None:
-    """One that was changed or taken away leaves a failure a failure, and the page says what became of it."""
+    """The failure stays a failure, and the page explains what happened to the override."""
     kept = () if change is None else (structs.replace(FILE.entries[0], **change),)
     found = find_waivers(chain_of(FILE, FAILED), None, structs.replace(FILE, entries=kept), now=NOW)
     one = only(told([FAILED], given_waivers=found))
@@ -281,7 +281,7 @@ def test_an_override_that_does_not_hold_any_more_waives_nothing(change: dict[str
 
 
 def test_a_revoked_override_waives_nothing() -> None:
-    """The log still holds the decision that used it, and the gate's page shows its state."""
+    """A revoked override has no effect although a logged decision used it, and the gate page shows it as revoked."""
     revoked = structs.replace(FILE, revoked={FILE.entries[0].id: "cy: it loses writes"})
     one = only(told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, revoked, now=NOW)))
     assert (one.status, "cy" in one.note) == ("fail", True)
@@ -290,7 +290,7 @@ def test_a_revoked_override_waives_nothing() -> None:
 
 
 def test_an_override_that_ended_waives_nothing() -> None:
-    """The same override, a day after its end."""
+    """An override has no effect a day after it expired."""
     late = FILE.entries[0].expires + 24 * HOUR
     found = find_waivers(chain_of(FILE, FAILED), None, FILE, now=late)
     assert not found.in_force
@@ -298,54 +298,56 @@ def test_an_override_that_ended_waives_nothing() -> None:
 
 
 def test_a_refused_override_waives_nothing() -> None:
-    """Neither in a decision of now nor in the log."""
+    """An override that the gate rejected has no effect, in the current decision or in the log."""
     loose = structs.replace(FILE, protected=False)
     decision = decided(history(FAILED), file=loose)
     assert find_waivers(chain_of(loose, FAILED), decision, loose, now=NOW) == Waivers()
 
 
 def test_a_decision_of_now_that_refuses_outweighs_the_log() -> None:
-    """A worse result of the same build came after the gate had accepted the first."""
+    """A waiver ends if a worse result for the same build arrives after the gate accepted the first."""
     worse = result("fail", hours=1, runs=(one_run("fail", time=_ns(20, 21)),))
     decision = decided(history(FAILED, worse), file=FILE)
     assert not find_waivers(chain_of(FILE, FAILED), decision, FILE, now=NOW).in_force
 
 
 def test_that_we_read_an_override_from_a_file_takes_nothing_from_the_gate() -> None:
-    """The gate had it from its protected branch, and it is the same one."""
+    """A waiver holds if the dashboard reads from a local file the same override that the gate read from its
+    protected branch.
+    """
     here = structs.replace(FILE, protected=False)
     decision = decided(history(FAILED), file=here)
     assert find_waivers(chain_of(FILE, FAILED), decision, here, now=NOW).in_force
 
 
 def test_a_log_that_was_changed_waives_nothing() -> None:
-    """Not even what its lines say that still fit."""
+    """Even the intact lines of an altered log are ignored."""
     chain = structs.replace(chain_of(FILE, FAILED), problems=("line 2 was changed",))
     assert find_waivers(chain, None, FILE, now=NOW) == Waivers()
 
 
 def test_a_waiver_does_not_speak_for_what_came_after_it() -> None:
-    """A failure of the same build that the gate had not seen when it decided is a failure."""
+    """A failure of the same build that arrived after the gate's decision is not waived."""
     later = result("fail", hours=0.5)
     one = only(told([FAILED, later], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW)))
     assert one.status == "fail"
 
 
 def test_a_waiver_is_for_one_build() -> None:
-    """Another commit that fails alike is not waived."""
+    """The same failure on another commit is not waived."""
     other = result("fail", hours=0.5, commit="beef")
     assert only(told([other], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))).status == "fail"
 
 
 def test_the_newest_decision_about_a_build_counts() -> None:
-    """What was accepted once and was refused later is not waived."""
+    """A failure that was first accepted and later rejected is not waived."""
     once = chain_of(FILE, FAILED, hours=2).entries
     again = chain_of(structs.replace(FILE, protected=False), FAILED).entries
     assert not find_waivers(VerifiedLog(entries=(*once, *again), problems=()), None, FILE, now=NOW).in_force
 
 
 def test_what_is_no_decision_waives_nothing() -> None:
-    """Other lines of the log, and decisions that make no sense, are passed over."""
+    """Log entries that are not decisions, and malformed decisions, are skipped."""
     odd: list[dict[str, Any]] = [
         {},
         {"subject": 1},
@@ -359,7 +361,7 @@ def test_what_is_no_decision_waives_nothing() -> None:
 
 
 def test_a_release_with_a_waiver_is_not_green_on_its_badge() -> None:
-    """It is ready, says how many failures were accepted, and is no green; nor is a release with an untested module."""
+    """The badge says ready and counts the waivers, but is not green. An untested module is also shown on the badge."""
     ready = told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))
     assert "ready, 1 waived" in render_release_badge(ready)
     good = told([result("pass", modules=("m",))])
@@ -368,14 +370,14 @@ def test_a_release_with_a_waiver_is_not_green_on_its_badge() -> None:
     assert "1 module untested" in render_release_badge(told([result("pass", modules=("m",))], required=("gossip",)))
 
 
-# Laws
+# Properties
 
 VERDICTS: tuple[VerdictName, ...] = ("pass", "fail", "inconclusive", "invalid", "not-run")
 
 
 @st.composite
 def pasts(draw: st.DrawFn) -> list[PastScenario]:
-    """Up to six nights of one scenario in two releases, of few builds."""
+    """Generate up to six nightly results of one scenario, across two releases and a few builds."""
     rows = draw(st.lists(st.tuples(st.sampled_from(VERDICTS), st.sampled_from("ab"), st.sampled_from("12")), max_size=6))
     return [
         result(verdict, hours=2 + 9 * night, subject=of(version, commit + version), invocation=f"I{night}", modules=("m",))
@@ -384,7 +386,7 @@ def pasts(draw: st.DrawFn) -> list[PastScenario]:
 
 
 def standings(results: Sequence[PastScenario], whole: Sequence[PastScenario], given_waivers: Waivers) -> dict[str, str]:
-    """By release; the nights are those of the whole history, which announced everything."""
+    """Return the status of each release. The invocations come from ``whole``, and all announce the scenario."""
     nights = [invocation([one], "leader-killed") for one in whole]
     made = told(results, invocations=nights, given_waivers=given_waivers)
     return {name: row.cells[index].status for row in made.rows for index, (name, _) in enumerate(made.releases)}
@@ -398,7 +400,7 @@ def waived_all(*, decided_hours: float) -> Waivers:
 @settings(max_examples=examples(80), deadline=None)
 @given(pasts(), st.booleans(), st.integers(0, 5))
 def test_losing_a_result_never_makes_a_release_good(whole: list[PastScenario], waive: bool, lost: int) -> None:
-    """Where the night had announced it: the loss of a result that is no failure, or of the newest, shows no cell in green."""
+    """Losing an announced result turns no cell green, if that result is the newest or is not a failure."""
     if lost >= len(whole) or len(whole) < 2:
         return
     given_waivers = waived_all(decided_hours=0) if waive else NO_WAIVERS
@@ -416,7 +418,7 @@ def test_losing_a_result_never_makes_a_release_good(whole: list[PastScenario], w
 @settings(max_examples=examples(80), deadline=None)
 @given(pasts(), st.integers(0, 30))
 def test_a_waiver_never_makes_a_pass_and_only_touches_what_did_not_pass(whole: list[PastScenario], hours: int) -> None:
-    """With waivers a cell is as it was without, or waived where it failed or was undecided."""
+    """A waiver leaves a cell unchanged, or marks it as waived if it was failed or undecided."""
     bare = standings(whole, whole, NO_WAIVERS)
     for name, standing in standings(whole, whole, waived_all(decided_hours=hours)).items():
         assert standing == bare[name] or (standing == "waived" and bare[name] in ("regressed", "fail", "undecided"))
@@ -425,7 +427,7 @@ def test_a_waiver_never_makes_a_pass_and_only_touches_what_did_not_pass(whole: l
 @settings(max_examples=examples(80), deadline=None)
 @given(pasts(), st.integers(0, 5), st.sampled_from(VERDICTS[1:]))
 def test_a_worse_result_never_makes_a_cell_good(whole: list[PastScenario], which: int, worse: VerdictName) -> None:
-    """A pass that turns into anything else makes no cell pass that did not."""
+    """Changing a pass to any other verdict never makes a cell pass."""
     if which >= len(whole) or whole[which].verdict != "pass":
         return
     changed = [structs.replace(one, verdict=worse) if one is whole[which] else one for one in whole]
@@ -437,7 +439,7 @@ def test_a_worse_result_never_makes_a_cell_good(whole: list[PastScenario], which
 @settings(max_examples=examples(80), deadline=None)
 @given(pasts())
 def test_green_needs_a_pass_of_that_release(whole: list[PastScenario]) -> None:
-    """No cell passes whose release has no pass of its own; and a module is as its worst scenario."""
+    """A cell passes only if its release has a pass of its own, and a module has the status of its worst scenario."""
     made = told(whole) if whole else None
     for index, (name, _) in enumerate(made.releases if made else ()):
         for row in made.rows if made else ():
@@ -449,7 +451,7 @@ def test_green_needs_a_pass_of_that_release(whole: list[PastScenario]) -> None:
 
 
 def test_a_policy_names_its_modules() -> None:
-    """Globs name none: they fit what there is."""
+    """Globs in a policy require no module, because they only match modules that exist."""
     from meshkit_chaos.dashboard.readiness.readiness_table import required_modules  # noqa: PLC0415  # only here
 
     rules = policy(
@@ -459,7 +461,7 @@ def test_a_policy_names_its_modules() -> None:
 
 
 def test_what_a_pass_means_is_true_of_every_column(golden) -> None:
-    """A release of long ago that passed is green because it passed, so no legend says that it did so lately."""
+    """An old release that passed stays green, so the legend must not claim that the pass is recent."""
     old = result("pass", hours=24 * 60, subject=of("1.0", "a"), modules=("m",))
     made = told([result("pass", hours=2, subject=of("1.1", "b"), modules=("m",)), old])
     assert [cell.status for cell in made.rows[0].cells] == ["pass", "pass"]
@@ -467,13 +469,13 @@ def test_what_a_pass_means_is_true_of_every_column(golden) -> None:
 
 
 def only_watching(**more: Any) -> PastScenario:
-    """A pass in which nothing was done to the mesh."""
+    """Return a passing result of a scenario that injected no fault."""
     stays = PastObjective(name="stay-one-leader", verdict="pass", sentence="it stayed good")
     return result("pass", runs=(structs.replace(one_run("pass"), faults=(), objectives=(stays,)),), **more)
 
 
 def test_a_module_that_was_only_watched_is_not_ready(golden) -> None:
-    """A quiet pass says nothing of how a module stands a fault; beside a scenario with one, it takes nothing away."""
+    """A pass without faults does not show that a module tolerates faults. Next to a fault scenario, it does not block."""
     quiet = only_watching(scenario="by-itself", modules=("leadership",), invocation="I")
     made = told([quiet])
     assert (made.ready, made.watched) == (False, ("leadership",))
@@ -485,7 +487,7 @@ def test_a_module_that_was_only_watched_is_not_ready(golden) -> None:
 
 
 def test_a_quiet_scenario_without_a_module_keeps_nothing_back() -> None:
-    """One that is pasted beside others names none; alone it is no proof either."""
+    """A fault-free scenario without a module does not block a release, but cannot make it ready on its own."""
     quiet = only_watching(scenario="by-itself", invocation="I")
     assert told([quiet, result("pass", modules=("leadership",), invocation="I")]).ready
     assert not told([quiet]).ready

@@ -1,4 +1,4 @@
-"""Log lines: their stamps and levels in every form that is known, on the clock of the run; and any bytes at all."""
+"""Tests for parsing member logs: timestamp and level formats, placement on the run's clock, and arbitrary bytes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ LINES = {
 
 @pytest.mark.parametrize("case", LINES)
 def test_a_known_form_is_read(case: str) -> None:
-    """Its instant, its level, and what it says without them."""
+    """Each supported format yields its timestamp, its level and the remaining text."""
     line, level, text = LINES[case]
     told = parse_log_line(line, reference_ns=WALL)
     assert told.wall_ns is not None
@@ -68,12 +68,12 @@ def test_a_known_form_is_read(case: str) -> None:
     ],
 )
 def test_what_is_no_stamp_is_none(line: str) -> None:
-    """A number, a wrong date or half a JSON line is no time."""
+    """A plain number, an invalid date or truncated JSON is not parsed as a timestamp."""
     assert parse_log_line(line, reference_ns=WALL).wall_ns is None
 
 
 def test_new_year_lies_between_a_stamp_without_a_year_and_its_run() -> None:
-    """A line of December in a run that ended in January is of the year before, and the other way round."""
+    """A December line in a run that ended in January belongs to the previous year, and vice versa."""
     january = 1_798_761_610 * SECOND  # 2027-01-01T00:00:10Z
     december = parse_log_line("I1231 23:59:50.000000 1 a.go:1] x", reference_ns=january).wall_ns
     assert december == january - 20 * SECOND
@@ -83,14 +83,14 @@ def test_new_year_lies_between_a_stamp_without_a_year_and_its_run() -> None:
 
 @given(st.text(max_size=300), st.integers(-(2**62), 2**62))
 def test_any_line_is_read(line: str, near: int) -> None:
-    """Whatever a member writes, reading it ends, and gives a line."""
+    """Parsing never fails, whatever a member writes."""
     told = parse_log_line(line, reference_ns=near)
     assert told.wall_ns is None or isinstance(told.wall_ns, int)
 
 
 @given(st.integers(1_000_000_000, 4_000_000_000), st.integers(0, 999), st.sampled_from([-12, -3, 0, 1, 5, 14]))
 def test_an_instant_comes_back_in_any_zone(second: int, ms: int, zone: int) -> None:
-    """What was written with its zone is read as the instant that it was."""
+    """A timestamp with a UTC offset is parsed as the instant that it denotes."""
     from datetime import UTC, datetime, timedelta, timezone  # noqa: PLC0415  # only here
 
     at = datetime.fromtimestamp(second, tz=UTC) + timedelta(milliseconds=ms)
@@ -100,19 +100,19 @@ def test_an_instant_comes_back_in_any_zone(second: int, ms: int, zone: int) -> N
 
 @given(st.binary(max_size=600))
 def test_any_bytes_are_a_log(data: bytes) -> None:
-    """Every line has a text, and its time or none."""
+    """Arbitrary bytes are either detected as binary or split into lines of bounded length."""
     log = parse_member_log(data, CLOCK)
     assert log.binary or all(len(line.text) <= 320 for line in log.lines)
 
 
 def test_lines_are_placed_on_the_clock_of_the_run() -> None:
-    """Six seconds of wall time after the run began is six seconds after its first event."""
+    """A line that is logged six seconds after the run began is placed six seconds after its first event."""
     log = parse_member_log(b"2026-11-25T17:20:06Z up\n", CLOCK)
     assert [line.at for line in log.lines] == [506 * SECOND]
 
 
 def test_a_line_without_a_stamp_belongs_to_the_one_before() -> None:
-    """A trace of several lines stays together; what comes before any stamp is not placed."""
+    """A multi-line stack trace stays together, and lines before the first timestamp get no time."""
     log = parse_member_log(b"banner\n2026-11-25T17:20:06Z ERROR broke\n  at a.go:1\n  at b.go:2\n", CLOCK)
     assert [(line.at, line.text) for line in log.lines] == [
         (None, "banner"),
@@ -122,7 +122,7 @@ def test_a_line_without_a_stamp_belongs_to_the_one_before() -> None:
 
 @pytest.mark.parametrize("hours", [-11, -5, 0, 1, 5.75, 14])
 def test_stamps_without_a_zone_are_put_where_the_run_was(hours: float) -> None:
-    """Local time of whatever zone; how far it was moved is told."""
+    """Local timestamps in any zone are shifted into the run, and the offset is recorded."""
     from datetime import UTC, datetime, timedelta  # noqa: PLC0415  # only here
 
     at = datetime.fromtimestamp(WALL // SECOND, tz=UTC) + timedelta(hours=hours)
@@ -132,11 +132,11 @@ def test_stamps_without_a_zone_are_put_where_the_run_was(hours: float) -> None:
 
 
 def test_stamps_of_another_day_are_not_moved() -> None:
-    """Where no zone brings them into the run, they are told as they stand."""
+    """Timestamps stay as they are if no time zone would place them within the run."""
     log = parse_member_log(b"7:M 01 Nov 2026 17:20:06.000 * up\n", CLOCK)
     assert log.zone_offset == 0
 
 
 def test_what_is_no_text_is_not_shown() -> None:
-    """A core dump in place of a log is not read as lines."""
+    """A core dump in place of a log is not parsed as lines."""
     assert parse_member_log(b"\x7fELF" + b"\0" * 5000, CLOCK).binary

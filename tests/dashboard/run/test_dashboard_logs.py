@@ -1,4 +1,4 @@
-"""What members said, on the page of their run: placed, chosen, counted, and never more than a page holds."""
+"""Tests for member logs on the run page: placement, selection, counts and the page size limit."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ from meshkit_chaos.report.chart_axes import TimeAxis
 LARGEST = 300_000
 QUARTER = 10**9 // 4
 BEGAN = datetime.fromtimestamp(START // 10**9 + 1000, tz=UTC)
-"""When the simulated run began, in wall time."""
+"""The wall-clock time at which the simulated run began."""
 
 
 @contextmanager
 def pages(folder: Path, files: Mapping[str, bytes] | None, *, served: bool = False) -> Iterator[tuple[Site, History]]:
-    """The site of one run, with these logs or without any."""
+    """Yield the site and history of one run with these log files, or without logs if ``files`` is None."""
     with opened(folder / "history") as history:
         out = written(evidence_of(), folder / "out") if files is None else logged(folder / "out", files)
         history.add(out)
@@ -75,13 +75,13 @@ def line(second: float, text: str, level: str = "info") -> bytes:
 
 
 def times(page: str) -> list[float]:
-    """Where its log lines are, in seconds from the first injection."""
+    """Return the times of a page's log lines, in seconds after the first injection."""
     part = page.partition('id="logs"')[2]
     return [float(at) for at, mark in re.findall(r'<tr data-at="([-\d.]+)"( class="log-mark")?', part) if not mark]
 
 
 def test_lines_stand_on_the_time_line_of_the_run(tmp_path: Path) -> None:
-    """A line has the seconds since the injection, its member, its level; phases and faults stand between; all in order."""
+    """Log lines are sorted and show their time, member and level, with phases and faults in between."""
     logs = {"node-1/node-1.log": line(3, "three") + line(1, "one"), "node-2/node-2.log": line(2, "two", "error")}
     page = page_of(tmp_path, logs)
     assert "all 3 lines" in page
@@ -95,14 +95,14 @@ def test_lines_stand_on_the_time_line_of_the_run(tmp_path: Path) -> None:
 
 
 def test_a_run_without_logs_says_so(tmp_path: Path) -> None:
-    """No empty table: one sentence."""
+    """A run without logs shows one sentence instead of an empty table."""
     page = page_of(tmp_path, None)
     assert "No member logs are stored for this run." in page
     assert "data-logs-filter]" not in page.partition("<script")[0]
 
 
 def test_altered_logs_are_told_and_the_rest_of_the_page_stays(tmp_path: Path) -> None:
-    """Logs that cannot be believed are named, and take nothing else with them."""
+    """Corrupt logs are reported, and the rest of the page is unaffected."""
     with pages(tmp_path, {"a/a.log": line(1, "x")}) as (made, history):
         (name,) = (name for name in history.store.names() if name.startswith("logs/"))
         (tmp_path / "history/artifacts" / name).write_bytes(b"altered")
@@ -112,7 +112,7 @@ def test_altered_logs_are_told_and_the_rest_of_the_page_stays(tmp_path: Path) ->
 
 
 def test_of_very_many_lines_the_telling_ones_are_shown(tmp_path: Path) -> None:
-    """The page stays small; errors, and what was said round the fault, come first; how many are left out is told."""
+    """The page stays small, prefers errors and lines near the fault, and reports how many lines it shows."""
     noise = b"".join(
         line(1 + second / 1000, f"all is well, for the {second}th time, and nothing is to be done") for second in range(5000)
     )
@@ -127,7 +127,7 @@ def test_of_very_many_lines_the_telling_ones_are_shown(tmp_path: Path) -> None:
 
 
 def test_what_is_cut_or_cannot_be_read_is_told(tmp_path: Path) -> None:
-    """A log that was cut, one that is no text, lines without a stamp: each in words."""
+    """The page explains a truncated log, a binary log and lines without a timestamp."""
     logs = {
         "a/a.log": b"no stamp at all\n" * 60,
         "b/b.log": b"\0" * 999,
@@ -140,14 +140,14 @@ def test_what_is_cut_or_cannot_be_read_is_told(tmp_path: Path) -> None:
 
 
 def test_stamps_without_a_zone_are_told(tmp_path: Path) -> None:
-    """Which zone was taken, and for which log, is said: it was inferred."""
+    """The page states which time zone it inferred, and for which log."""
     at = BEGAN + timedelta(hours=1, seconds=2)
     page = page_of(tmp_path, {"r/r.log": f"7:M {at.day:02} {at:%b} {at.year} {at:%H:%M:%S}.000 * up\n".encode()})
     assert "timestamps in r/r.log have no time zone; they are read as UTC+01:00, the zone of the run" in page
 
 
 def test_what_is_kept_is_listed(tmp_path: Path) -> None:
-    """Names, sizes and digests; links where somebody answers them, and words where nobody does."""
+    """Stored files are listed, with download links on a server and with instructions in an export."""
     logs = {"a/a.log": line(1, "x")}
     served, exported = page_of(tmp_path / "1", logs, served=True), page_of(tmp_path / "2", logs)
     for page in (served, exported):
@@ -160,7 +160,7 @@ def test_what_is_kept_is_listed(tmp_path: Path) -> None:
 
 
 def test_logs_can_be_taken_along(tmp_path: Path) -> None:
-    """The file that a server gives is what the history keeps; where there is none, nothing is given."""
+    """The download contains the logs that the history stores, and a run without logs has no download."""
     with pages(tmp_path, {"a/a.log": line(1, "x")}) as (_, history):
         (invocation,) = history.bundles()
         found = load_download(history.database, history.store, f"{invocation}/logs.tar.gz")
@@ -173,7 +173,7 @@ def test_logs_can_be_taken_along(tmp_path: Path) -> None:
 
 
 def test_an_export_can_hold_its_evidence(tmp_path: Path) -> None:
-    """The evidence and the logs of the runs that are drawn lie where their pages say; of others they do not; old ones go."""
+    """Evidence and logs of the included runs are written where their pages link to, and a later export removes old ones."""
     with pages(tmp_path, {"a/a.log": line(1, "x")}) as (_, history):
         history.add(written(variant(evidence_of(), 7), tmp_path / "newer"))
         newer, older = (one.invocation for one in history.invocations())
@@ -185,7 +185,7 @@ def test_an_export_can_hold_its_evidence(tmp_path: Path) -> None:
         assert sorted(every) == sorted(
             [f"evidence/{newer}.tar.gz", f"evidence/{older}.tar.gz", f"evidence/{older}/logs.tar.gz"]
         )
-        made, silent = site(history, files=True), lambda count: None  # nobody watches
+        made, silent = site(history, files=True), lambda count: None  # progress is ignored
         export_site(made, tmp_path / "site", progress=silent, extra_files=every.items())
         linked = {
             (page.parent / link).resolve().relative_to(tmp_path / "site").as_posix()
@@ -199,7 +199,7 @@ def test_an_export_can_hold_its_evidence(tmp_path: Path) -> None:
 
 
 def test_no_log_line_becomes_markup(tmp_path: Path) -> None:
-    """Attacks in texts, in keys, as raw lines and behind stamps: what is shown is text."""
+    """Injection payloads in messages, keys, raw lines and timestamped lines are shown as plain text."""
     raw = "\n".join(one.replace("\n", " ") for one in CORPUS).encode("utf-8", "surrogatepass")
     placed = b"".join(line(1 + index / 100, one, one) for index, one in enumerate(CORPUS) if one.isprintable())
     keys = b"".join(encode({"ts": "2026-01-01T00:00:01Z", one: one}) + b"\n" for one in CORPUS if one.isprintable())
@@ -217,7 +217,7 @@ def test_no_log_line_becomes_markup(tmp_path: Path) -> None:
 
 
 def test_of_very_many_members_the_worst_have_lanes() -> None:
-    """A drawing stays a drawing: those with most errors are in it, and how many are not is told."""
+    """With very many members, those with the most errors get a lane, and the rest are counted."""
     axis = TimeAxis(start=0, end=10**10, zero=0)
     quiet = [Lane(member=f"quiet-{number}", lines=((10**9, "info"),)) for number in range(100)]
     drawn = str(
@@ -232,14 +232,14 @@ def test_of_very_many_members_the_worst_have_lanes() -> None:
 
 
 def test_a_lane_without_lines_is_drawn_empty() -> None:
-    """A member that said nothing is there and says so."""
+    """A member that logged nothing still has a lane, labelled with zero lines."""
     drawn = str(draw_log_lanes([Lane(member="a", lines=())], axis=TimeAxis(start=0, end=1, zero=0), fault_periods=()))
     assert "a · 0 lines" in drawn
 
 
 @given(st.integers(-50, 50), st.lists(st.integers(-40, 40), max_size=6))
 def test_the_nearest_instant_is_found_without_looking_at_all(quarter: int, instants: list[int]) -> None:
-    """As if each were looked at, which took a page a quarter of a minute for very many lines."""
+    """The fast search equals a linear scan, which took 15 seconds per page for very large logs."""
     at, every = quarter * QUARTER, sorted(one * QUARTER for one in instants)
     after = [at - one for one in every]
     near = any(-4 * QUARTER <= one <= 20 * QUARTER for one in after)

@@ -1,4 +1,4 @@
-"""The page of a run in a real browser: one stretch of time for its drawings, its journal, and what members said."""
+"""Browser tests for the run page, where one time range controls the charts, the journal and the member logs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(120)]
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where the page of a run with a log lies. It is made before there is a browser: both have a loop of their own."""
+    """The directory with the page of a run that has a log.
+
+    It is built before the browser starts, as each needs its own event loop.
+    """
     folder = tmp_path_factory.mktemp("zoom")
     lines = b"".join(line(second / 10, f"line-{second}-", "error" if second == 50 else "info") for second in range(90))
     with opened(folder / "history") as history:
@@ -28,7 +31,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def page(folder: Path, browser: Any) -> Iterator[Any]:
-    """That page, from the file system. It complains of nothing."""
+    """The run page, opened from the file system and monitored for errors."""
     with watched(browser, folder.as_uri()) as one:
         yield one.go("run.html")
 
@@ -39,12 +42,12 @@ def _whole(page: Any) -> None:
 
 
 def stretch(page: Any) -> tuple[float, float]:
-    """What the two fields say."""
-    return tuple(float(page.locator(f".zoom [name={name}]").input_value()) for name in ("from", "to"))  # type: ignore[return-value]  # two of them
+    """Return the values of the from and to fields."""
+    return tuple(float(page.locator(f".zoom [name={name}]").input_value()) for name in ("from", "to"))  # type: ignore[return-value]  # always two values
 
 
 def shown(page: Any, rows: str) -> list[float]:
-    """The seconds of the rows that are to be seen."""
+    """Return the times of the visible rows, in seconds."""
     return list(page.eval_on_selector_all(rows, "rows => rows.filter(row => !row.hidden).map(row => Number(row.dataset.at))"))
 
 
@@ -52,7 +55,7 @@ LOGS, EVENTS = ".logs tbody tr[data-at]", ".events tr[data-at]"
 
 
 def test_a_button_moves_everything(page: Any) -> None:
-    """The drawings, the journal and the log lines show the fault, and the whole run again."""
+    """The buttons zoom the charts, the journal and the logs to the fault, and back to the whole run."""
     every = len(shown(page, LOGS)), len(shown(page, EVENTS))
     wide = page.locator(".course > .time-line rect.fault:not(.moving)").first.bounding_box()["width"]
     page.get_by_role("button", name="fault", exact=True).click()
@@ -68,7 +71,7 @@ def test_a_button_moves_everything(page: Any) -> None:
 
 
 def test_a_keyboard_does_it_all(page: Any) -> None:
-    """Steps by buttons, and any stretch by the two fields; one that is none is refused in words."""
+    """The buttons and the two fields set the range by keyboard, and an invalid range gets an error message."""
     whole = stretch(page)
     page.get_by_role("button", name="Zoom in").focus()
     page.keyboard.press("Enter")
@@ -89,7 +92,7 @@ def test_a_keyboard_does_it_all(page: Any) -> None:
 
 
 def test_a_drag_over_a_drawing_shows_that_part(page: Any) -> None:
-    """The middle half of a plot becomes the whole of it; a double click brings the rest back."""
+    """Dragging over the middle half of a plot zooms to it, and a double click resets the range."""
     whole = stretch(page)
     box = page.locator(".plot:not(.close-up)").first.bounding_box()
     for share, act in ((0.25, page.mouse.down), (0.75, page.mouse.up)):
@@ -102,7 +105,7 @@ def test_a_drag_over_a_drawing_shows_that_part(page: Any) -> None:
 
 
 def test_evidence_and_lines_move_the_stretch(page: Any) -> None:
-    """A link to an event opens the journal there; a click on a log line moves everything to that line."""
+    """A link to an event opens the journal there, and a click on a log line centres the range on it."""
     link = page.locator(".findings a[href^='#event-']").first
     anchor = (link.get_attribute("href") or "").removeprefix("#")
     link.click()
@@ -118,7 +121,7 @@ def test_evidence_and_lines_move_the_stretch(page: Any) -> None:
 
 
 def test_lines_are_found_by_level_and_words(page: Any) -> None:
-    """Filters of the log work together with the stretch of time, and say how many lines are left."""
+    """The log filters show how many lines match."""
     page.locator("[name=level]").select_option("error")
     assert page.locator("[data-logs-count]").text_content() == "1 of 90 lines"
     page.locator("[name=level]").select_option("")
@@ -128,7 +131,7 @@ def test_lines_are_found_by_level_and_words(page: Any) -> None:
 
 
 def test_a_link_that_cannot_be_read_shows_the_whole_run(page: Any) -> None:
-    """A broken escape behind the # of an address is no event, and stops nothing else."""
+    """An invalid escape in the URL fragment is ignored and does not break the script."""
     page.evaluate("location.hash = '#%'")
     page.reload()
     start, end = stretch(page)

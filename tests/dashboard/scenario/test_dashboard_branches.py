@@ -1,4 +1,4 @@
-"""The page of a scenario that is tested on several branches: its numbers are of one, and the others have their own beside."""
+"""Tests for the page of a scenario that runs on several branches: it describes one branch and lists the others separately."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ regression: {false_alarms: 5%, until_baseline: absolute-only,
 def nights(
     subject: dict[str, str], count: int, *, verdict: VerdictName = "pass", hour: float = 0, time: float = 1.0, runs: int = 1
 ) -> list[PastScenario]:
-    """One result a night of one branch, newest first; each of a build of its own."""
+    """Return one result per night for one branch, newest first, each of a different build."""
     name = subject.get("branch", "none")
     took = (int(time * SECOND), int(time * SECOND) + SECOND // 4)
     return [
@@ -60,7 +60,7 @@ def html_of(results: Sequence[PastScenario]) -> str:
 
 
 def test_a_release_branch_that_always_fails_makes_no_main_that_fails_half_the_time() -> None:
-    """Ten passes on main and nine failures of a release branch are 0 in 10 and 9 in 9, and never 9 in 19."""
+    """Ten passes on main and nine failures on a release branch show as 0 in 10 and 9 in 9, never as 9 in 19."""
     said = text_of(merged(nights(MAIN, 10), nights(RELEASE, 9, verdict="fail", hour=12)))
     assert "On main, this scenario fails 0 in 10, 95 % confidence interval" in said
     assert re.search(r"release/1\.0 .{0,60}fails 9 in 9, 95 % confidence interval", said)
@@ -68,7 +68,7 @@ def test_a_release_branch_that_always_fails_makes_no_main_that_fails_half_the_ti
 
 
 def test_a_main_that_always_passes_does_not_hide_what_fails_on_a_release_branch() -> None:
-    """Forty passes on main leave the three failures of the release branch what they are, with the verdict of the newest."""
+    """The three failures of a release branch are shown with its latest verdict, despite forty passes on main."""
     page = html_of(merged(nights(MAIN, 40), nights(RELEASE, 3, verdict="fail", hour=12)))
     beside = page.partition('class="branches"')[2].partition("</ul>")[0]
     assert "release/1.0" in beside
@@ -77,7 +77,7 @@ def test_a_main_that_always_passes_does_not_hide_what_fails_on_a_release_branch(
 
 
 def test_the_verdict_on_top_is_of_main_and_says_so() -> None:
-    """A release branch that failed later stands beside it; where main never ran, the newest result tells its branch."""
+    """The headline shows main even if a release branch failed later. If main never ran, it shows the newest result's branch."""
     both = merged(nights(MAIN, 10, hour=12), nights(RELEASE, 3, verdict="fail"))
     assert "Latest result, 2026-11-24 18:00 UTC, on main: the run is pass." in text_of(both)
     assert "release/1.0 fail 2026-11-25 06:00 UTC" in text_of(both)
@@ -87,7 +87,7 @@ def test_the_verdict_on_top_is_of_main_and_says_so() -> None:
 
 
 def test_where_there_is_one_branch_none_is_named() -> None:
-    """One branch, or none that a subject names, needs no word."""
+    """The page does not mention branches if there is only one, or none."""
     for subject in (MAIN, {"version": "1.1"}):
         said = text_of(nights(subject, 10))
         assert "This scenario fails 0 in 10, 95 % confidence interval" in said
@@ -96,14 +96,14 @@ def test_where_there_is_one_branch_none_is_named() -> None:
 
 
 def test_results_that_name_no_branch_are_one_of_their_own() -> None:
-    """They are pooled with no branch that has a name, and are called what they are."""
+    """Results without a branch are labelled as such and are not pooled with a named branch."""
     said = text_of(merged(nights(MAIN, 10), nights({"version": "0.9"}, 4, verdict="fail", hour=12)))
     assert re.search(r"no branch .{0,60}fails 4 in 4", said)
     assert "On main, this scenario fails 0 in 10" in said
 
 
 def test_the_page_is_about_the_branch_with_the_most_evidence() -> None:
-    """Runs that neither passed nor failed, and those that people set aside, give a branch no weight; then the newest leads."""
+    """Only passed and failed runs count as evidence, and a tie goes to the branch with the newest result."""
     unsure = nights(RELEASE, 20, verdict="inconclusive", hour=12)
     assert [one.words for one in group_by_branch(merged(nights(MAIN, 5), unsure))] == ["main", "release/1.0"]
     assert [one.words for one in group_by_branch(merged(nights(MAIN, 5), nights(RELEASE, 5, hour=-1)))] == [
@@ -113,7 +113,7 @@ def test_the_page_is_about_the_branch_with_the_most_evidence() -> None:
 
 
 def test_times_and_releases_are_of_that_branch_and_the_others_have_rows_of_their_own() -> None:
-    """The drawing holds no run of another branch; in the table below it another branch has its own median on the same scale."""
+    """The chart has no runs of other branches. The table below shows their medians on the same scale."""
     both = merged(nights(MAIN, 10, time=1.0), nights(RELEASE, 4, hour=12, time=3.0))
     page = html_of(both)
     drawing = page.partition('aria-label="Recovery times of')[2].partition("</figure>")[0]
@@ -125,21 +125,21 @@ def test_times_and_releases_are_of_that_branch_and_the_others_have_rows_of_their
 
 
 def test_no_lasting_change_is_said_of_one_branch() -> None:
-    """How many runs that rests on counts those of the branch alone."""
+    """The statement that nothing changed counts only the runs of the shown branch."""
     assert "no lasting change in recovery time or failure rate in 30 runs on main" in text_of(
         merged(nights(MAIN, 30), nights(RELEASE, 20, hour=12))
     )
 
 
 def test_what_repeating_told_is_of_that_branch() -> None:
-    """Results of several runs on another branch are not counted in."""
+    """Repeated runs on other branches are not counted."""
     said = text_of(merged(nights(MAIN, 5, runs=2), nights(RELEASE, 3, runs=3, hour=12)))
     assert describe_repeats(nights(MAIN, 5, runs=2)) in said
     assert "5 results had repeats, 10 runs in total" in said
 
 
 def test_what_the_gate_sees_is_asked_of_the_newest_build_of_that_branch(golden) -> None:
-    """A release branch that ran after main does not become the build that main's page speaks of."""
+    """The estimate refers to main's newest build, even if a release branch ran later."""
     older = nights({"version": "1.0", "branch": "main"}, 20, hour=24 * 10)
     own = nights(MAIN, 3)
     own[0] = result(
@@ -153,7 +153,7 @@ def test_what_the_gate_sees_is_asked_of_the_newest_build_of_that_branch(golden) 
 
 
 def test_a_failure_is_beside_the_last_pass_of_its_own_branch() -> None:
-    """What lies between two branches is not what broke: another branch's pass the night before is no comparison."""
+    """A pass on another branch is not used for comparison, because the difference between branches is not what broke."""
     failed = nights(MAIN, 1, verdict="fail")
     passed = nights(MAIN, 2)[1:]
     elsewhere = nights(RELEASE, 1, hour=3)
@@ -162,7 +162,7 @@ def test_a_failure_is_beside_the_last_pass_of_its_own_branch() -> None:
 
 
 def test_results_of_another_branch_say_so(golden) -> None:
-    """In the list of all results those of another branch name it, and so does a fold that holds some."""
+    """In the result list, rows of another branch name it, and so does a collapsed group that contains some."""
     both = merged(nights(MAIN, 6), nights(RELEASE, 2, hour=12))
     (found,) = build_result_rows(both, page_path="scenario/x.html", branch="main")
     assert found.folded == golden
@@ -170,7 +170,7 @@ def test_results_of_another_branch_say_so(golden) -> None:
 
 
 def test_a_fold_of_branches_hides_no_failure() -> None:
-    """Where more branches fail than there is room for, the line that opens the rest counts them; times of those come first."""
+    """If more branches fail than fit, the collapsed summary counts them, and failing branches come first in the table."""
     broken = [nights({"version": "1", "branch": f"b{n}"}, 2, verdict="fail", hour=30 + n) for n in range(7)]
     page = html_of(merged(nights(MAIN, 10), nights(RELEASE, 3), *broken))
     assert "4 more branches; on 3 of them, the newest result is not a pass" in page
@@ -179,7 +179,7 @@ def test_a_fold_of_branches_hides_no_failure() -> None:
 
 
 def test_many_branches_are_folded_those_that_fail_first() -> None:
-    """Of a hundred branches a few are in sight, and what did not pass is among them, however old."""
+    """With many branches, only a few are shown, and they include a failing branch however old its result is."""
     several = [nights({"version": "1", "branch": f"topic-{n:02}"}, 1, hour=n) for n in range(40)]
     broken = nights({"version": "1", "branch": "broken"}, 1, verdict="fail", hour=99)
     page = html_of(merged(nights(MAIN, 10), broken, *several))
@@ -190,7 +190,7 @@ def test_many_branches_are_folded_those_that_fail_first() -> None:
 
 
 def test_two_branches_whose_names_look_alike_are_two() -> None:
-    """Names that are cut at the same place, or that are what a page says of none, are told apart, and so are their numbers."""
+    """Names that are equal after truncation, or equal to the label for no branch, get separate labels and numbers."""
     long = "feature/" + "x" * 70
     one, other = ({"version": "1", "branch": f"{long}{end}"} for end in "ab")
     both = merged(nights(MAIN, 20), nights(one, 5, hour=1), nights(other, 3, verdict="fail", hour=2))
@@ -208,7 +208,7 @@ def test_two_branches_whose_names_look_alike_are_two() -> None:
 
 
 def test_what_people_set_aside_speaks_for_no_branch() -> None:
-    """The verdict of another branch is that of its newest result that counts; without one it is none, and stands in sight."""
+    """Another branch shows its newest valid result. Without one, it stays visible and is labelled as marked invalid."""
     aside = result(
         "pass", hours=1, subject=RELEASE, invocation="A", runs=(one_run("pass", prefix="A", invalidated="wrong build"),)
     )

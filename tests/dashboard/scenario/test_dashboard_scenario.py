@@ -1,4 +1,4 @@
-"""The page of one scenario: what it says changed, whom it suspects, what stands beside, and what it never hides."""
+"""Tests for the scenario page: reported changes, suspects, related events, and what it must never hide."""
 
 from __future__ import annotations
 
@@ -43,7 +43,11 @@ regression: {false_alarms: 5%, until_baseline: absolute-only,
 
 
 def nights(times: Sequence[float | None], *, verdicts: str = "", runs: int = 1) -> list[PastScenario]:
-    """One result a night, newest first; ``times`` (seconds; None: without an end) and ``verdicts`` (p, f) oldest first."""
+    """Return one result per night, newest first.
+
+    ``times`` is in seconds, with None for no recovery. ``verdicts`` has one letter per night (p, f or i). Both are oldest
+    first.
+    """
     words: dict[str, VerdictName] = {"p": "pass", "f": "fail", "i": "inconclusive"}
     made = []
     for night, time in enumerate(times):
@@ -71,7 +75,7 @@ STEP = nights([1.0, 1.1, 1.2] * 10 + [2.2, 2.3] * 5)
 
 
 def test_the_page_says_what_changed_since_when_and_by_which_build() -> None:
-    """A step within the limit is the first thing on the page, with the build that brought it and the compare link."""
+    """A slowdown within the limit is reported with its date, the suspect build and a compare link."""
     shown = page(STEP)
     assert "converge-one-leader has taken 2.2–2.55 s since 2026-11-15, previously 1.1–1.35 s" in text_of(shown)
     assert "suspect: the changes in 1.1 c030aaa" in text_of(shown)
@@ -79,25 +83,25 @@ def test_the_page_says_what_changed_since_when_and_by_which_build() -> None:
 
 
 def test_what_never_changed_says_so() -> None:
-    """A steady scenario shows no change, and says on how many runs that rests."""
+    """A steady scenario reports no change, and the number of runs that this is based on."""
     assert "no lasting change in recovery time or failure rate in 30 runs" in text_of(page(nights([1.0, 1.1, 1.2] * 10)))
 
 
 @pytest.mark.parametrize("count", [1, 2, 8])
 def test_few_runs_are_said_to_be_too_few(count: int) -> None:
-    """Silence is no sign of steadiness: with so few runs nothing could have been seen."""
+    """With so few runs no change could be detected, so the page must not suggest that the scenario is steady."""
     assert "too few to detect a change" in text_of(page(nights([1.0] * count)))
 
 
 def test_a_scenario_without_any_time_has_its_page() -> None:
-    """Results without runs, and runs without a time, make no drawing and no error."""
+    """Results without runs or times give an explanation instead of a chart or an error."""
     shown = text_of(page([result("not-run", runs=())]))
     assert "No run of this scenario has measured a recovery time" in shown
     assert "no run passed or failed" in shown
 
 
 def test_failures_are_a_change_of_their_own() -> None:
-    """A scenario that began to fail without growing slower says how often it fails now and did before, and only that."""
+    """A scenario that started failing without getting slower reports only its old and new failure rates."""
     verdicts = "p" * 30 + "fp" * 10
     results = nights([None if one == "f" else 1.0 for one in verdicts], verdicts=verdicts)
     found = find_lasting_changes(runs_oldest_first(results)).shifts
@@ -107,7 +111,7 @@ def test_failures_are_a_change_of_their_own() -> None:
 
 
 def test_several_builds_are_suspected_where_the_place_is_open() -> None:
-    """Where the last good and the first bad run lie apart, all builds between them are named."""
+    """If the position of a change is uncertain, all builds in its range are suspects."""
     verdicts = "p" * 40 + "pfpfffpfffpffffpfffff"
     results = nights([1.0] * len(verdicts), verdicts=verdicts)
     (found,) = find_lasting_changes(runs_oldest_first(results), compare=COMPARE).shifts
@@ -117,7 +121,7 @@ def test_several_builds_are_suspected_where_the_place_is_open() -> None:
 
 
 def test_a_creep_is_one_sentence_without_a_culprit(golden) -> None:
-    """Many small steps in one direction are told as one creep, and no single build is blamed for it."""
+    """Many small steps in one direction are reported as one gradual change."""
     found = find_lasting_changes(runs_oldest_first(nights([1.0, 1.02] * 25 + [1.04**night for night in range(40)]))).shifts
     assert len(found) == 1
     assert found[0].sentence == golden
@@ -125,14 +129,14 @@ def test_a_creep_is_one_sentence_without_a_culprit(golden) -> None:
 
 
 def test_a_change_that_is_no_news_is_not_told() -> None:
-    """One per cent, however sure, is left out."""
+    """A change of one per cent is omitted, however significant it is."""
     assert find_lasting_changes(runs_oldest_first(nights([1.0] * 30 + [1.26] * 30))).shifts
     results = nights([100.0] * 30 + [101.0] * 30)
     assert not find_lasting_changes(runs_oldest_first(results)).shifts
 
 
 def test_runs_that_people_set_aside_make_no_change() -> None:
-    """Invalidated runs are drawn, and neither their times nor their failures count."""
+    """Invalidated runs are drawn, but their times and failures do not count."""
     slow = [
         result("fail", hours=hours, invocation=f"X{hours}", runs=(one_run("fail", prefix=f"X{hours}", invalidated="broken"),))
         for hours in range(2, 22)
@@ -147,12 +151,12 @@ def test_runs_that_people_set_aside_make_no_change() -> None:
     [("javascript:{last}", "a", "b"), ("", "a", "b"), (COMPARE, "a b", "c"), (COMPARE, "", "c"), (COMPARE, "a", "a")],
 )
 def test_a_compare_link_needs_two_plain_commits_and_a_web_address(template: str, last: str, first: str) -> None:
-    """Anything else makes no link."""
+    """There is no compare link without an HTTP template and two different, well-formed commits."""
     assert build_compare_url(template, last, first) == ""
 
 
 def test_a_run_without_a_time_stands_on_the_drawing_with_its_sign() -> None:
-    """An inconclusive run has no interval; its sign is there all the same, and a failed one has both."""
+    """An inconclusive run is drawn as a symbol without an interval, and a failed run has both."""
     times = (
         TimedRun(run="a", at=NOW, lo=None, hi=None, limit=None, verdict="inconclusive", href="run/a.html"),
         TimedRun(run="b", at=NOW, lo=SECOND, hi=None, limit=SECOND, verdict="fail", href=""),
@@ -166,7 +170,7 @@ def test_a_run_without_a_time_stands_on_the_drawing_with_its_sign() -> None:
 
 
 def test_drawings_of_nothing_one_and_thousands() -> None:
-    """However many runs there are, a drawing is made and says how many it shows."""
+    """The chart renders for any number of runs and states that number."""
     one = TimedRun(run="r", at=NOW, lo=SECOND, hi=2 * SECOND, limit=None, verdict="pass", href="")
     assert "no time was measured" in str(draw_trend_chart((), label="x"))
     assert "1 runs" in str(draw_trend_chart((one,), label="x"))
@@ -175,7 +179,7 @@ def test_drawings_of_nothing_one_and_thousands() -> None:
 
 
 def test_many_repeats_of_many_nights_stay_a_page() -> None:
-    """Ninety results of twenty runs are looked at as a whole, and drawn in part: the page says so, and stays below 300 kB."""
+    """All 1,800 runs are analysed but only the newest are drawn. The page says so and stays below 300 kB."""
     shown = page(nights([1.0] * 60 + [2.0] * 30, runs=20))
     assert "the newest 200 of 1800 runs" in text_of(shown)
     assert "has taken 2–2.25 s since" in text_of(shown)
@@ -183,7 +187,7 @@ def test_many_repeats_of_many_nights_stay_a_page() -> None:
 
 
 def test_releases_are_told_apart_on_the_time_line_and_below_it() -> None:
-    """A line where the release changes, and a strip for each release with its own numbers."""
+    """The chart marks where the release changes, and each release has a row with its own numbers."""
     shown = page(STEP)
     assert 'class="release"' in shown
     said = text_of(shown)
@@ -201,12 +205,12 @@ def test_releases_are_told_apart_on_the_time_line_and_below_it() -> None:
     ],
 )
 def test_a_rate_is_told_with_its_interval(failures: int, runs: int, told: str) -> None:
-    """So many in so many, and between which rates the truth lies with 95 % confidence."""
+    """A failure rate is formatted as a count with its 95 % confidence interval."""
     assert format_failure_rate(failures, runs) == told
 
 
 def test_a_folded_stretch_hides_nothing_but_plain_passes(golden) -> None:
-    """Long stretches of passes are folded into one line; a flaky pass, a failure and what was set aside are not."""
+    """Long streaks of passes collapse into one line, but flaky, failed and invalidated results do not."""
     results = [
         *[result("pass", hours=hours, invocation=f"A{hours}") for hours in range(1, 7)],
         result("fail", hours=7, invocation="B"),
@@ -226,7 +230,7 @@ def test_a_folded_stretch_hides_nothing_but_plain_passes(golden) -> None:
 
 
 def test_of_many_runs_those_that_did_not_pass_are_linked() -> None:
-    """A failed run among twenty has its link, whatever its number."""
+    """A failed run among twenty has a link, whatever its number."""
     runs = tuple(one_run("fail" if number == 17 else "pass", number) for number in range(1, 21))
     (found,) = build_result_rows([result("pass", runs=runs, flaky=True)], page_path="scenario/x.html")
     assert [run.number for run in found.rows[0].runs] == [1, 2, 3, 17]
@@ -234,7 +238,7 @@ def test_of_many_runs_those_that_did_not_pass_are_linked() -> None:
 
 
 def test_a_failure_is_a_click_away_from_the_last_pass() -> None:
-    """On a server a failed run links to itself beside the newest pass before it; files do not, as nobody would answer."""
+    """On a server, a failed run links to its comparison with the previous pass. An export cannot serve that link."""
     results = nights([1.0, 1.1, 1.2], verdicts="ppf")
     assert "compare.html?before=run:R1x1&amp;after=run:R2x1" in page(results, served=True)
     assert "before=run:" not in page(results)
@@ -262,7 +266,7 @@ def decision(at: int, code: str, seq: int) -> LogEntry:
 
 
 def test_overrides_and_decisions_stand_on_the_time_line() -> None:
-    """What people accepted and where the gate changed its mind is numbered on the drawing and told in words beside it."""
+    """Overrides and changed gate decisions are numbered in the chart and described next to it."""
     log = encode(decision(NOW - 48 * HOUR, "failed", 0)) + b"\n"
     files = GateFiles(overrides=lambda: overrides(OVERRIDE), log=lambda: log)
     shown = page(STEP, gate_files=files)
@@ -274,7 +278,7 @@ def test_overrides_and_decisions_stand_on_the_time_line() -> None:
 
 
 def test_only_what_the_gate_said_anew_is_told() -> None:
-    """Thirty equal decisions are one line, and a gate that was always open none."""
+    """Thirty equal decisions give one event, a gate that was always open gives none, and the list is bounded."""
     codes = ["passed"] * 5 + ["failed"] * 30 + ["passed"] * 5
     entries = [decision(NOW + number, code, number) for number, code in enumerate(codes)]
     found = collect_scenario_events("leader-killed", deliveries=(), overrides=(), entries=entries)
@@ -285,14 +289,14 @@ def test_only_what_the_gate_said_anew_is_told() -> None:
 
 
 def test_a_log_of_nonsense_tells_nothing() -> None:
-    """Whatever stands in a decision's body, no line is made of what is no item."""
+    """Malformed items in a decision's body produce no event."""
     for items in (None, "text", [1, None, "x"], {"scenario": "leader-killed"}):
         entry = LogEntry(seq=0, at=NOW, kind="decision", body=json.loads(json.dumps({"items": items})), before=GENESIS_HASH)
         assert collect_scenario_events("leader-killed", deliveries=(), overrides=(), entries=[entry]) == ()
 
 
 def test_near_happenings_are_one_number_that_tells_all() -> None:
-    """Numbers that would cover each other are one with a plus, whose words hold them all."""
+    """Markers that would overlap merge into one with a plus sign, whose text lists all their events."""
     times = collect_timed_runs(
         [RunWithResult(one, one.runs[0]) for one in STEP[::-1]], "converge-one-leader", href={}, builds={}, releases={}
     )
@@ -305,7 +309,7 @@ def test_near_happenings_are_one_number_that_tells_all() -> None:
 
 
 def test_what_the_gate_can_see_is_said_with_its_own_numbers(golden) -> None:
-    """One run against fifteen of a release cannot show a doubling; the page says how many would."""
+    """One run cannot show a doubling against a release's earlier runs, and the page says how many runs could."""
     found = estimate_gate_power(
         nights([1.0, 1.1, 1.2, 1.3] * 10), "converge-one-leader", policy=policy(WITH_REGRESSION), now=NOW
     )
@@ -318,7 +322,7 @@ def test_what_the_gate_can_see_is_said_with_its_own_numbers(golden) -> None:
 
 
 def test_where_nothing_is_compared_the_page_says_why(golden) -> None:
-    """Without a policy, without a comparison in it, or without enough earlier runs nothing is claimed to be seen."""
+    """Without a policy, a regression check or enough earlier runs, the page claims no detection power and explains why."""
     results = nights([1.0] * 3)
     assert estimate_gate_power(results, "converge-one-leader", policy=None, now=NOW).sentence == golden
     assert estimate_gate_power(results, "converge-one-leader", policy=policy(), now=NOW).sentence == golden
@@ -328,7 +332,7 @@ def test_where_nothing_is_compared_the_page_says_why(golden) -> None:
 
 
 def test_numbers_say_of_how_many_results_they_are() -> None:
-    """Where a page has no room for all results, its shares and its releases are of the newest, and it says so."""
+    """If not all results fit, the page states that its rates and releases cover only the newest ones."""
     assert "This scenario fails 0 in 30, 95 % confidence interval 0-12 %." in text_of(page(nights([1.0] * 30)))
     many = text_of(page(nights([1.0] * 120)))
     assert "In the latest 90 results, this scenario fails 0 in 90" in many
@@ -337,7 +341,7 @@ def test_numbers_say_of_how_many_results_they_are() -> None:
 
 
 def test_what_lies_between_is_of_one_branch() -> None:
-    """A night of an old release just before a change is not what the change is compared with: the run before it on main is."""
+    """A change on main is compared with the previous run on main, not with a release branch's run in between."""
     held = nights([1.0, 1.1, 1.2] * 10 + [2.2, 2.3] * 5)
     elsewhere = {"version": "0.9", "commit": "01daaaa", "branch": "release/0.9"}
     between = result("pass", hours=24 * 10 + 12, invocation="O", subject=elsewhere, runs=(one_run("pass", prefix="O"),))
@@ -349,7 +353,7 @@ def test_what_lies_between_is_of_one_branch() -> None:
 
 
 def test_a_branch_that_begins_to_be_tested_is_no_change(golden) -> None:
-    """A release branch that always was four times as slow joins the nights of main: neither of them changed."""
+    """Adding a release branch that was always four times slower is not a change on either branch."""
     held = nights([1.0, 1.1, 1.2] * 20)
     old = {"version": "0.9", "commit": "01daaaa", "branch": "release/0.9"}
     slow = [
@@ -368,7 +372,7 @@ def test_a_branch_that_begins_to_be_tested_is_no_change(golden) -> None:
 
 
 def test_two_pages_blame_the_same_builds_for_one_failure() -> None:
-    """Where a lucky pass stands between failures, the change that the runs show stands first on both; the streak is beside."""
+    """With lucky passes between failures, both pages show the detected change first and the current streak after it."""
     results = nights([1.0] * 40, verdicts="p" * 25 + "ffpffpfffpfpfpf")
     told = page(results)
     made_of = DataSources(
@@ -385,14 +389,14 @@ def test_two_pages_blame_the_same_builds_for_one_failure() -> None:
 
 
 def test_without_a_change_the_last_pass_and_the_first_failure_are_named() -> None:
-    """Few nights show no change; then what lies between the two is all that can be said, and both pages say it."""
+    """With too few runs to detect a change, the page falls back to naming the last good build."""
     results = nights([1.0] * 4, verdicts="pppf")
     assert explain_failure(results, branch="main") is None
     assert "last good 1.1 c002aaa" in text_of(page(results))
 
 
 def spread_out(results: Sequence[PastScenario], window: int = 10 * SECOND) -> list[PastScenario]:
-    """The same results, as if their runs had struck at moments spread over a window."""
+    """Return the same results, with their injection offsets spread over a window."""
     return [
         structs.replace(
             one,
@@ -406,7 +410,7 @@ def spread_out(results: Sequence[PastScenario], window: int = 10 * SECOND) -> li
 
 
 def test_the_first_nights_that_strike_at_other_moments_are_not_blamed(golden) -> None:
-    """Twice as slow, and failing, since strikes are spread: the moments are new, not the build. From there on it is as ever."""
+    """A slowdown that starts with the injection window is not blamed on a build. Later changes are detected as usual."""
     held = nights([1.0, 1.1, 1.2] * 10 + [2.5, 6.0, 2.4] * 5, verdicts="p" * 30 + "pfp" * 5)
     assert find_lasting_changes(runs_oldest_first(held)).shifts
     found = find_lasting_changes(runs_oldest_first([*spread_out(held[:15]), *held[15:]]))
@@ -422,7 +426,7 @@ def with_faults(results: Sequence[PastScenario]) -> list[PastScenario]:
 
 
 def test_the_page_says_what_nights_with_few_strikes_cannot_see() -> None:
-    """Beside "no lasting change"; a scenario without a fault strikes at nothing."""
+    """Next to "no lasting change", the page notes what too few injections can miss, unless the scenario has no fault."""
     held = nights([1.0, 1.1, 1.2] * 10)
     said = text_of(page(with_faults(held)))
     assert "no lasting change in recovery time or failure rate in 30 runs. All these runs injected right after" in said
@@ -438,7 +442,7 @@ def test_the_page_says_what_nights_with_few_strikes_cannot_see() -> None:
 
 
 def test_times_are_drawn_by_the_moment_of_the_strike() -> None:
-    """All nights together show a lease. What changed from night to night may look the same, so nothing is claimed."""
+    """The chart reveals a lease, but claims no dependence, because changes between nightly runs can look the same."""
     spread = spread_out(nights([1.0] * 24))
     leased = [structs.replace(one, runs=tuple(_as_leased(run) for run in one.runs)) for one in spread]
     said = text_of(page(leased))
@@ -449,13 +453,13 @@ def test_times_are_drawn_by_the_moment_of_the_strike() -> None:
 
 
 def _as_leased(run: PastRun) -> PastRun:
-    """As long as what was left of a lease of eight seconds."""
+    """Return the run with recovery times equal to the remainder of an eight-second lease."""
     took = 8 * SECOND - (run.moment or 0) % (5 * SECOND)
     return structs.replace(run, objectives=tuple(structs.replace(one, lo=took, hi=took) for one in run.objectives))
 
 
 def test_the_page_adds_up_at_how_many_moments_nights_struck() -> None:
-    """Where strikes are spread; other nights have nothing to add up."""
+    """The page counts the injection offsets only if the runs used an injection window."""
     held = nights([1.0, 1.1, 1.2] * 8)
     assert "24 nightly runs injected at 24 offsets over 10 s." in text_of(page(spread_out(held)))
     assert "moments over" not in text_of(page(held))

@@ -1,4 +1,4 @@
-"""The search: what is found, by which words, and how much a page of it can hold."""
+"""Tests for the dashboard search: what it finds, by which terms, and its size limits."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ RESULT = result(
 
 
 def found(question: str) -> list[str]:
-    """Where its links lead."""
+    """Run a search and return the link targets of its results."""
     page = site(history(RESULT, result("pass", scenario="other", invocation="I2")), served=True).page(
         paths.SEARCH, {"q": question}
     )
@@ -70,26 +70,26 @@ def found(question: str) -> list[str]:
     ],
 )
 def test_everything_is_found_by_its_words(question: str, href: str) -> None:
-    """Scenarios, modules, owners, tags, builds, runs and tickets lead to their pages."""
+    """Scenarios, modules, owners, tags, builds, runs and tickets are found and link to their pages."""
     assert href in found(question)
 
 
 def test_all_words_are_needed() -> None:
-    """What has only some of them is not found, and the page says that nothing is."""
+    """An entry that matches only some terms is not found, and the page reports that nothing matches."""
     assert found("leader-killed nonsense") == []
     page = site(history(RESULT), served=True).page(paths.SEARCH, {"q": "nonsense"}) or ""
     assert "nothing matches all of these words" in page
 
 
 def test_without_a_question_everything_is_listed() -> None:
-    """An export's page holds the whole index and needs no server: its form has no action."""
+    """An exported search page holds the whole index and needs no server, so its form has no action."""
     page = site(history(RESULT)).page(paths.SEARCH) or ""
     assert len(re.findall("<li data-search>", page)) == 6
     assert "action=" not in page.partition("<main")[2].partition("<script")[0]
 
 
 def test_thousands_of_scenarios_fit_on_a_page_and_the_rest_is_counted() -> None:
-    """An index is bounded in bytes, whatever the names are, and says how many it leaves out."""
+    """The index has a size limit in bytes, whatever the names are, and reports how many entries it omits."""
     many = [
         result(
             "pass",
@@ -110,20 +110,20 @@ def test_thousands_of_scenarios_fit_on_a_page_and_the_rest_is_counted() -> None:
 
 
 def test_an_answer_is_bounded() -> None:
-    """A word that everything has gives so many of a kind, and counts the others."""
+    """A term that matches everything returns a limited number per group and counts the rest."""
     known: list[PastScenario] = [result("pass", scenario=f"s{number}") for number in range(MAX_MATCHES + 5)]
     group = build_search_page(known, (), (), (), query="about", page_path=paths.SEARCH).groups[0]
     assert (len(group.entries), group.left) == (MAX_MATCHES, 5)
 
 
 def test_a_ticket_that_is_no_web_page_leads_to_the_deliveries() -> None:
-    """A link from a server is followed only where it is http."""
+    """A ticket URL from an external server is used only if it is HTTP."""
     page = build_search_page((), (), (), (told("javascript:alert(1)"),), query="", page_path=paths.SEARCH)
     assert [one.href for group in page.groups for one in group.entries] == ["deliveries.html"]
 
 
 def test_an_empty_history_says_what_to_do() -> None:
-    """There is nothing to find, and the page names the command that changes that."""
+    """With an empty history, the search page names the command that imports results."""
     held = Site(DataSources(reader=MemoryHistory(), settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
     assert "history import" in (held.page(paths.SEARCH) or "")
 
@@ -136,7 +136,7 @@ overrides:
 
 
 def logged(*bodies: tuple[str, dict[str, object]]) -> bytes:
-    """A log with a line for each kind and body."""
+    """Return a gate log with one entry for each pair of kind and body."""
     lines, before = [], GENESIS_HASH
     for seq, (kind, body) in enumerate(bodies):
         entry = seal_entry(LogEntry(seq=seq, at=NOW, kind=kind, body=body, before=before))
@@ -151,7 +151,7 @@ def decided(*, used: bool) -> tuple[str, dict[str, object]]:
 
 
 def with_ticket(question: str | None, log: bytes | None = None, accepted: str = ACCEPTED) -> str:
-    """What a search finds where something was accepted; None: the index of an export."""
+    """Render the search page of a site with an override. A ``question`` of None renders the exported index."""
     files = GateFiles(overrides=lambda: overrides(accepted) if accepted else Overrides(), log=lambda: log)
     settings = DashboardSettings(project="mesh", served=question is not None)
     made_of = DataSources(reader=history(RESULT), settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files)
@@ -164,21 +164,21 @@ def links(page: str) -> list[str]:
 
 @pytest.mark.parametrize("question", ["MESH-214", "mesh-214"])
 def test_a_ticket_of_an_override_finds_the_override_its_scenario_and_the_decision(question: str) -> None:
-    """Whoever has only the ticket gets to what was accepted, of what, and where the gate used it."""
+    """Searching for an override's ticket finds the override, its scenario and the decision that used it."""
     found = links(with_ticket(question, logged(decided(used=False), decided(used=True))))
     place = f"gate.html#override-{overrides(ACCEPTED).entries[0].digest[:12]}"
     assert found == ["scenario/leader-killed.html", place, "gate.html#entry-1"]
 
 
 def test_an_export_lists_tickets_of_overrides_too() -> None:
-    """Its page holds them without a server."""
+    """The exported index contains the tickets of overrides."""
     page = with_ticket(None, logged(decided(used=True)))
     assert page.count("MESH-214") >= 3
     assert "gate.html#entry-0" in links(page)
 
 
 def test_a_ticket_is_found_in_the_log_when_the_override_has_left_its_file() -> None:
-    """What `gate override --log` wrote stays findable by its ticket."""
+    """An entry from `gate override --log` is still found by its ticket after the override left the file."""
     written = overrides(ACCEPTED).entries[0]
     body = {"sentence": "slower: accepted", "override": {"id": "slower", "ticket": "MESH-214", "scenario": written.scenario}}
     found = links(with_ticket("MESH-214", logged(("override", body)), accepted=""))
@@ -189,7 +189,7 @@ def test_a_ticket_is_found_in_the_log_when_the_override_has_left_its_file() -> N
     ("scenario", "found"), [("leader-*", True), ("*-cut", False), (["leader-killed"], False), (None, False)]
 )
 def test_an_override_of_several_scenarios_is_found_at_each_when_it_has_left_its_file(scenario: object, found: bool) -> None:
-    """Its pattern holds in the log as it holds in the file; what is no name is nobody's."""
+    """A scenario glob matches in the log as it does in the file, and a value that is not a string matches nothing."""
     body: dict[str, object] = {"override": {"id": "slower", "ticket": "MESH-214", "scenario": scenario}}
     links_found = links(with_ticket("MESH-214", logged(("override", body)), accepted=""))
     assert ("scenario/leader-killed.html" in links_found) is found
@@ -197,13 +197,13 @@ def test_an_override_of_several_scenarios_is_found_at_each_when_it_has_left_its_
 
 
 def test_a_log_that_was_changed_is_not_searched() -> None:
-    """Nothing in it counts, so nothing of it is found; the override itself is."""
+    """Entries of an altered log are not trusted, so the search does not return them."""
     log = logged(decided(used=True)).replace(b"it is so", b"it is SO")
     assert not [one for one in links(with_ticket("MESH-214", log)) if "#entry" in one]
 
 
 def test_the_places_that_a_ticket_leads_to_are_there() -> None:
-    """The page of the gate has an anchor for each override, and for each line of its log that it lists."""
+    """The gate page has an anchor for each override and for each log entry that it lists."""
     files = GateFiles(overrides=lambda: overrides(ACCEPTED), log=lambda: logged(decided(used=True)))
     made_of = DataSources(
         reader=history(RESULT), settings=DashboardSettings(project="m"), clock=ManualClock(wall_ns=NOW), gate_files=files
@@ -215,7 +215,7 @@ def test_the_places_that_a_ticket_leads_to_are_there() -> None:
 
 
 def test_a_kind_with_many_answers_shows_some_and_opens_the_rest() -> None:
-    """A word that everything has keeps every kind in sight: what is beyond a dozen stands behind a line that opens."""
+    """Entries beyond the first dozen of a group are collapsed, so that every group stays in view."""
     many = [result("pass", scenario=f"s{number:02}", invocation=f"I{number}", runs=()) for number in range(40)]
     page = site(history(*many), served=True).page(paths.SEARCH, {"q": "about"}) or ""
     group = page.partition("<h2>scenarios</h2>")[2].partition("</section>")[0]

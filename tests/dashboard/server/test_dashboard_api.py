@@ -1,4 +1,4 @@
-"""The API's answers are bounded, and what one leaves out is asked for by the next question."""
+"""Tests for the pagination of API responses."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PATH = f"{API_ROOT}/invocations/{{invocation}}"
 
 
 def asked(**parameters: str) -> WholeInvocation:
-    """An invocation of many scenarios, one of which failed."""
+    """Query the API for an invocation with many scenarios, one of which failed."""
     held = history(
         *(
             result("fail" if number == 200 else "pass", scenario=f"s{number:03}", invocation="I1", hours=2)
@@ -43,7 +43,7 @@ def asked(**parameters: str) -> WholeInvocation:
 
 
 def test_an_invocation_of_many_scenarios_is_answered_in_parts() -> None:
-    """The usual answer holds so many results in the order of their names, and says after which one to go on."""
+    """The default response has one page of results sorted by name, and a cursor for the next page."""
     told = asked()
     assert [one.scenario for one in told.results] == [f"s{number:03}" for number in range(DEFAULT_ITEMS)]
     assert told.more_after == f"s{DEFAULT_ITEMS - 1:03}"
@@ -52,7 +52,7 @@ def test_an_invocation_of_many_scenarios_is_answered_in_parts() -> None:
 
 @pytest.mark.parametrize("limit", [1, 49, 125, MAX_ITEMS])
 def test_parts_hold_every_result_once(limit: int) -> None:
-    """Whoever goes on until nothing is left has all of them, each once."""
+    """Following the cursor to the end returns each result exactly once."""
     found: list[str] = []
     told = asked(limit=str(limit))
     while True:
@@ -64,14 +64,14 @@ def test_parts_hold_every_result_once(limit: int) -> None:
 
 
 def test_a_part_says_what_the_whole_invocation_came_to() -> None:
-    """All scenarios are named in it, so that nobody takes a part without the failure for the whole."""
+    """Each page names all scenarios, so that a client cannot mistake a page without the failure for the whole invocation."""
     told = asked(limit="10")
     assert len(told.invocation.announced) == SCENARIOS
     assert told.more_after
 
 
 def test_after_the_last_there_is_nothing() -> None:
-    """No result and nothing more, and that is no error: the invocation is there."""
+    """A cursor past the last result gives an empty page and no error, because the invocation exists."""
     told = asked(after=f"s{SCENARIOS - 1:03}")
     assert (told.results, told.more_after) == ((), "")
 
@@ -80,13 +80,13 @@ def test_after_the_last_there_is_nothing() -> None:
     "wrong", [{"limit": "0"}, {"limit": str(MAX_ITEMS + 1)}, {"limit": "x"}, {"after": ""}, {"before": "1"}]
 )
 def test_what_is_no_question_is_refused(wrong: dict[str, str]) -> None:
-    """A wrong number, an empty name and an unknown parameter are errors of the asker."""
+    """An invalid limit, an empty cursor and an unknown parameter are usage errors."""
     with pytest.raises(UsageError):
         asked(**wrong)
 
 
 def test_the_description_tells_of_the_parts() -> None:
-    """A client that is made from it knows how to go on."""
+    """The OpenAPI document contains the parameters and the cursor that a generated client needs."""
     described: dict[str, Any] = build_openapi_document()
     names = [one["name"] for one in described["paths"][PATH]["get"]["parameters"]]
     assert names == ["invocation", "limit", "after"]

@@ -1,4 +1,4 @@
-"""The commands around the dashboard: files for monitoring, and a server that ends when it is told to."""
+"""Tests for the dashboard commands: writing monitoring files, and starting and stopping the server."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from history_builder import TWO, evidence_of, opened, variant, written
 
 @pytest.fixture
 def place(tmp_path: Path) -> str:
-    """A history with one invocation."""
+    """The path of a history with one invocation."""
     with opened(tmp_path / "history") as held:
         held.add(written(variant(evidence_of(TWO), 0), tmp_path / "out"))
     return str(tmp_path / "history")
 
 
 def test_metrics_are_written_whole(place: str, tmp_path: Path) -> None:
-    """The file is replaced at once, everybody may read it, and nothing is left beside it; - prints the same."""
+    """The file is replaced, is world-readable and leaves no temporary file. The path - prints the same text."""
     file = tmp_path / "textfile" / "chaos.prom"
     file.parent.mkdir()
     file.write_text("old", encoding="utf-8")
@@ -37,20 +37,20 @@ def test_metrics_are_written_whole(place: str, tmp_path: Path) -> None:
 
 
 def test_what_cannot_be_written_is_told(place: str, tmp_path: Path, golden) -> None:
-    """The old file stays as it was, and the command does not end well."""
+    """A path that cannot be written gives an error message and exit code 4."""
     ended = command("dashboard", "metrics", tmp_path / "nowhere" / "chaos.prom", "--history", place)
     assert ended.code == 4
     assert ended.err == golden
 
 
 def test_no_history_is_no_metrics(tmp_path: Path) -> None:
-    """Nothing is written where nothing is known: an old file would be read as news."""
+    """Without a history, the command fails and writes no file that could be mistaken for current data."""
     assert command("dashboard", "metrics", str(tmp_path / "chaos.prom"), "--history", str(tmp_path / "none")).code == 2
     assert not (tmp_path / "chaos.prom").exists()
 
 
 def test_grafana_and_alerts_are_files(tmp_path: Path) -> None:
-    """Both are named as they are written."""
+    """The command writes two files and prints their paths."""
     told = command("dashboard", "grafana", tmp_path / "monitoring").out.split()
     assert sorted(told) == sorted(str(one) for one in (tmp_path / "monitoring").iterdir())
     assert len(told) == 2
@@ -58,7 +58,7 @@ def test_grafana_and_alerts_are_files(tmp_path: Path) -> None:
 
 @pytest.fixture
 def serving(place: str) -> Iterator[tuple[subprocess.Popen[str], int]]:
-    """The command as people start it, on a free port that it tells."""
+    """The serve command as a subprocess, and the free port that it printed."""
     pytest.importorskip("uvicorn", reason="pip install 'meshkit-chaos[dashboard]': the dashboard is served")
     line = [sys.executable, "-m", "meshkit_chaos", "dashboard", "serve", "--port", "0", "--history", place]
     with subprocess.Popen(line, stderr=subprocess.PIPE, text=True) as process:
@@ -74,7 +74,7 @@ def serving(place: str) -> Iterator[tuple[subprocess.Popen[str], int]]:
 
 @pytest.mark.parametrize("told", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.slow)])
 def test_a_server_that_is_told_to_end_ends_well(serving: tuple[subprocess.Popen[str], int], told: signal.Signals) -> None:
-    """It answers, and ends with 0: a supervisor sees no failure."""
+    """The server responds and then exits with code 0 on a signal, so that a supervisor sees no failure."""
     process, port = serving
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=300)
     connection.request("GET", "/")
@@ -85,7 +85,7 @@ def test_a_server_that_is_told_to_end_ends_well(serving: tuple[subprocess.Popen[
 
 
 def test_a_port_that_is_taken_is_told(place: str) -> None:
-    """It says which, and what to do; it is not a failure of what is tested."""
+    """The error names the port, and exit code 2 separates it from a failed test."""
     pytest.importorskip("uvicorn", reason="pip install 'meshkit-chaos[dashboard]': the dashboard is served")
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])

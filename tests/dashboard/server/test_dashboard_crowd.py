@@ -1,4 +1,4 @@
-"""Two hundred readers at once while others write: every answer is a whole page, and every result arrives."""
+"""Tests the server with two hundred concurrent readers while results are being written."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def one(location: str, tmp_path: Path) -> History:
 
 
 def test_no_reader_meets_an_error_while_others_write(location: str, tmp_path: Path) -> None:
-    """Pages, metrics, badges, the API and runs drawn from their evidence: 600 answers, all whole; 20 invocations taken in."""
+    """All 600 requests for pages, metrics, badges and the API succeed while 20 invocations are ingested."""
     evidence = evidence_of(TWO)
     outs = [written(variant(evidence, number * 90_000), tmp_path / f"out{number}") for number in range(WRITTEN + 1)]
     with one(location, tmp_path) as writer, one(location, tmp_path) as reader:

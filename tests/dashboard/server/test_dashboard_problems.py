@@ -1,4 +1,4 @@
-"""What a browser shows where there is no page: why, and the ways to the others. Programs are told as before."""
+"""Tests for error responses: HTML pages for browsers, plain text for terminals and JSON for the API."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ BROWSER = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8"}
 
 
 def unreadable() -> Any:
-    """Overrides that nobody can read, with a name that is markup."""
+    """Raise the error for an unreadable overrides file whose name contains markup."""
     raise HistoryProblem(f"{HOSTILE}.yaml:2:1: not YAML", hint="mend it")
 
 
 @pytest.fixture(scope="module")
 def client() -> Iterator[Client]:
-    """A server whose overrides cannot be read, so that readiness cannot be told."""
-    from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # needs what dashboard_server looks for
+    """A client of a server that cannot compute readiness, because its overrides are unreadable."""
+    from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # needs the packages that dashboard_server checks for
 
     clock, files = ManualClock(wall_ns=NOW), GateFiles(overrides=unreadable)
     site = Site(
@@ -40,7 +40,7 @@ def client() -> Iterator[Client]:
 
 @pytest.mark.parametrize(("path", "up"), [("/nothing.html", ""), ("/run/NO.html", "../"), ("/a/b/c", "../../"), ("/a%2Fb", "")])
 def test_a_browser_is_led_on_from_where_nothing_is(client: Client, path: str, up: str) -> None:
-    """The page is one of ours, and its links lead to the others from any depth."""
+    """The 404 page is a dashboard page whose links work from any path depth."""
     answer = client.get(path, headers=BROWSER)
     assert answer.status == 404
     assert f'href="{up}grid.html"' in answer.text
@@ -49,7 +49,7 @@ def test_a_browser_is_led_on_from_where_nothing_is(client: Client, path: str, up
 
 
 def test_a_page_that_cannot_be_told_says_what_to_mend(client: Client) -> None:
-    """Status 503, the reason as text, and no word that anything passes."""
+    """The response has status 503, shows the escaped reason and hint, and shows no pass."""
     answer = client.get("/", headers=BROWSER)
     assert answer.status == 503
     assert "not YAML" in answer.text
@@ -61,7 +61,7 @@ def test_a_page_that_cannot_be_told_says_what_to_mend(client: Client) -> None:
 
 
 def test_whoever_is_no_browser_is_told_in_two_lines(client: Client, golden) -> None:
-    """A terminal shows what is wrong and what to do, without any markup of ours."""
+    """A terminal client gets the problem and the hint as plain text."""
     answer = client.get("/")
     assert answer.status == 503
     assert answer.text == golden
@@ -70,7 +70,7 @@ def test_whoever_is_no_browser_is_told_in_two_lines(client: Client, golden) -> N
 
 
 def test_a_program_is_told_as_json_whatever_it_takes(client: Client) -> None:
-    """The API answers in one form."""
+    """The API returns errors as JSON, whatever the Accept header says."""
     answer = client.get("/api/v1/nothing", headers=BROWSER)
     assert answer.status == 404
     assert re.match(r'\{"error":"page not found', answer.text)

@@ -1,4 +1,4 @@
-"""The dashboard as a server: what it answers, what it refuses, and that it only reads."""
+"""Tests for the dashboard server: its responses, the requests that it rejects, and read-only access."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PAGES = ("/", "/grid.html", "/coverage.html", "/compare.html", "/gate.html", "/d
 
 @pytest.fixture(scope="module")
 def held(tmp_path_factory: pytest.TempPathFactory) -> Iterator[History]:
-    """Two invocations of two scenarios, one of them with a document."""
+    """A history with two invocations of two scenarios, each invocation with an attached report."""
     folder = tmp_path_factory.mktemp("served")
     with opened(folder / "history") as history:
         for number in range(2):
@@ -37,7 +37,7 @@ def held(tmp_path_factory: pytest.TempPathFactory) -> Iterator[History]:
 
 @pytest.fixture(scope="module")
 def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder of results folders, with one run in progress: its journal has no end."""
+    """A directory of results directories, with one run in progress whose journal is unfinished."""
     folder = tmp_path_factory.mktemp("results")
     evidence = evidence_of(TWO)
     out = written(evidence, folder / "now")
@@ -54,7 +54,7 @@ def client(held: History, results: Path) -> Iterator[Client]:
 
 
 def run_of(held: History) -> tuple[str, str]:
-    """An invocation and one of its runs, of the scenario that fails."""
+    """Return the ids of an invocation and of a run of the failing scenario."""
     one = held.results(ResultQuery(scenarios=("too-strict",)))[0]
     return one.invocation, one.runs[0].run
 
@@ -64,7 +64,7 @@ def run_of(held: History) -> tuple[str, str]:
     [*PAGES, "/live.html", "/metrics", "/badge/release.svg", "/api/openapi.json", "/api/v1/scenarios", "/healthz", "/no"],
 )
 def test_every_answer_forbids_what_it_does_not_need(client: Client, path: str) -> None:
-    """No sniffing, no framing, no referrer, no foreign source; whatever is answered."""
+    """Every response forbids content sniffing, framing, referrers and external sources."""
     answer = client.get(path)
     assert answer.status == (404 if path == "/no" else 200)
     assert answer.headers["x-content-type-options"] == "nosniff"
@@ -79,13 +79,13 @@ def test_every_answer_forbids_what_it_does_not_need(client: Client, path: str) -
 @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "FOO"])
 @pytest.mark.parametrize("path", ["/", "/metrics", "/api/v1/scenarios", "/live/stream", "/healthz"])
 def test_only_reading_is_answered(client: Client, method: str, path: str) -> None:
-    """Every other method is refused, on every path."""
+    """Any other method gets status 405 on every path."""
     assert client.get(path, method=method).status == 405
 
 
 @pytest.mark.parametrize("path", ["/", "/metrics", "/live/stream"])
 def test_head_is_get_without_a_body(client: Client, path: str) -> None:
-    """It ends, also for a stream."""
+    """A HEAD request completes with an empty body, even for the event stream."""
     answer = client.get(path, method="HEAD")
     assert (answer.status, answer.body) == (200, b"")
 
@@ -94,7 +94,7 @@ def test_head_is_get_without_a_body(client: Client, path: str) -> None:
     "host", ["evil.example", "chaos.example.org.evil.example", "127.0.0.1.evil", "", "localhost@evil", "[::1"]
 )
 def test_another_name_is_refused(client: Client, host: str) -> None:
-    """A page elsewhere that makes its own name point here reads nothing."""
+    """Unknown host names are rejected, so that another site cannot read pages through DNS rebinding."""
     answer = client.get("/", headers={"Host": host})
     assert answer.status in (400, 421)
     assert b"<main" not in answer.body
@@ -104,12 +104,12 @@ def test_another_name_is_refused(client: Client, host: str) -> None:
     "host", ["localhost", "LOCALHOST:8080", "127.0.0.1:1", "[::1]:80", "chaos.example.org", "Chaos.Example.org:443"]
 )
 def test_loopback_and_allowed_names_are_answered(client: Client, host: str) -> None:
-    """With any port: a proxy may stand between."""
+    """Allowed hosts are accepted with any port, because a proxy may be in front of the server."""
     assert client.get("/", headers={"Host": host}).status == 200
 
 
 def test_what_somebody_has_already_is_not_sent_again(client: Client) -> None:
-    """A page that did not change is told by its tag."""
+    """An unchanged response is not sent again to a client that has its ETag."""
     first = client.get("/api/v1/scenarios")
     again = client.get("/api/v1/scenarios", headers={"If-None-Match": first.headers["etag"]})
     assert (again.status, again.body) == (304, b"")
@@ -128,7 +128,7 @@ TRAVERSALS = (
 )
 @pytest.mark.parametrize("path", TRAVERSALS)
 def test_no_path_leads_to_a_file(client: Client, held: History, place: str, path: str) -> None:
-    """What a reader types is looked up in the index; it is never a path on a disk."""
+    """A requested path is looked up in the index and is never used as a file system path."""
     answer = client.get(place + path.format(invocation=run_of(held)[0]))
     if (place, path) == ("/invocation/", "{invocation}"):
         assert answer.status == 404
@@ -138,7 +138,7 @@ def test_no_path_leads_to_a_file(client: Client, held: History, place: str, path
 
 
 def test_a_bundle_and_its_documents_can_be_taken_along(client: Client, held: History) -> None:
-    """They are what the history holds, to keep and not to be shown: a document of others is no page of ours."""
+    """Stored files are served as sandboxed attachments, because they are untrusted and must not render as dashboard pages."""
     invocation, _ = run_of(held)
     assert f'href="../evidence/{invocation}.tar.gz"' in client.get(f"/invocation/{invocation}.html").text
     bundle = client.get(f"/evidence/{invocation}.tar.gz")
@@ -152,7 +152,7 @@ def test_a_bundle_and_its_documents_can_be_taken_along(client: Client, held: His
 
 
 def test_the_api_answers_as_its_description_says(client: Client, held: History) -> None:
-    """Each answer is valid by the schema that the description gives for it."""
+    """Each endpoint's response is valid against its schema in the OpenAPI document."""
     described = json.loads(client.get("/api/openapi.json").body)
     invocation, run = run_of(held)
     asked = {
@@ -195,14 +195,16 @@ def test_the_api_answers_as_its_description_says(client: Client, held: History) 
     ],
 )
 def test_a_wrong_question_is_told_what_is_wrong(client: Client, held: History, path: str) -> None:
-    """It is refused with a reason, as JSON, and never guessed at."""
+    """An invalid request gets status 400 with a JSON error and hint, instead of a guess."""
     answer = client.get(path.format(run=run_of(held)[1]))
     assert answer.status == 400, answer.text
     assert set(json.loads(answer.body)) == {"error", "hint"}
 
 
 def test_what_if_judges_again_and_keeps_nothing(client: Client, held: History) -> None:
-    """Another limit gives another verdict, marked as a what-if; the recorded one gives the recorded; nothing is written."""
+    """A different limit gives a verdict marked as a what-if, the recorded limit gives the recorded verdict, and nothing is
+    written.
+    """
     before = everything_on_disk(held)
     _, run = run_of(held)
 
@@ -222,7 +224,7 @@ def everything_on_disk(held: History) -> tuple[object, ...]:
 
 
 def test_the_history_is_open_for_reading_only(client: Client, held: History) -> None:
-    """Neither we nor a query could write."""
+    """Neither a write transaction nor a raw SQL statement can change the served history."""
     with pytest.raises(HistoryProblem, match="was opened read-only"), held.database.writing():
         pass
     with pytest.raises(HistoryProblem, match="readonly"), held.database.reading() as connection:
@@ -230,7 +232,7 @@ def test_the_history_is_open_for_reading_only(client: Client, held: History) -> 
 
 
 def test_a_run_in_progress_is_streamed_as_text(client: Client) -> None:
-    """The page shows where it is, the stream what happened; what its document says is escaped in one and JSON in the other."""
+    """The live page and the stream show a run in progress. Its title is escaped in the page and JSON-encoded in the stream."""
     page = client.get("/live.html").text
     assert "&lt;img src=x" in page
     assert "<img" not in page
@@ -243,9 +245,9 @@ def test_a_run_in_progress_is_streamed_as_text(client: Client) -> None:
 
 
 def events(stream: object) -> Iterator[tuple[str, str]]:
-    """Until the first that says where the runs are: all lines that were there come before it."""
+    """Yield server-sent events up to the first ``runs`` event, which follows all existing lines."""
     kind = ""
-    for raw in stream:  # type: ignore[attr-defined]  # an answer is read by lines
+    for raw in stream:  # type: ignore[attr-defined]  # a response iterates over its lines
         name, _, value = raw.decode().rstrip("\n").partition(": ")
         kind = value if name == "event" else kind
         if name == "data":
@@ -255,7 +257,7 @@ def events(stream: object) -> Iterator[tuple[str, str]]:
 
 
 def test_a_run_goes_on_and_ends(held: History, tmp_path: Path) -> None:
-    """What is appended is told once; after its end the run is no longer in progress; a torn line waits for its rest."""
+    """Appended lines are reported once, an incomplete line waits for its remainder, and a finished run is no longer listed."""
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # only here
     from meshkit_chaos.dashboard.shared.runs_in_progress import JournalFollower, RunWatcher  # noqa: PLC0415  # as above
 
@@ -278,7 +280,7 @@ def test_a_run_goes_on_and_ends(held: History, tmp_path: Path) -> None:
 
 
 def test_no_link_is_followed_to_a_run(tmp_path: Path) -> None:
-    """A results folder, a run or a journal that is a link, a pipe or no journal at all is left out or said to be unreadable."""
+    """Symlinks and pipes are skipped, and a file that is not a journal is reported as unreadable."""
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # only here
     from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # as above
 
@@ -300,7 +302,7 @@ def test_no_link_is_followed_to_a_run(tmp_path: Path) -> None:
 
 
 def test_the_page_of_a_run_asks_its_server(client: Client, held: History) -> None:
-    """Only on a server, by a relative address that is answered."""
+    """A served run page refers to the what-if endpoint by a relative URL that works."""
     _, run = run_of(held)
     page = client.get(f"/run/{run}.html").text
     assert f'data-ask="../api/v1/runs/{run}/what-if"' in page
@@ -308,8 +310,8 @@ def test_the_page_of_a_run_asks_its_server(client: Client, held: History) -> Non
 
 
 def test_a_page_that_breaks_tells_nothing_of_why(held: History) -> None:
-    """The reader hears that it is our defect; what broke is for the log, and the headers are those of every answer."""
-    from meshkit_chaos.dashboard.server.app import ServerComponents, create_app  # noqa: PLC0415  # needs what dashboard_server looked for
+    """The client gets a generic 500 response with the usual headers. The details are only for the log."""
+    from meshkit_chaos.dashboard.server.app import ServerComponents, create_app  # noqa: PLC0415  # needs the packages that dashboard_server checks for
 
     class Broken:
         def page(self, path: str, parameters: object) -> str:
@@ -341,7 +343,7 @@ def test_a_page_that_breaks_tells_nothing_of_why(held: History) -> None:
 
 
 def test_a_page_is_sent_compressed_to_whoever_takes_it(client: Client) -> None:
-    """The same bytes, smaller on the way, with the same tag; who says nothing or no gets them as they are."""
+    """A client that accepts gzip gets the same content compressed, and other clients get it uncompressed."""
     plain = client.get("/grid.html")
     packed = client.get("/grid.html", headers={"Accept-Encoding": "br, gzip;q=0.8"})
     assert (plain.headers.get("content-encoding"), packed.headers["content-encoding"]) == (None, "gzip")
@@ -354,6 +356,7 @@ def test_a_page_is_sent_compressed_to_whoever_takes_it(client: Client) -> None:
 
 
 def without_minute(page: str) -> str:
+    """Return the page without its footer, which contains the current time."""
     return page.partition("<footer")[0]
 
 
@@ -369,7 +372,7 @@ def without_minute(page: str) -> str:
     ],
 )
 def test_only_who_says_so_takes_gzip(header: str, takes: bool) -> None:
-    """As RFC 9110 has it: a weight of nothing means no."""
-    from meshkit_chaos.dashboard.server.app import accepts_gzip  # noqa: PLC0415  # needs what dashboard_server looks for
+    """Only an explicit gzip entry counts, and a weight of zero means no, as RFC 9110 specifies."""
+    from meshkit_chaos.dashboard.server.app import accepts_gzip  # noqa: PLC0415  # needs the packages that dashboard_server checks for
 
     assert accepts_gzip(header) is takes

@@ -1,1 +1,1 @@
-"""A whole kind of environment, as small as one can be: its members are threads that answer HTTP. Copy it to add yours."""
+"""A minimal but complete environment kind, whose members are threads that serve HTTP. Copy it to add your own."""

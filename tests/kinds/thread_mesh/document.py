@@ -1,4 +1,4 @@
-"""The keys of a mesh of threads, and the value that they make."""
+"""The YAML keys of a thread environment, and the description that is built from them."""
 
 from msgspec import structs
 

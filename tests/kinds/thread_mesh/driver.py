@@ -1,4 +1,4 @@
-"""Threads as members: how they are started, ended and looked at. A thread's name bears the environment's marker."""
+"""Starts, stops and observes threads as members. Each thread's name starts with the environment's marker."""
 
 import os
 import threading
@@ -41,7 +41,7 @@ class Member(threading.Thread):
 
 
 def marked(marker):
-    """The threads of one environment, by member."""
+    """Return the threads of one environment, by member name."""
     return {one.name.removeprefix(marker): one for one in threading.enumerate() if one.name.startswith(marker)}
 
 
@@ -85,7 +85,7 @@ class ThreadMesh:
         return {name: MemberState(up=name in marked(self.marker), paused=False) for name in self._names}
 
     async def check(self, member, check, within):
-        """Every check asks the one thing that a thread can answer."""
+        """Run the only check that a thread supports, whichever check was requested."""
         try:
             port = marked(self.marker)[member].server.server_port
             answer = await self._client.get(f"http://127.0.0.1:{port}", timeout=within.seconds)

@@ -1,4 +1,4 @@
-"""What can be done to threads."""
+"""The settings and supported actions of the thread environment kind."""
 
 from msgspec import Struct
 
