@@ -36,20 +36,20 @@ class Answer(NamedTuple):
     builds: int
 
 
-def ours(world: made_up.Planted, chance: random.Random) -> Answer:
+def ours(world: made_up.PlantedRegression, chance: random.Random) -> Answer:
     del chance
-    search, state = made_up.searched(world.history, world.mesh, runs=MOST_RUNS)
+    search, state = made_up.run_search(world.history, world.mesh, runs=MOST_RUNS)
     if state.outcome not in ("found", "good-fails-too"):
         return Answer(None, len(search.trials), len(search.builds))
     return Answer(max(0, state.suspects.commits.bit_length() - 1), len(search.trials), len(search.builds))
 
 
-def fails(world: made_up.Planted, commit: int, chance: random.Random) -> bool:
+def fails(world: made_up.PlantedRegression, commit: int, chance: random.Random) -> bool:
     """One `meshkit-chaos run`, at whatever moment it draws."""
     return world.mesh(commit, InjectionPoint(seed=0, moment=chance.randrange(made_up.WINDOW))).failed
 
 
-def halving(world: made_up.Planted, chance: random.Random, *, repeats: int) -> Answer:
+def halving(world: made_up.PlantedRegression, chance: random.Random, *, repeats: int) -> Answer:
     """As `git bisect run` does on a line of commits, with a script that stops at the first failure."""
     good, bad, runs, builds = 0, world.history.bad, 0, 0
     while bad - good > 1:
@@ -60,7 +60,7 @@ def halving(world: made_up.Planted, chance: random.Random, *, repeats: int) -> A
     return Answer(bad, runs, builds)
 
 
-def bayesect(world: made_up.Planted, chance: random.Random) -> Answer:
+def bayesect(world: made_up.PlantedRegression, chance: random.Random) -> Answer:
     """With its defaults. It counts from the newest commit."""
     newest, tried = world.history.bad, []
     search = Bisector([1] * (newest + 1))
@@ -79,7 +79,7 @@ METHODS: Final = {
 
 def answers(method: Callable[..., Answer], kind: str, rate: float, count: int) -> Iterator[tuple[bool, Answer]]:
     for seed in range(count):
-        world = made_up.planted(kind, rate=rate, seed=1000 + seed)  # the tests have the first seeds
+        world = made_up.plant_regression(kind, rate=rate, seed=1000 + seed)  # the tests have the first seeds
         answer = method(world, random.Random(seed))
         yield answer.commit == world.culprit, answer
 
@@ -103,7 +103,10 @@ def lines(kinds: Iterable[str]) -> Iterator[str]:
     yield f"\nOf the {len(given):,} answers that `bisect` gave with at least 95 % certainty, {sum(given):,} were correct."
     yield f"\n| {COMPARISONS:,} comparisons | False alarms for equal builds | Doubled recovery time detected |\n|---|---|---|"
     for name, scenarios in (("one scenario", 1), ("five scenarios", 5)):
-        both = [[made_up.compared(factor=by, seed=seed, scenarios=scenarios) for seed in range(COMPARISONS)] for by in (1, 2)]
+        both = [
+            [made_up.simulate_comparison(factor=by, seed=seed, scenarios=scenarios) for seed in range(COMPARISONS)]
+            for by in (1, 2)
+        ]
         claimed = sum(any(one.kind != "same" for one in found) for found in both[0])
         yield f"| {name} | {claimed} | {sum(found[0].kind == 'slower' for found in both[1])} |"
 

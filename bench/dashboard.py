@@ -31,7 +31,7 @@ from many_nights import TABLES, ManyNights, Rows
 TESTS = Path(__file__).parents[1] / "tests"
 sys.path[:0] = [str(TESTS / room) for room in ("history",)]
 
-from postgres_server import server  # noqa: E402  # the tests' folders come first
+from postgres_server import run_postgres  # noqa: E402  # the tests' folders come first
 
 from meshkit_chaos.clock import ManualClock, SystemClock  # noqa: E402  # as above
 from meshkit_chaos.dashboard.cache.background_gate import BackgroundGate  # noqa: E402  # as above
@@ -84,7 +84,7 @@ def filled(many: ManyNights, folder: Path, *, postgres: bool) -> Iterator[Databa
     """The history in a database. PostgreSQL lives as long as this."""
     with contextlib.ExitStack() as stack:
         if postgres:
-            where = stack.enter_context(server())
+            where = stack.enter_context(run_postgres())
             database, known = open_postgres(where), False
         else:
             folder.mkdir(parents=True, exist_ok=True)

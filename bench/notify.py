@@ -25,9 +25,9 @@ sys.path[:0] = [str(TESTS / room) for room in ("notify", "history", "run")]
 import bucket_server  # noqa: E402  # the tests' folders come first
 from fake_github import FakeGitHub  # noqa: E402  # as above
 from fake_slack import FakeSlack  # noqa: E402  # as above
-from pipeline_storm import CAUSES, ROUTES, TOKENS, Storm, prepare, unleash  # noqa: E402  # as above
-from postgres_server import server  # noqa: E402  # as above
-from served import served  # noqa: E402  # as above
+from pipeline_storm import CAUSES, ROUTES, TOKENS, LoadResult, run_pipelines, write_failed_results  # noqa: E402  # as above
+from postgres_server import run_postgres  # noqa: E402  # as above
+from threaded_server import serve_in_thread  # noqa: E402  # as above
 
 
 def main() -> None:
@@ -41,18 +41,22 @@ def main() -> None:
     tracker, chat = FakeGitHub(token=TOKENS["TRACKER_TOKEN"], lag_s=1.0), FakeSlack(token=TOKENS["CHAT_TOKEN"])
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        location = str(folder / "history") if options.sqlite else stack.enter_context(server(fsync="on"))
+        location = str(folder / "history") if options.sqlite else stack.enter_context(run_postgres(fsync="on"))
         if options.bucket:
-            os.environ.update(bucket_server.variables(stack.enter_context(bucket_server.server(folder / "bucket"))))
+            os.environ.update(bucket_server.s3_variables(stack.enter_context(bucket_server.run_s3_server(folder / "bucket"))))
         artifacts = f"s3://{bucket_server.BUCKET}" if options.bucket else ""
-        outs = prepare(folder / "outs", options.pipelines, ballast=10**6 if options.bucket else 0)
-        routes = ROUTES.format(tracker=stack.enter_context(served(tracker)), chat=stack.enter_context(served(chat)))
+        outs = write_failed_results(folder / "outs", options.pipelines, ballast=10**6 if options.bucket else 0)
+        routes = ROUTES.format(
+            tracker=stack.enter_context(serve_in_thread(tracker)), chat=stack.enter_context(serve_in_thread(chat))
+        )
         (folder / "routes.yaml").write_text(routes, encoding="utf-8")
         where = ("SQLite" if options.sqlite else "PostgreSQL") + (" and a bucket" if options.bucket else "")
         print(f"{len(outs)} pipelines of {len(CAUSES)} causes, {options.processes * options.threads} at a time, {where}")
         before = processor_seconds()
         with watched() as course:
-            storm = unleash(location, folder, outs, processes=options.processes, threads=options.threads, artifacts=artifacts)
+            storm = run_pipelines(
+                location, folder, outs, processes=options.processes, threads=options.threads, artifacts=artifacts
+            )
         tell(storm, processor_seconds() - before, course)
         print(f"tickets, messages        {len(tracker.issues)}, {len(chat.messages)}")
 
@@ -92,7 +96,7 @@ def watched() -> Iterator[dict[float, float]]:
         watcher.join()
 
 
-def tell(storm: Storm, processor: Counter[str], course: dict[float, float]) -> None:
+def tell(storm: LoadResult, processor: Counter[str], course: dict[float, float]) -> None:
     count, fifth = len(storm.ends), max(len(storm.ends) // 5, 1)
     marks = [0.0, *storm.ends[fifth - 1 :: fifth]]
     rates = ", ".join(f"{fifth / (end - begin):.1f}" for begin, end in itertools.pairwise(marks))

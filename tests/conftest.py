@@ -1,5 +1,4 @@
-"""What holds for every test: laws are tried with the same examples each time; in CI, a skip that the machine could have
-satisfied is a failure."""
+"""Configuration for all tests: deterministic property tests, golden files, and skips that count as failures in CI."""
 
 from __future__ import annotations
 
@@ -15,11 +14,13 @@ from hypothesis.internal.conjecture import providers
 from syrupy.assertion import SnapshotAssertion
 
 import ci_selection
-from meshkit_chaos.cli import reduce_gc_frequency as collect_rarely
+from meshkit_chaos.cli import reduce_gc_frequency
 from thoroughness import examples, thorough
 
 NO_SKIPS = "MESHKIT_CHAOS_NO_SKIPS"
-OF_OTHERS = "belongs to another program"  # a skip for another program's cgroup is allowed: no installation would help
+FOREIGN_CGROUP_REASON = (
+    "belongs to another program"  # a skip for another program's cgroup is allowed: no installation would help
+)
 # Tests of real systems load the machine for each other, but still expect verdicts.
 os.environ["MESHKIT_CHAOS_MACHINE"] = "ignored"
 
@@ -70,7 +71,7 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
-        collect_rarely()  # as the CLI does
+        reduce_gc_frequency()  # as the CLI does
 
 
 def pytest_runtest_logfinish() -> None:
@@ -88,7 +89,7 @@ def pytest_runtest_makereport(
     report = yield
     if report.skipped and os.environ.get(NO_SKIPS) and not hasattr(report, "wasxfail"):
         reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else str(report.longrepr)
-        if OF_OTHERS not in reason:
+        if FOREIGN_CGROUP_REASON not in reason:
             report.outcome = "failed"
             report.longrepr = f"skipped where {NO_SKIPS} forbids it: {reason}"
     return report

@@ -26,21 +26,21 @@ class Cost:
     processor: float = 0.0
 
 
-def processor_used() -> float:
+def cpu_seconds_used() -> float:
     times = os.times()
     return times.user + times.system + times.children_user + times.children_system
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item) -> None:
-    item.stash[_USED] = processor_used()
+    item.stash[_USED] = cpu_seconds_used()
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Attach the CPU time of each phase to its report, which carries it out of the worker."""
     report = yield
-    before, item.stash[_USED] = item.stash[_USED], processor_used()
+    before, item.stash[_USED] = item.stash[_USED], cpu_seconds_used()
     report.processor = item.stash[_USED] - before
     return report
 
@@ -55,9 +55,9 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
             cost.processor += report.processor
     terminalreporter.section("costs")
     terminalreporter.write_line("   clock  processor  tests")
-    for name, cost in [("all", whole), *dearest(folders), *dearest(files)]:
+    for name, cost in [("all", whole), *most_expensive(folders), *most_expensive(files)]:
         terminalreporter.write_line(f"{cost.clock:6.0f} s {cost.processor:8.0f} s {cost.tests:6}  {name}")
 
 
-def dearest(costs: dict[str, Cost]) -> list[tuple[str, Cost]]:
+def most_expensive(costs: dict[str, Cost]) -> list[tuple[str, Cost]]:
     return sorted(costs.items(), key=lambda named: -named[1].processor)[:_ROWS]

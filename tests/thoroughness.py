@@ -22,12 +22,12 @@ def thorough() -> bool:
     return os.environ.get(THOROUGH, "") not in {"", "sample"}
 
 
-def examples(all_of_them: int) -> int:
+def examples(full_count: int) -> int:
     """Return how many of a property test's ``full_count`` examples to try at the current level of thoroughness."""
     one_in = 1 if thorough() else 4 if os.environ.get(THOROUGH) else 10
-    return min(all_of_them, max(_LEAST, all_of_them // one_in))
+    return min(full_count, max(_LEAST, full_count // one_in))
 
 
-def some(cases: Iterable[T]) -> list[T]:
+def sample_cases(cases: Iterable[T]) -> list[T]:
     """Return every third case of a table of similar, expensive cases, or all cases in a thorough run."""
     return list(cases)[:: 1 if thorough() else 3]

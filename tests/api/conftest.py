@@ -7,7 +7,7 @@ import pytest
 
 from meshkit_chaos.cli.app import run
 
-SERVERS = """
+SERVERS_ENVIRONMENT = """
 version: 1
 name: servers
 kind: process
@@ -42,5 +42,5 @@ def project(tmp_path, monkeypatch):
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     assert run(["init", "--simulated"]) == 0
     Path("strict.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("within: 5s", "within: 1s"))
-    Path("servers.yaml").write_text(SERVERS.replace("PYTHON", sys.executable))
+    Path("servers.yaml").write_text(SERVERS_ENVIRONMENT.replace("PYTHON", sys.executable))
     Path("real.yaml").write_text(SERVER_SCENARIOS)

@@ -18,7 +18,7 @@ from meshkit_chaos.environments.persistent_registry import list_environment_ids
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 
-CALLER = """
+CALLER_PROGRAM = """
 import sys
 from meshkit_chaos import api
 try:
@@ -38,17 +38,17 @@ def wait_for(condition):
     pytest.fail("the condition never held")
 
 
-def answers(environment):
+def is_server_responding(environment):
     with contextlib.suppress(OSError), urllib.request.urlopen(f"http://{environment.addresses['a']['http']}/", timeout=1):
         return True
     return False
 
 
-def children(pid):
+def list_child_pids(pid):
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
-def injected():
+def is_fault_injected():
     return any("fault.injected" in journal.read_text() for journal in Path("out").rglob("journal.jsonl"))
 
 
@@ -59,9 +59,9 @@ def test_an_environment_serves_several_runs_and_is_then_removed():
         for _ in range(2):
             result = api.run("killed", file="real.yaml", environment=environment)
             assert result, result.summary
-        assert answers(environment)
+        assert is_server_responding(environment)
         raise ZeroDivisionError
-    assert not answers(environment)
+    assert not is_server_responding(environment)
     assert not list_environment_ids()
 
 
@@ -77,13 +77,15 @@ def test_an_environment_serves_several_runs_and_is_then_removed():
 def test_a_fault_is_rolled_back_whichever_process_is_hit(victim, number, output):
     """The frozen server answers again, and the run does not pass."""
     with api.start_environment("servers.yaml") as environment:
-        with subprocess.Popen([sys.executable, "-c", CALLER, environment.id], stdout=subprocess.PIPE, text=True) as caller:
-            wait_for(injected)
-            assert not answers(environment)
-            (worker,) = children(caller.pid)
-            os.kill({"caller": caller.pid, "worker": worker, "runner": children(worker)[0]}[victim], number)
+        with subprocess.Popen(
+            [sys.executable, "-c", CALLER_PROGRAM, environment.id], stdout=subprocess.PIPE, text=True
+        ) as caller:
+            wait_for(is_fault_injected)
+            assert not is_server_responding(environment)
+            (worker,) = list_child_pids(caller.pid)
+            os.kill({"caller": caller.pid, "worker": worker, "runner": list_child_pids(worker)[0]}[victim], number)
             assert caller.communicate()[0].strip() == output
-        wait_for(lambda: answers(environment))
+        wait_for(lambda: is_server_responding(environment))
         assert not api.evaluate("out")
 
 
@@ -92,10 +94,10 @@ def test_a_run_in_another_thread_can_be_cancelled():
     cancel = threading.Event()
     with api.start_environment("servers.yaml") as environment, ThreadPoolExecutor() as pool:
         running = pool.submit(api.run, "frozen", file="real.yaml", environment=environment, out="out", cancel=cancel)
-        wait_for(injected)
+        wait_for(is_fault_injected)
         cancel.set()
         assert running.result().verdict == "inconclusive"
-        assert answers(environment)
+        assert is_server_responding(environment)
 
 
 def test_an_environment_is_torn_down_when_its_caller_is_killed():
@@ -104,7 +106,7 @@ def test_an_environment_is_torn_down_when_its_caller_is_killed():
     program += "with api.start_environment('servers.yaml') as e: input(e.addresses['a']['http'] + '\\n')"
     with subprocess.Popen([sys.executable, "-uc", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as caller:
         environment = api.Environment(id="", members=(), addresses={"a": {"http": caller.stdout.readline().strip()}})
-        assert answers(environment)
+        assert is_server_responding(environment)
         caller.kill()
     wait_for(lambda: not list_environment_ids())
-    assert not answers(environment)
+    assert not is_server_responding(environment)

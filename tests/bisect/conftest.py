@@ -1,4 +1,4 @@
-"""A repository of one's own; trackers and runners of pipelines are those of other tests."""
+"""Provides a test repository, and makes the fake trackers and pipeline runners of other test directories importable."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from made_up_repository import MadeUpRepository
 
-for room in ("notify", "pipelines"):
-    sys.path.append(str(Path(__file__).parents[1] / room))
+for directory in ("notify", "pipelines"):
+    sys.path.append(str(Path(__file__).parents[1] / directory))
 
 
 @pytest.fixture

@@ -18,14 +18,16 @@ SECOND = 10**9
 LIMIT, ROUND, WINDOW = 3 * SECOND, SECOND // 10, 10 * SECOND
 SCATTER = 0.15
 RUN_MINUTES, BUILD_MINUTES = 1, 3
-KINDS = ("hangs", "slower", "moment", "noisy")
+REGRESSION_KINDS = ("hangs", "slower", "moment", "noisy")
 SETTINGS = SearchSettings(window=Duration(WINDOW))
 
-Mesh = Callable[[int, InjectionPoint], ObjectiveResult | None]
+SimulatedRun = Callable[[int, InjectionPoint], ObjectiveResult | None]
 """A function that simulates one run of a commit. None means that the run had no verdict."""
 
 
-def line_of(count: int, *, reverts: dict[int, int] | None = None, parents: dict[int, list[int]] | None = None) -> CommitRange:
+def make_commit_range(
+    count: int, *, reverts: dict[int, int] | None = None, parents: dict[int, list[int]] | None = None
+) -> CommitRange:
     """Return a good commit and ``count`` later ones, in a straight line unless ``parents`` overrides it."""
     return CommitRange(
         [
@@ -41,22 +43,22 @@ def line_of(count: int, *, reverts: dict[int, int] | None = None, parents: dict[
     )
 
 
-def measured(seconds: float, *, limit: int = LIMIT) -> ObjectiveResult:
+def make_objective_result(seconds: float, *, limit: int = LIMIT) -> ObjectiveResult:
     """Return the result of an objective that took this many seconds, as sampled every 100 ms."""
     lo = int(seconds * SECOND) // ROUND * ROUND
     return ObjectiveResult(failed=lo >= limit, lo=lo, hi=lo + ROUND, limit=limit)
 
 
 @dataclass(frozen=True)
-class Planted:
+class PlantedRegression:
     """A commit history, the position of its bad commit, and a function that simulates runs."""
 
     history: CommitRange
     culprit: int
-    mesh: Mesh
+    mesh: SimulatedRun
 
 
-def planted(kind: str, *, rate: float, seed: int) -> Planted:
+def plant_regression(kind: str, *, rate: float, seed: int) -> PlantedRegression:
     """Return a history of 8 to 200 commits, one of which makes runs fail at this rate.
 
     ``hangs``: runs fail at random, and the others are as fast as before. ``slower``: all runs are slower, and some exceed the
@@ -73,17 +75,17 @@ def planted(kind: str, *, rate: float, seed: int) -> Planted:
     def mesh(commit: int, aim: InjectionPoint) -> ObjectiveResult:
         bad, usual = commit >= culprit, 1.2 * (1.4 if kind == "noisy" and commit >= innocent else 1)
         if kind == "slower":
-            return measured((slowed if bad else usual) * chance.lognormvariate(0, SCATTER))
+            return make_objective_result((slowed if bad else usual) * chance.lognormvariate(0, SCATTER))
         luck = (aim.moment / WINDOW + phase + chance.uniform(-0.02, 0.02)) % 1 if kind == "moment" else chance.random()
         hangs = luck < (rate if bad else 0.02 if kind == "noisy" else 0)
-        return measured((8 if hangs else usual) * chance.lognormvariate(0, SCATTER))
+        return make_objective_result((8 if hangs else usual) * chance.lognormvariate(0, SCATTER))
 
-    return Planted(line_of(count), culprit, mesh)
+    return PlantedRegression(make_commit_range(count), culprit, mesh)
 
 
-def searched(
+def run_search(
     history: CommitRange,
-    mesh: Mesh,
+    mesh: SimulatedRun,
     *,
     settings: SearchSettings = SETTINGS,
     broken: Collection[int] = (),
@@ -114,12 +116,12 @@ def searched(
             )
 
 
-def trial_of(result: ObjectiveResult | None) -> CommitTrial:
+def make_trial(result: ObjectiveResult | None) -> CommitTrial:
     results, problem = ({"leader": result}, "") if result else ({}, "a member did not start")
     return CommitTrial(id="", commit="", aim=InjectionPoint(seed=0), purpose="compare", results=results, problem=problem)
 
 
-def compared(*, factor: float, seed: int, scenarios: int = 1) -> tuple[BuildDifference, ...]:
+def simulate_comparison(*, factor: float, seed: int, scenarios: int = 1) -> tuple[BuildDifference, ...]:
     """Compare two builds whose elections take 1 to 2 s, with a second round in one run of twenty, on a machine whose speed
     drifts.
 
@@ -131,7 +133,7 @@ def compared(*, factor: float, seed: int, scenarios: int = 1) -> tuple[BuildDiff
         nonlocal speed
         speed *= chance.lognormvariate(0, 0.02)
         seconds = chance.uniform(1, 2) + (chance.uniform(1, 2) if chance.random() < 0.05 else 0)
-        return trial_of(measured(seconds * speed * times, limit=60 * SECOND))
+        return make_trial(make_objective_result(seconds * speed * times, limit=60 * SECOND))
 
     return find_differences(
         {

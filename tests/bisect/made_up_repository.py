@@ -19,12 +19,12 @@ TINY_MESH = Path(__file__).with_name("tiny_mesh")
 AUTHORS = ("李明", "Jürgen Weiß", "Ada Okafor")
 
 
-def silence(milliseconds: int) -> dict[str, str]:
+def election_timeout_header(milliseconds: int) -> dict[str, str]:
     """Return the header file that sets how long members wait before they elect a new leader."""
     return {"election.h": f"#define SILENCE_MS {milliseconds}\n"}
 
 
-def retries(*, percent: int, milliseconds: int = 1100) -> dict[str, str]:
+def retry_header(*, percent: int, milliseconds: int = 1100) -> dict[str, str]:
     """Return the header file that delays ``percent`` per cent of elections by a retry."""
     return {"retries.h": f"#define RETRY_PERCENT {percent}\n#define RETRY_MS {milliseconds}\n"}
 
@@ -37,7 +37,10 @@ class MadeUpRepository:
         shutil.copytree(like, folder, ignore=shutil.ignore_patterns("__pycache__"))
         self.git("init", "--quiet", "--initial-branch=main")
         self.git("add", ".")
-        self.commit("A mesh", {**silence(300), **retries(percent=0), "version.h": "#define VERSION 0\n", **(files or {})})
+        self.commit(
+            "A mesh",
+            {**election_timeout_header(300), **retry_header(percent=0), "version.h": "#define VERSION 0\n", **(files or {})},
+        )
         self.git("tag", "good")
 
     def git(self, *words: str) -> str:
@@ -84,11 +87,11 @@ class MadeUpRepository:
         """Run meshkit-chaos, assert its exit code, and return its stdout and stderr."""
         with self.start(*words, **variables) as process:
             try:
-                printed, said = process.communicate()
+                printed, stderr = process.communicate()
             finally:
                 process.kill()
-        assert process.returncode == code, printed + said
-        return printed, said
+        assert process.returncode == code, printed + stderr
+        return printed, stderr
 
     def result(self, *words: str, code: int = 0) -> Any:
         return json.loads(self.tool(*words, "--format", "json", code=code)[0])
@@ -97,5 +100,5 @@ class MadeUpRepository:
 if __name__ == "__main__":
     made = MadeUpRepository(Path(sys.argv[1]))
     made.harmless(18)
-    made.commit("Ask once more before taking over", retries(percent=int(sys.argv[2]) if sys.argv[2:] else 50))
+    made.commit("Ask once more before taking over", retry_header(percent=int(sys.argv[2]) if sys.argv[2:] else 50))
     made.harmless(11)

@@ -1,4 +1,4 @@
-"""Calibration tests reuse the virtual runs, the attached mesh and the metrics servers of other folders."""
+"""Put the helpers for virtual runs, the attached mesh and metrics servers on the import path."""
 
 from __future__ import annotations
 

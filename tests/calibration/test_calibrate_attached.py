@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 from attached_mesh import Mesh
-from command_lines import command
-from metric_servers import HOW_TO_INSTALL, free_port, is_installed, scraping, until_ready
+from in_process_cli import command
+from metric_servers import HOW_TO_INSTALL, free_port, is_installed, run_metric_server, wait_until_server_ready
 
 
 @pytest.fixture
@@ -28,7 +28,7 @@ def other(tmp_path: Path) -> Iterator[Mesh]:
     running.end()
 
 
-def results(mesh: Mesh, indicators: str, *options: str) -> list[dict[str, str]]:
+def run_calibration(mesh: Mesh, indicators: str, *options: str) -> list[dict[str, str]]:
     mesh.write_scenario("pause", "1s", lambda text: text.replace("indicators:\n", f"indicators:\n{indicators}", 1))
     ended = command(
         "calibrate",
@@ -59,7 +59,7 @@ def test_blind_probes_are_found(mesh: Mesh, other: Mesh) -> None:
     """One probe queries another cluster. Another only connects, so it fails only once the accept queue of five is full."""
     connects = '  connects: {probe: {tcp: {address: "${member.host}:${member.port.http}"}, every: 500ms}}\n'
     wrong = f'  wrong: {{probe: {{http: {{url: "http://127.0.0.1:{other.ports["node-1"]}/"}}, every: 500ms}}}}\n'
-    freeze, kill = results(mesh, wrong + connects, "--hold", "4s")
+    freeze, kill = run_calibration(mesh, wrong + connects, "--hold", "4s")
     assert freeze == {"wrong": "stayed-good", "connects": "stayed-good", "all-alive": "noticed"}
     assert kill == {"wrong": "stayed-good", "connects": "noticed", "all-alive": "noticed"}
 
@@ -71,11 +71,11 @@ def test_series_of_another_cluster_in_a_shared_prometheus_are_blind(mesh: Mesh, 
     if not is_installed("prometheus"):
         pytest.skip(f"prometheus is not installed: {HOW_TO_INSTALL}")
     targets = [f"127.0.0.1:{port}" for one in (mesh, other) for port in one.ports.values()]
-    with scraping("prometheus", tmp_path, targets, every="1s", port=free_port()) as url:
-        asyncio.run(until_ready("prometheus", url))
+    with run_metric_server("prometheus", tmp_path, targets, every="1s", port=free_port()) as url:
+        asyncio.run(wait_until_server_ready("prometheus", url))
         source = f'metrics: {{prometheus: {{url: "{url}", every: 1s, member_value: "127.0.0.1:${{member.port.http}}"}}}}'
         mesh.write_environment(lambda text: re.sub(r"metrics: .*", source, text))
         wrong = f'  wrong: {{promql: \'min(mesh_alive{{instance="{targets[-1]}"}})\', good: "== 1"}}\n'
-        for outage in results(mesh, wrong):
+        for outage in run_calibration(mesh, wrong):
             assert outage["all-alive"] == "noticed"
             assert outage["wrong"] in {"stayed-good", "no-data"}

@@ -6,11 +6,11 @@ import json
 from pathlib import Path
 
 import pytest
-from command_lines import command
 from hypothesis import given
 from hypothesis import strategies as st
-from not_a_pass import check_not_a_pass
-from virtual_runs import Staged, concluded, document, invoke, read_file, scenario_text
+from in_process_cli import command
+from not_a_pass_checks import check_not_a_pass
+from virtual_runs import Staged, finish_invocation, invoke, parse_test_scenarios, scenario_file_text, scenario_text
 
 from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationStarted, RunAnnounced, read_invocation_log
 from meshkit_chaos.campaign.result_loader import read_results
@@ -20,7 +20,7 @@ from meshkit_chaos.errors import CannotRun, EnvironmentDirty, JournalDamaged, Jo
 from meshkit_chaos.plan import Plan
 
 SECOND_SCENARIO = scenario_text(more="tags: [slow]").replace("id: leader-killed", "id: leader-killed-again")
-TWO = document(scenario_text(more="tags: [smoke]"), SECOND_SCENARIO)
+TWO = scenario_file_text(scenario_text(more="tags: [smoke]"), SECOND_SCENARIO)
 FAST = "[{converge: one-leader, within: 500ms}]"
 
 
@@ -41,20 +41,20 @@ FAST = "[{converge: one-leader, within: 500ms}]"
 )
 def test_selection(patterns: tuple[str, ...], tags: tuple[str, ...], expected: list[str]) -> None:
     """Ids, globs and tags select scenarios in file order, and an id does not match as a prefix."""
-    assert [one.id for one in select_scenarios(read_file(TWO).scenarios, patterns=patterns, tags=tags)] == expected
+    assert [one.id for one in select_scenarios(parse_test_scenarios(TWO).scenarios, patterns=patterns, tags=tags)] == expected
 
 
-def test_an_id_that_is_not_there_is_refused_with_the_nearest() -> None:
+def test_unknown_id_is_rejected_with_a_suggestion() -> None:
     """A misspelt id is a usage error, never an empty selection."""
-    with pytest.raises(UsageError, match="no scenario 'leader-kiled'") as told:
-        select_scenarios(read_file(TWO).scenarios, patterns=["leader-kiled"], tags=[])
-    assert "'leader-killed'" in told.value.hint
+    with pytest.raises(UsageError, match="no scenario 'leader-kiled'") as raised:
+        select_scenarios(parse_test_scenarios(TWO).scenarios, patterns=["leader-kiled"], tags=[])
+    assert "'leader-killed'" in raised.value.hint
 
 
 @given(st.lists(st.text(max_size=5), max_size=3))
-def test_any_pattern_selects_or_is_refused(patterns: list[str]) -> None:
+def test_any_pattern_selects_or_is_rejected(patterns: list[str]) -> None:
     """Any pattern either selects scenarios from the file or raises a usage error."""
-    scenarios = read_file(TWO).scenarios
+    scenarios = parse_test_scenarios(TWO).scenarios
     try:
         assert all(one in scenarios for one in select_scenarios(scenarios, patterns=patterns, tags=[]))
     except UsageError:
@@ -87,7 +87,7 @@ def test_every_announced_run_is_in_the_log(tmp_path: Path) -> None:
 def test_repeats_stop_when_they_are_decided(tmp_path: Path, repeats: str, failing: set[int], expected: list[str]) -> None:
     """A scenario runs only until its repeat plan is decided, and every run has its own seed and number."""
     staged = _FailingRuns(failing)
-    invoked = invoke(tmp_path / "out", document(scenario_text(more=f"repeats: {repeats}")), staged=staged, seed=100)
+    invoked = invoke(tmp_path / "out", scenario_file_text(scenario_text(more=f"repeats: {repeats}")), staged=staged, seed=100)
     runs = json.loads((invoked.out / "verdict.json").read_bytes())["runs"]
     assert [run["verdict"] for run in runs] == expected
     assert [run["seed"] for run in runs] == [100 + number for number in range(len(expected))]
@@ -111,7 +111,7 @@ class _FailingRuns(Staged):
         super().execute(plan, run)
 
 
-class _Refusing(Staged):
+class _RejectingFirstRun(Staged):
     """A setup in which the first run raises the given error."""
 
     def __init__(self, error: Exception) -> None:
@@ -130,9 +130,9 @@ class _Refusing(Staged):
     [(CannotRun("no"), True), (EnvironmentDirty("no"), False), (JournalUnwritable("no"), False)],
     ids=["cannot run", "dirty", "unwritable"],
 )
-def test_a_refused_run_is_never_silence(tmp_path: Path, error: Exception, second_runs: bool, golden) -> None:
+def test_rejected_run_appears_in_every_report(tmp_path: Path, error: Exception, second_runs: bool, golden) -> None:
     """A run that cannot start is reported with its reason. A dirty environment or an unwritable journal ends the invocation."""
-    invoked = invoke(tmp_path / "out", TWO, staged=_Refusing(error))
+    invoked = invoke(tmp_path / "out", TWO, staged=_RejectingFirstRun(error))
     named = ("leader-killed",) if second_runs else ("leader-killed", "leader-killed-again")
     check_not_a_pass(invoked, code=2, verdict="not-run", scenarios=named)
     assert (invoked.out / "runs" / "leader-killed-again").exists() is second_runs
@@ -140,16 +140,16 @@ def test_a_refused_run_is_never_silence(tmp_path: Path, error: Exception, second
 
 
 @pytest.mark.parametrize("deployed", [True, False], ids=["torn down", "standing"])
-def test_a_member_that_stays_away_ends_what_stands_and_nothing_else(tmp_path: Path, deployed: bool, golden) -> None:
+def test_dirty_run_stops_the_invocation_only_if_persistent(tmp_path: Path, deployed: bool, golden) -> None:
     """After a teardown, the next scenario deploys afresh. On a dirty persistent environment, no further scenario runs."""
     invoked = invoke(tmp_path / "out", TWO, staged=Staged(misbehaviour={"start": "raises"}, deployed=deployed))
     assert invoked.code == 3
     assert (invoked.out / "runs" / "leader-killed-again").exists() is deployed
-    told = command("recover", invoked.out)
+    recovery = command("recover", invoked.out)
     if deployed:
-        assert told.code == 0
-        assert told.out.count("nothing to roll back, because the environment") == 2
-        assert told.out == golden
+        assert recovery.code == 0
+        assert recovery.out.count("nothing to roll back, because the environment") == 2
+        assert recovery.out == golden
 
 
 @pytest.mark.parametrize("keep", [1, 2, 3, 4])
@@ -159,7 +159,7 @@ def test_an_invocation_that_was_killed_is_no_pass(tmp_path: Path, keep: int) -> 
     log = invoked.out / LOG
     lines = log.read_bytes().splitlines(keepends=True)
     log.write_bytes(b"".join(lines[:keep]) + lines[keep][:20])
-    again = concluded(invoked.out)
+    again = finish_invocation(invoked.out)
     if keep < 4:
         check_not_a_pass(
             again, code=2, verdict="inconclusive" if keep < 2 else _worst(again.out), scenarios=("leader-killed-again",)
@@ -172,7 +172,7 @@ def _worst(out: Path) -> str:
     return str(json.loads((out / "verdict.json").read_bytes())["runs"][0]["verdict"])
 
 
-def test_a_run_outside_of_the_folder_is_refused(tmp_path: Path) -> None:
+def test_run_outside_the_output_directory_is_rejected(tmp_path: Path) -> None:
     """A log that names a run outside its directory is treated as damaged, and the path is not followed."""
     invoked = invoke(tmp_path / "out")
     log = invoked.out / LOG
@@ -184,5 +184,5 @@ def test_a_run_outside_of_the_folder_is_refused(tmp_path: Path) -> None:
 def test_failing_and_undecided_scenarios_are_a_fail(tmp_path: Path) -> None:
     """One failed scenario fails the invocation, regardless of the others."""
     first = scenario_text(objectives=FAST)
-    invoked = invoke(tmp_path / "out", document(first, SECOND_SCENARIO))
+    invoked = invoke(tmp_path / "out", scenario_file_text(first, SECOND_SCENARIO))
     check_not_a_pass(invoked, code=1, verdict="fail", scenarios=("leader-killed",))

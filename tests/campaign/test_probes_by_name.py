@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from command_lines import command, write_documents
+from in_process_cli import command, write_scenario_files
 
 TCP = 'tcp: {address: "${member.host}:${member.port.client}"}'
 HTTP = 'http: {url: "http://${member.host}:${member.port.client}/health"}'
@@ -35,9 +35,9 @@ scenarios:
         ("probes: {first: member, second: member}, probes fail: {for: 3s, probes: [first]}", "fail", "pass"),
     ],
 )
-def test_each_probe_has_its_own_answers(tmp_path: Path, check: str, world: str, first: str, second: str) -> None:
+def test_each_probe_has_its_own_simulated_results(tmp_path: Path, check: str, world: str, first: str, second: str) -> None:
     """The simulated behaviour of one probe does not affect the other."""
-    write_documents(tmp_path, SCENARIOS.replace("CHECK", check))
+    write_scenario_files(tmp_path, SCENARIOS.replace("CHECK", check))
     tests = tmp_path / "chaos-scenarios.test.yaml"
     expect = f"{{verdict: fail, objectives: {{first: {first}, second: {second}}}}}"
     test = f"{{scenario: killed, world: {{leader back after: 3s, {world}}}, expect: {expect}}}"

@@ -39,40 +39,40 @@ def test_a_shard_takes_every_nth() -> None:
 
 
 @pytest.mark.parametrize("text", ["0/2", "3/2", "1", "1/0", "a/b", "1/2/3", "-1/2", "01/2", "1/99999"])
-def test_what_is_no_shard_is_refused(text: str) -> None:
+def test_invalid_shard_is_rejected(text: str) -> None:
     """A shard must be ``I/N`` in plain digits, with I from 1 to N."""
     with pytest.raises(UsageError, match="is invalid; expected I/N"):
         Shard.parse(text)
 
 
-def test_more_shards_than_scenarios_are_refused_by_every_shard(
+def test_more_shards_than_scenarios_are_rejected_by_every_shard(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Every shard exits with code 4 and names the maximum, so an empty shard neither fails by chance nor counts as evidence."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
-    asked = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
+    options = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
     for shard in ("1/3", "3/3"):
         out = tmp_path / shard.replace("/", "-")
-        assert run(["run", *asked, "--tag", "smoke", "--shard", shard, "--out", str(out)]) == 4
+        assert run(["run", *options, "--tag", "smoke", "--shard", shard, "--out", str(out)]) == 4
         assert "at most 2 shards" in capsys.readouterr().err
         assert not out.exists()
 
 
-def test_one_scenario_is_one_shard(
+def test_too_many_shards_message_uses_the_singular(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """The maximum number of shards is worded correctly for a single scenario."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
-    asked = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
-    assert run(["run", "leader-killed", *asked, "--shard", "1/2", "--out", str(tmp_path / "out")]) == 4
+    options = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
+    assert run(["run", "leader-killed", *options, "--shard", "1/2", "--out", str(tmp_path / "out")]) == 4
     assert capsys.readouterr().err == golden
 
 
-def test_the_log_says_that_it_was_a_shard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invocation_log_records_the_shard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The log records the shard, so that no reader takes it for the whole selection."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
-    asked = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
-    assert run(["run", *asked, "--tag", "smoke", "--shard", "2/2", "--seed", "1", "--out", str(tmp_path / "out")]) == 0
+    options = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
+    assert run(["run", *options, "--tag", "smoke", "--shard", "2/2", "--seed", "1", "--out", str(tmp_path / "out")]) == 0
     started = read_invocation_log(tmp_path / "out")[0]
     assert isinstance(started, InvocationStarted)
     assert started.selection == ("tag:smoke", "shard:2/2")

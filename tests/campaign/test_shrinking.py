@@ -39,7 +39,7 @@ scenarios:
 LEAVES = ("a", "b", "c", "d", "e", "f", "h")
 
 
-def everything() -> Scenario:
+def load_full_scenario() -> Scenario:
     loaded = load_scenarios(STEPS.encode(), path="steps.yaml")
     assert loaded.value is not None, loaded.problems
     return with_single_objective(loaded.value.scenarios[0], "converge-one-leader")
@@ -49,7 +49,7 @@ def fault(scenario: Scenario, name: str) -> FaultStep | None:
     return next((step for step in walk_steps(scenario.steps) if isinstance(step, FaultStep) and step.id == name), None)
 
 
-class Silent:
+class RecordingProgress:
     def __init__(self) -> None:
         self.lines: list[tuple[str, bool, int, int]] = []
 
@@ -59,14 +59,14 @@ class Silent:
 
 
 def search(attempt: Callable[[Scenario], bool], again: Callable[[Scenario], bool] | None = None, **rest: int) -> ShrinkOutcome:
-    asked = ShrinkConfig(
+    config = ShrinkConfig(
         is_valid=lambda form: any(isinstance(step, FaultStep) for step in walk_steps(form.steps)),
         attempt=attempt,
         confirm_attempt=again or attempt,
-        progress=Silent(),
+        progress=RecordingProgress(),
         **rest,
     )
-    return shrink(everything(), asked)
+    return shrink(load_full_scenario(), config)
 
 
 @settings(deadline=None)
@@ -78,7 +78,7 @@ def test_exactly_the_steps_that_are_needed_are_left(needed: set[str]) -> None:
     assert (found.failures, found.runs, found.confirmed) == (10, 10, True)
 
 
-def test_numbers_are_turned_down_to_where_it_still_fails() -> None:
+def test_numbers_are_reduced_as_far_as_it_still_fails() -> None:
     """A hold, a count, a parameter and a repeat count are reduced to just above the planted threshold."""
 
     def fails(form: Scenario) -> bool:
@@ -87,7 +87,7 @@ def test_numbers_are_turned_down_to_where_it_still_fails() -> None:
         return (
             paused is not None
             and slowed is not None
-            and (paused.hold or everything().timeout).seconds >= 3.3
+            and (paused.hold or load_full_scenario().timeout).seconds >= 3.3
             and (paused.target.count or 0) >= 2
             and str(slowed.parameters["delay"]) in {"400ms", "200ms", "150ms"}
             and times >= 3
@@ -103,7 +103,7 @@ def test_numbers_are_turned_down_to_where_it_still_fails() -> None:
 
 
 @pytest.mark.parametrize("rate", [0.9, 0.4])
-def test_chance_does_not_take_what_is_needed(rate: float) -> None:
+def test_intermittent_failure_keeps_its_needed_steps(rate: float) -> None:
     """With an intermittent failure and occasional unrelated failures, at most one of 40 searches removes a needed step."""
     wrong = 0
     for seed in range(40):
@@ -133,10 +133,16 @@ def test_one_lucky_failure_keeps_nothing() -> None:
 def test_a_failure_that_is_not_seen_again_reduces_nothing() -> None:
     """If no allowed run fails, the scenario is returned unchanged and unconfirmed."""
     found = search(lambda form: False, first=7)
-    assert (found.scenario, found.failures, found.runs, found.test, found.confirmed) == (everything(), 0, 7, None, False)
+    assert (found.scenario, found.failures, found.runs, found.test, found.confirmed) == (
+        load_full_scenario(),
+        0,
+        7,
+        None,
+        False,
+    )
 
 
-def test_what_does_not_fail_afresh_is_given_up_for_the_form_before_it() -> None:
+def test_unconfirmed_variant_falls_back_to_the_previous_one() -> None:
     """The runs that selected a variant are biased, so fresh runs must confirm it. Otherwise, the previous variant is tried."""
     found = search(
         lambda form: "c" in removable_step_ids(form.steps), lambda form: {"c", "d"} <= set(removable_step_ids(form.steps))
@@ -145,7 +151,7 @@ def test_what_does_not_fail_afresh_is_given_up_for_the_form_before_it() -> None:
     assert found.confirmed
 
 
-def limited(runs: int, *, over: bool) -> Callable[[Scenario], bool]:
+def make_limited_attempt(runs: int, *, over: bool) -> Callable[[Scenario], bool]:
     left = [runs]
 
     def fails(form: Scenario) -> bool:
@@ -157,9 +163,9 @@ def limited(runs: int, *, over: bool) -> Callable[[Scenario], bool]:
     return fails
 
 
-def test_a_spent_budget_gives_the_best_so_far_and_its_own_runs() -> None:
+def test_exhausted_budget_returns_the_confirmed_best_so_far() -> None:
     """The best variant so far is smaller, still fails, and was run again for confirmation."""
-    found = search(limited(9, over=False), lambda form: "c" in removable_step_ids(form.steps))
+    found = search(make_limited_attempt(9, over=False), lambda form: "c" in removable_step_ids(form.steps))
     assert found.stopped == "enough"
     assert {"c"} < set(removable_step_ids(found.scenario.steps)) < set(LEAVES)
     assert (found.failures, found.runs) == (10, 10)
@@ -167,14 +173,14 @@ def test_a_spent_budget_gives_the_best_so_far_and_its_own_runs() -> None:
 
 def test_an_interruption_makes_no_further_run() -> None:
     """An interrupted search returns the best variant so far, without confirmation runs."""
-    found = search(limited(9, over=True))
+    found = search(make_limited_attempt(9, over=True))
     assert (found.stopped, found.runs, found.confirmed) == ("enough", 0, False)
     assert set(removable_step_ids(found.scenario.steps)) < set(LEAVES)
-    first = search(limited(1, over=True))
-    assert (first.scenario, first.test, first.stopped) == (everything(), None, "enough")
+    first = search(make_limited_attempt(1, over=True))
+    assert (first.scenario, first.test, first.stopped) == (load_full_scenario(), None, "enough")
 
 
-def test_the_same_answers_lead_the_same_way() -> None:
+def test_same_results_give_the_same_sequence_of_variants() -> None:
     """Given the results of an earlier search, a search tries the same variants, so it can be resumed."""
 
     def asked_forms(answers: Iterator[bool]) -> list[str]:
@@ -187,6 +193,6 @@ def test_the_same_answers_lead_the_same_way() -> None:
         search(fails)
         return forms
 
-    draw = random.Random(3)
-    answers = [draw.random() < 0.6 for _ in range(2000)]
+    rng = random.Random(3)
+    answers = [rng.random() < 0.6 for _ in range(2000)]
     assert asked_forms(iter(answers)) == asked_forms(iter(answers))

@@ -1,4 +1,4 @@
-"""Whole runs are built by the tests of the run, results with logs by those of history."""
+"""Makes the run builders of the run tests and the log builders of the history tests importable."""
 
 from __future__ import annotations
 

@@ -92,7 +92,7 @@ class FileMesh:
         name = ulid(clock)
         before = {member: MemberState(up=True, paused=False) for member in MEMBERS}
         with Journal.create(run, clock) as journal:
-            journal.append(started(plan, name, clock))
+            journal.append(make_run_started_event(plan, name, clock))
             journal.append(ev.FingerprintTaken(when="before", members=before))
             journal.append(
                 ev.FaultIntended(
@@ -114,7 +114,7 @@ class FileMesh:
         return run
 
 
-def started(plan: object, name: str, clock: SystemClock) -> ev.RunStarted:
+def make_run_started_event(plan: object, name: str, clock: SystemClock) -> ev.RunStarted:
     import os  # noqa: PLC0415  # only for the uid and pid
 
     return ev.RunStarted(

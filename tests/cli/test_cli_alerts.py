@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from command_lines import command
+from in_process_cli import command
 
 ENVIRONMENT = """version: 1
 name: lab
@@ -45,7 +45,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("lab.yaml").write_text(ENVIRONMENT, encoding="utf-8")
 
 
-def write(indicator: str) -> None:
+def write_scenarios(indicator: str) -> None:
     Path("chaos-scenarios.yaml").write_text(SCENARIOS.replace("INDICATOR", indicator), encoding="utf-8")
 
 
@@ -60,7 +60,7 @@ def write(indicator: str) -> None:
 )
 def test_steady_state_objective_and_guard_rail_agree(indicator: str) -> None:
     """The engine and the evaluator agree on a short outage, a long one, and one that trips the guard rail."""
-    write(indicator)
+    write_scenarios(indicator)
     Path("chaos-scenarios.test.yaml").write_text(TESTS, encoding="utf-8")
     ended = command("test")
     assert ended.code == 0, ended

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from command_lines import command
+from in_process_cli import command
 
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.logs import add_redactor, clear_redactors, logger

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import click
 import pytest
-from command_lines import command
+from in_process_cli import command
 
 from meshkit_chaos.cli.app import cli
 
 
-def every(name: tuple[str, ...], group: click.Command) -> Iterator[tuple[tuple[str, ...], click.Command]]:
+def walk_commands(name: tuple[str, ...], group: click.Command) -> Iterator[tuple[tuple[str, ...], click.Command]]:
     """Yield a command and all its subcommands, with their paths."""
     yield name, group
     if isinstance(group, click.Group):
@@ -19,10 +19,10 @@ def every(name: tuple[str, ...], group: click.Command) -> Iterator[tuple[tuple[s
         for below in group.list_commands(context):
             found = group.get_command(context, below)
             assert found is not None
-            yield from every((*name, below), found)
+            yield from walk_commands((*name, below), found)
 
 
-COMMANDS = dict(every((), cli))
+COMMANDS = dict(walk_commands((), cli))
 GROUPS = [name for name, one in COMMANDS.items() if isinstance(one, click.Group)]
 
 
@@ -52,7 +52,7 @@ def test_no_usage_is_broken_inside_a_word(name: tuple[str, ...]) -> None:
 @pytest.mark.parametrize(
     ("typed", "meant"), [(("runn",), "run"), (("history", "pusch"), "push"), (("history", "lease", "tak"), "take")]
 )
-def test_a_misspelt_command_is_answered_with_the_nearest(typed: tuple[str, ...], meant: str) -> None:
+def test_misspelt_command_gets_a_suggestion(typed: tuple[str, ...], meant: str) -> None:
     """A misspelt command is a usage error that suggests the closest command."""
     ended = command(*typed)
     assert ended.code == 4

@@ -7,11 +7,11 @@ import shutil
 from pathlib import Path
 
 import pytest
-from command_lines import command
-from log_builder import logged
-from virtual_runs import document, invoke, scenario_text
+from in_process_cli import command
+from log_builder import write_results_with_logs
+from virtual_runs import invoke, scenario_file_text, scenario_text
 
-TWO = document(
+TWO_SCENARIOS = scenario_file_text(
     scenario_text(),
     scenario_text(objectives="[{converge: one-leader, within: 500ms}]").replace("id: leader-killed", "id: too-strict"),
 )
@@ -23,7 +23,7 @@ def prepared(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory with a history of two invocations."""
     folder = tmp_path_factory.mktemp("prepared")
     for seed, name in enumerate(("one", "two"), start=1):
-        invoke(folder / name, TWO, seed=seed)
+        invoke(folder / name, TWO_SCENARIOS, seed=seed)
     assert command("history", "import", folder / "one", folder / "two", "--history", folder / "chaos-history").code == 0
     return folder
 
@@ -36,54 +36,54 @@ def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, prepared: Path) 
     return tmp_path
 
 
-def told(*arguments: object) -> str:
+def run_history_command(*arguments: object) -> str:
     """Run a history command and return its output, with every ULID replaced by ``ULID``."""
     ended = command("history", *arguments)
     assert ended.code == 0, ended.err
     return ULID.sub("ULID", ended.out)
 
 
-def runs() -> list[str]:
+def list_latest_run_ids() -> list[str]:
     """Return the ids of the runs of the newest invocation."""
     return [
         run["run"] for one in command("history", "show", "latest", "--format", "json").data["scenarios"] for run in one["runs"]
     ]
 
 
-def test_list_says_when_what_and_of_which_subject(golden) -> None:
+def test_list_shows_time_verdict_and_build(golden) -> None:
     """The list has one line per invocation. Simulated runs are marked in the text and have a field in the JSON."""
     line = "2026-01-01 00:00  ✗ fail   ULID  version=1  1 of 2 scenarios failed (too-strict); simulated"
-    assert [text.rstrip() for text in told("list").splitlines()[1:]] == [line, line]
+    assert [text.rstrip() for text in run_history_command("list").splitlines()[1:]] == [line, line]
     assert [one["simulated"] for one in command("history", "list", "--format", "json").data] == [True, True]
     assert command("history", "list", "--limit", "1").err == golden
     assert "no invocation" in command("history", "list", "--subject", "version=9").err
 
 
-def test_show_says_every_objective() -> None:
+def test_show_prints_every_objective() -> None:
     """`show latest` prints the newest invocation with its scenarios, runs and findings."""
-    said = told("show", "latest")
-    assert said.startswith("✗ fail: 1 of 2 scenarios failed (too-strict)\ninvocation   ULID, 2026-01-01 00:00 UTC")
-    assert "2026-01-01 00:16 virtual time, took " in said  # simulated time must not look like a real date
-    assert "✓ leader-killed: A killed leader is replaced\n  pass: the run passed" in said
-    assert "    ✗ fail         one-leader recovered 1.39–1.6 s after leader-dies, over the limit" in said
+    printed = run_history_command("show", "latest")
+    assert printed.startswith("✗ fail: 1 of 2 scenarios failed (too-strict)\ninvocation   ULID, 2026-01-01 00:00 UTC")
+    assert "2026-01-01 00:16 virtual time, took " in printed  # simulated time must not look like a real date
+    assert "✓ leader-killed: A killed leader is replaced\n  pass: the run passed" in printed
+    assert "    ✗ fail         one-leader recovered 1.39–1.6 s after leader-dies, over the limit" in printed
 
 
-def test_a_renamed_scenario_is_shown_with_its_past(tmp_path: Path, golden) -> None:
+def test_renamed_scenario_keeps_its_history(tmp_path: Path, golden) -> None:
     """Either name shows all runs, and a comparison with an earlier invocation treats both names as one scenario."""
-    invoke(tmp_path / "three", TWO.replace("id: leader-killed", "id: leader-gone\n    was: leader-killed"), seed=3)
-    told("import", "three")
+    invoke(tmp_path / "three", TWO_SCENARIOS.replace("id: leader-killed", "id: leader-gone\n    was: leader-killed"), seed=3)
+    run_history_command("import", "three")
     for name in ("leader-gone", "leader-killed"):
-        assert told("trend", name) == golden
+        assert run_history_command("trend", name) == golden
     names = [one["invocation"] for one in command("history", "list", "--format", "json").data]
-    compared = told("compare", names[-1], names[0])
+    compared = run_history_command("compare", names[-1], names[0])
     assert "leader-gone" in compared
     assert "leader-killed" not in compared
 
 
 def test_trend_draws_every_time(golden) -> None:
     """The trend shows intervals as numbers and bars with the limit, oldest first, and explains an invalidated run."""
-    command("history", "invalidate", runs()[0], "--reason", "the lab lost a disk", "--by", "jo")
-    lines = told("trend", "leader-killed").splitlines()
+    command("history", "invalidate", list_latest_run_ids()[0], "--reason", "the lab lost a disk", "--by", "jo")
+    lines = run_history_command("trend", "leader-killed").splitlines()
     assert lines[0] == golden
     assert lines[2] == "converge-one-leader  ▃▃  limit 5 s"
     assert lines[3] == "2026-01-01 00:00  ✓ pass  1.39–1.6 s  ········███····················│  version=1  simulated"
@@ -93,13 +93,13 @@ def test_trend_draws_every_time(golden) -> None:
     assert {(one["name"], one["simulated"]) for one in data} == {("converge-one-leader", True)}
 
 
-def test_trend_adds_up_the_moments_of_spread_strikes(tmp_path: Path, golden) -> None:
+def test_trend_summarises_injection_offsets(tmp_path: Path, golden) -> None:
     """With an injection window, the text has a summary line and the JSON has each offset. Other runs have neither."""
     assert "moment" not in command("history", "trend", "leader-killed", "--format", "json").data[0]
     for seed in (3, 4):
-        invoke(tmp_path / f"spread-{seed}", document(scenario_text(more="spread: 10s")), seed=seed)
-        told("import", f"spread-{seed}", "--history", "spread")
-    lines = told("trend", "leader-killed", "--history", "spread").splitlines()
+        invoke(tmp_path / f"spread-{seed}", scenario_file_text(scenario_text(more="spread: 10s")), seed=seed)
+        run_history_command("import", f"spread-{seed}", "--history", "spread")
+    lines = run_history_command("trend", "leader-killed", "--history", "spread").splitlines()
     assert lines[1] == golden
     data = command("history", "trend", "leader-killed", "--format", "json", "--history", "spread").data
     assert [one["spread"] for one in data] == [10**10, 10**10]
@@ -108,31 +108,31 @@ def test_trend_adds_up_the_moments_of_spread_strikes(tmp_path: Path, golden) -> 
 
 def test_compare_puts_two_side_by_side(golden) -> None:
     """The comparison shows both verdicts and times, and whether the difference exceeds the measurement resolution."""
-    lines = told("compare", "version=1", "latest").splitlines()
+    lines = run_history_command("compare", "version=1", "latest").splitlines()
     assert lines[0].split() == ["scenario", "objective", "version=1", "latest", "difference"]
     assert lines[2].split("  ")[0] == "leader-killed"
     assert lines[2] == golden
 
 
-def test_a_mark_is_shown_and_undone(golden) -> None:
+def test_invalidation_is_shown_and_can_be_undone(golden) -> None:
     """A run shows who invalidated it and why, and later that it counts again."""
-    run = runs()[0]
-    assert told("invalidate", run, "--reason", "power cut", "--by", "jo") == golden
-    assert "invalid: power cut (jo)" in told("show", run)
-    assert told("invalidate", run, "--undo", "--reason", "no power cut", "--by", "jo") == golden
-    assert "counts again: no power cut (jo)" in told("show", run)
+    run = list_latest_run_ids()[0]
+    assert run_history_command("invalidate", run, "--reason", "power cut", "--by", "jo") == golden
+    assert "invalid: power cut (jo)" in run_history_command("show", run)
+    assert run_history_command("invalidate", run, "--undo", "--reason", "no power cut", "--by", "jo") == golden
+    assert "counts again: no power cut (jo)" in run_history_command("show", run)
 
 
 def test_an_export_is_a_results_folder(golden) -> None:
     """An exported directory has its reports, evaluates like the original, and is recognised when imported again."""
-    assert told("export", "old") == golden
+    assert run_history_command("export", "old") == golden
     for folder in sorted(Path("old").iterdir()):
         assert command("judge", folder).code == 1
         assert (folder / "report.html").is_file()
-        assert "already" in told("import", folder)
+        assert "already" in run_history_command("import", folder)
 
 
-def test_a_refused_folder_does_not_stop_the_others(tmp_path: Path) -> None:
+def test_rejected_directory_does_not_stop_other_imports(tmp_path: Path) -> None:
     """Valid directories are imported, and the command names the rejected one and exits with code 2."""
     (tmp_path / "empty").mkdir()
     ended = command("history", "import", "empty", "one", "--history", "other", "--format", "json")
@@ -144,23 +144,27 @@ def test_a_refused_folder_does_not_stop_the_others(tmp_path: Path) -> None:
 def test_prune_shows_before_it_acts() -> None:
     """Without --yes, prune only lists what it would delete. With --yes, it deletes that and keeps the last passing results."""
     options = ("prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", "0")
-    shown = told(*options)
+    shown = run_history_command(*options)
     assert "1 invocation would be pruned; add --yes to prune" in shown
     assert "kept: the last passing result of leader-killed" in shown
     assert len(command("history", "list", "--format", "json").data) == 2
-    assert "1 invocation pruned; " in told(*options, "--yes")
+    assert "1 invocation pruned; " in run_history_command(*options, "--yes")
     assert len(command("history", "list", "--format", "json").data) == 1
-    assert "no problems" in told("verify")
+    assert "no problems" in run_history_command("verify")
 
 
 def test_logs_are_pruned_by_their_own_age_and_exported() -> None:
     """Member logs are exported with the results, and can be pruned earlier than the evidence."""
-    told("import", str(logged(Path("logged"), {"node-1/node-1.log": b"hello"})))
-    told("export", "old")
+    run_history_command("import", str(write_results_with_logs(Path("logged"), {"node-1/node-1.log": b"hello"})))
+    run_history_command("export", "old")
     assert [file.read_bytes() for file in Path("old").rglob("node-1.log")] == [b"hello"]
-    assert "0 invocations and the logs of 1 would be pruned; add --yes to prune" in told("prune", "--keep-logs", "0s")
-    assert "0 invocations and the logs of 1 pruned; 1 file removed" in told("prune", "--keep-logs", "0s", "--yes")
-    assert "no problems" in told("verify")
+    assert "0 invocations and the logs of 1 would be pruned; add --yes to prune" in run_history_command(
+        "prune", "--keep-logs", "0s"
+    )
+    assert "0 invocations and the logs of 1 pruned; 1 file removed" in run_history_command(
+        "prune", "--keep-logs", "0s", "--yes"
+    )
+    assert "no problems" in run_history_command("verify")
 
 
 def test_prune_keeps_what_the_policy_compares_with(tmp_path: Path) -> None:
@@ -171,7 +175,7 @@ def test_prune_keeps_what_the_policy_compares_with(tmp_path: Path) -> None:
     policy = "version: 1\nmatch: commit\nrequirements: [{id: a, scenarios: [leader-killed]}]\n"
     baseline = f"regression: {{baseline: {{subject: {{{pairs}}}, lag: 0s}}}}\n"
     (tmp_path / "chaos-gate.yaml").write_text(policy + baseline, encoding="utf-8")
-    assert "kept: it is a baseline of leader-killed for the gate" in told(*every)
+    assert "kept: it is a baseline of leader-killed for the gate" in run_history_command(*every)
     (tmp_path / "chaos-gate.yaml").write_text("version: 9\n", encoding="utf-8")
     assert command("history", *every, "--yes").code == 4
     assert command("history", "list", "--format", "json").data == held
@@ -180,9 +184,10 @@ def test_prune_keeps_what_the_policy_compares_with(tmp_path: Path) -> None:
 def test_every_command_prints_json() -> None:
     """Every history command supports JSON output for scripts."""
     commands: tuple[tuple[object, ...], ...] = (
-        ("list",), ("show", "latest"), ("show", runs()[0]), ("trend", "leader-killed"), ("compare", "latest", "latest"),
+        ("list",), ("show", "latest"), ("show", list_latest_run_ids()[0]), ("trend", "leader-killed"),
+        ("compare", "latest", "latest"),
         ("push", "share"), ("pull", "share"), ("export", "old"), ("prune",), ("rebuild",), ("verify",),
-        ("invalidate", runs()[0], "--reason", "x"), ("lease", "take", "lab"), ("lease", "list"),
+        ("invalidate", list_latest_run_ids()[0], "--reason", "x"), ("lease", "take", "lab"), ("lease", "list"),
         ("lease", "renew", "lab", "--token", "1"), ("lease", "release", "lab", "--token", "1"),
     )  # fmt: skip
     for arguments in commands:
@@ -192,16 +197,16 @@ def test_every_command_prints_json() -> None:
         assert isinstance(ended.data, dict | list)
 
 
-def test_the_place_comes_from_the_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_history_location_comes_from_environment_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A CI job can set the locations of the history and its artifacts once, in environment variables."""
     monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / "elsewhere"))
     monkeypatch.setenv("MESHKIT_CHAOS_ARTIFACTS", str(tmp_path / "bundles"))
-    told("import", "one")
+    run_history_command("import", "one")
     assert sorted(path.name for path in (tmp_path / "elsewhere").iterdir()) == ["index.sqlite"]
     assert list((tmp_path / "bundles").rglob("*.tar.gz"))
 
 
-def test_what_came_from_elsewhere_moves_no_cursor(tmp_path: Path) -> None:
+def test_control_characters_are_escaped_in_output(tmp_path: Path) -> None:
     """Trap 29: control characters in a title, subject or reason are made visible instead of reaching the terminal."""
     log = tmp_path / "one" / "invocation.jsonl"
     escaped = rb"\u001b[2J\nfaked"
@@ -210,6 +215,6 @@ def test_what_came_from_elsewhere_moves_no_cursor(tmp_path: Path) -> None:
     run = command("history", "show", "latest", "--history", "other", "--format", "json").data["scenarios"][0]["runs"][0]["run"]
     command("history", "invalidate", run, "--reason", "\x1b[2J\nfaked", "--by", "\x1b[1m", "--history", "other")
     for arguments in (("list",), ("show", "latest"), ("show", run), ("trend", "leader-killed"), ("compare", "latest", run)):
-        said = command("history", *arguments, "--history", "other").out
-        assert "\x1b" not in said, arguments
-        assert not [line for line in said.splitlines() if line.startswith("faked")], arguments
+        printed = command("history", *arguments, "--history", "other").out
+        assert "\x1b" not in printed, arguments
+        assert not [line for line in printed.splitlines() if line.startswith("faked")], arguments

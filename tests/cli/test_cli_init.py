@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 import pytest
-from command_lines import command
+from in_process_cli import command
 
 from meshkit_chaos.cli import init
 
@@ -21,14 +21,14 @@ def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def names(folder: Path) -> list[str]:
+def list_file_names(folder: Path) -> list[str]:
     return sorted(path.name for path in folder.iterdir())
 
 
-def test_what_init_writes_lints_tests_and_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
+def test_generated_files_lint_test_and_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """Four commands lead from an empty directory to a verdict: init, lint, test and run."""
     made = command("init", "chaos", "--simulated")
-    assert (made.code, names(tmp_path / "chaos")) == (0, FILES), made
+    assert (made.code, list_file_names(tmp_path / "chaos")) == (0, FILES), made
     assert "meshkit-chaos test && meshkit-chaos run" in made.err
     monkeypatch.chdir(tmp_path / "chaos")
     linted = command("lint")
@@ -40,20 +40,20 @@ def test_what_init_writes_lints_tests_and_runs(tmp_path: Path, monkeypatch: pyte
     assert command("run", "--out", "results").code == 0
 
 
-def test_the_lab_is_written_where_there_is_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_init_uses_etcd_lab_if_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """With the lab extra, init writes the etcd lab, which passes lint and its tests.
 
     Without it, init writes a simulated one.
     """
     monkeypatch.setattr(init, "lab_folder", lambda: "somewhere")
     assert command("init").code == 0
-    assert "etcd-lab.yaml" in names(tmp_path)
+    assert "etcd-lab.yaml" in list_file_names(tmp_path)
     assert "environment: etcd-lab.yaml\n" in (tmp_path / "chaos-scenarios.yaml").read_text("utf-8")
     assert command("lint").code == 0
     assert command("test", "--strict").code == 0
     monkeypatch.setattr(init, "lab_folder", lambda: None)
     assert command("init", "other").code == 0
-    assert names(tmp_path / "other") == FILES
+    assert list_file_names(tmp_path / "other") == FILES
 
 
 @pytest.mark.parametrize("taken", FILES[1:])
@@ -63,11 +63,11 @@ def test_nothing_is_overwritten(tmp_path: Path, taken: str) -> None:
     ended = command("init", "--simulated")
     assert ended.code == 4
     assert taken in ended.err
-    assert names(tmp_path) == [taken]
+    assert list_file_names(tmp_path) == [taken]
     assert (tmp_path / taken).read_text("utf-8") == "mine"
 
 
-def test_everything_in_the_way_is_listed(tmp_path: Path) -> None:
+def test_all_conflicting_files_are_listed(tmp_path: Path) -> None:
     """A second init names every file that it would have written."""
     command("init", "--simulated")
     ended = command("init", "--simulated")
@@ -75,7 +75,7 @@ def test_everything_in_the_way_is_listed(tmp_path: Path) -> None:
     assert all(name in ended.err for name in FILES[1:])
 
 
-def test_a_readme_that_is_there_is_left_alone(tmp_path: Path) -> None:
+def test_existing_readme_is_kept(tmp_path: Path) -> None:
     """An existing README is kept and is not a conflict, because repositories usually have one."""
     (tmp_path / "README.md").write_text("mine", encoding="utf-8")
     assert command("init", "--simulated").code == 0
@@ -90,7 +90,7 @@ def test_the_readme_has_three_lines(tmp_path: Path) -> None:
     assert "simulated-mesh.yaml" in text
 
 
-def test_a_folder_that_is_none_is_refused(tmp_path: Path) -> None:
+def test_unusable_target_directory_is_rejected(tmp_path: Path) -> None:
     """A target that is a file, or is below a file, is a usage error."""
     (tmp_path / "file").write_text("", encoding="utf-8")
     assert command("init", "file").code == 4
@@ -103,22 +103,22 @@ def test_init_as_json(tmp_path: Path) -> None:
     assert sorted(ended.data) == FILES
 
 
-def test_meshes_are_listed_with_a_line_each(tmp_path: Path) -> None:
+def test_mesh_option_without_name_lists_packs(tmp_path: Path) -> None:
     """``--mesh`` without a name lists the available packs and writes nothing."""
     listed = command("init", "--mesh")
     assert listed.code == 0
     assert re.search(r"^meshkit +\w", listed.out, re.MULTILINE)
-    assert names(tmp_path) == []
+    assert list_file_names(tmp_path) == []
     assert "meshkit" in [one["name"] for one in command("init", "--mesh", "--format", "json").data]
 
 
-def test_a_mesh_that_nobody_knows_is_refused_with_those_that_are_known(tmp_path: Path, golden) -> None:
+def test_unknown_pack_is_rejected_with_suggestions(tmp_path: Path, golden) -> None:
     """An unknown name exits with code 4, lists the packs and suggests the closest one."""
     ended = command("init", "--mesh", "meshkitt")
     assert ended.code == 4
     assert ended.err == golden
     assert "meshkit: " in ended.err
-    assert names(tmp_path) == []
+    assert list_file_names(tmp_path) == []
     assert command("init", "--mesh", "meshkit", "--simulated").code == 4
 
 
@@ -128,7 +128,7 @@ def test_a_pack_overwrites_nothing(tmp_path: Path) -> None:
     ended = command("init", "--mesh", "meshkit")
     assert ended.code == 4
     assert "chaos-gate.yaml" in ended.err
-    assert names(tmp_path) == ["chaos-gate.yaml"]
+    assert list_file_names(tmp_path) == ["chaos-gate.yaml"]
 
 
 @pytest.mark.parametrize(("hold", "code"), [("6s", 1), ("4s", 0)])

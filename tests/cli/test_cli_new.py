@@ -6,10 +6,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from command_lines import Ended, command
+from in_process_cli import CommandOutcome, command
 
-LEADER = ("--fault", "kill", "--target", "role=leader")
-ONE = "sum(etcd_server_is_leader) == 1 within 5s"
+KILL_LEADER_OPTIONS = ("--fault", "kill", "--target", "role=leader")
+ONE_LEADER_SLO = "sum(etcd_server_is_leader) == 1 within 5s"
 
 
 @pytest.fixture(autouse=True)
@@ -20,22 +20,22 @@ def first_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def text(name: str) -> str:
+def read_utf8(name: str) -> str:
     return Path(name).read_text("utf-8")
 
 
-def new(name: str, *more: str) -> Ended:
+def run_new_command(name: str, *more: str) -> CommandOutcome:
     return command("new", name, *more)
 
 
 def test_a_new_scenario_is_green(tmp_path: Path, golden) -> None:
     """Afterwards the files pass lint, all scenario tests pass, and one of them makes the new objective fail."""
-    before, tests_before = text("chaos-scenarios.yaml"), text("chaos-scenarios.test.yaml")
-    ended = new("leader-kill", *LEADER, "--slo", ONE, "--hold", "4s")
+    before, tests_before = read_utf8("chaos-scenarios.yaml"), read_utf8("chaos-scenarios.test.yaml")
+    ended = run_new_command("leader-kill", *KILL_LEADER_OPTIONS, "--slo", ONE_LEADER_SLO, "--hold", "4s")
     assert ended.code == 0, ended.err
-    assert text("chaos-scenarios.yaml").startswith(before)
-    assert text("chaos-scenarios.test.yaml").startswith(tests_before)
-    assert "promql" not in text("chaos-scenarios.yaml").removeprefix(before), "the indicator that is there is used again"
+    assert read_utf8("chaos-scenarios.yaml").startswith(before)
+    assert read_utf8("chaos-scenarios.test.yaml").startswith(tests_before)
+    assert "promql" not in read_utf8("chaos-scenarios.yaml").removeprefix(before), "the indicator that is there is used again"
     assert command("lint").out == ""
     tested = command("test", "--strict")
     assert tested.code == 0, tested.out
@@ -81,9 +81,9 @@ def test_a_new_scenario_is_green(tmp_path: Path, golden) -> None:
         ),
     ],
 )
-def test_all_kinds_of_scenarios_are_tried(more: tuple[str, ...]) -> None:
+def test_tests_are_generated_for_every_kind_of_scenario(more: tuple[str, ...]) -> None:
     """For any fault and objective, a passing and a failing simulated behaviour are generated, and all tests pass."""
-    ended = new("another", *more)
+    ended = run_new_command("another", *more)
     assert ended.code == 0, ended.err
     assert "could not generate a test" not in ended.err
     assert command("lint").out == ""
@@ -105,16 +105,16 @@ def test_all_kinds_of_scenarios_are_tried(more: tuple[str, ...]) -> None:
         pytest.param("sum(my_state) != 3 within 4s", marks=pytest.mark.slow),
     ],
 )
-def test_metrics_that_no_world_exports_are_told(slo: str) -> None:
+def test_generated_tests_define_custom_metrics(slo: str) -> None:
     """For metrics that the simulation does not export, the generated tests define the series and cover both verdicts."""
     environment = Path("simulated-mesh.yaml")
     environment.write_text(
         "\n".join(line for line in environment.read_text("utf-8").splitlines() if "names:" not in line) + "\n", encoding="utf-8"
     )
-    ended = new("mine", *LEADER, "--slo", slo)
+    ended = run_new_command("mine", *KILL_LEADER_OPTIONS, "--slo", slo)
     assert ended.code == 0, ended.err
     assert "could not generate a test" not in ended.err, ended.err
-    assert "series:" in text("chaos-scenarios.test.yaml")
+    assert "series:" in read_utf8("chaos-scenarios.test.yaml")
     tested = command("test", "--strict")
     assert tested.code == 0, tested.out
 
@@ -122,22 +122,22 @@ def test_metrics_that_no_world_exports_are_told(slo: str) -> None:
 def test_comments_and_order_stay(tmp_path: Path) -> None:
     """Comments, blank lines and keys after the scenarios stay in place."""
     file = Path("chaos-scenarios.yaml")
-    written = text("chaos-scenarios.yaml")
+    written = read_utf8("chaos-scenarios.yaml")
     head, _, rest = written.partition("defaults:")
     defaults, _, tail = rest.partition("\nindicators:")
     moved = head + "# what is measured\nindicators:" + tail + "\n# for all of them\ndefaults:" + defaults
     file.write_text(moved, encoding="utf-8")
     assert command("lint").out == ""
-    ended = new("leader-kill", *LEADER, "--slo", "max(up) == 1 within 5s")
+    ended = run_new_command("leader-kill", *KILL_LEADER_OPTIONS, "--slo", "max(up) == 1 within 5s")
     assert ended.code == 0, ended.err
     diff = subprocess.run(["diff", "-", file], input=moved, capture_output=True, text=True, check=False).stdout
     assert diff
     assert not [line for line in diff.splitlines() if line.startswith("<")]
-    assert text("chaos-scenarios.yaml").endswith("# for all of them\ndefaults:" + defaults)
+    assert read_utf8("chaos-scenarios.yaml").endswith("# for all of them\ndefaults:" + defaults)
     assert command("lint").code == 0
 
 
-def test_a_document_without_tests_and_defaults_gets_them(tmp_path: Path) -> None:
+def test_missing_defaults_and_test_file_are_created(tmp_path: Path) -> None:
     """Without a default, the scenario gets its own steady state. Without a test file, one is created."""
     Path("only.yaml").write_text(
         "version: 1\nenvironment: simulated-mesh.yaml\n"
@@ -146,41 +146,44 @@ def test_a_document_without_tests_and_defaults_gets_them(tmp_path: Path) -> None
         "  steps: [{fault: kill, target: {role: leader}, hold: 1s}]\n  objectives: [{converge: writes, within: 5s}]\n",
         encoding="utf-8",
     )
-    ended = new("two", *LEADER, "--slo", ONE, "--file", "only.yaml")
+    ended = run_new_command("two", *KILL_LEADER_OPTIONS, "--slo", ONE_LEADER_SLO, "--file", "only.yaml")
     assert ended.code == 0, ended.err
-    assert "- id: two\n" in text("only.yaml")
-    assert "\n  steady_state: {for: 2s, indicators: [etcd-server-is-leader]}\n  spread: 10s  # " in text("only.yaml")
-    assert text("only.test.yaml").startswith("version: 1\nscenarios: only.yaml\n")
+    assert "- id: two\n" in read_utf8("only.yaml")
+    assert "\n  steady_state: {for: 2s, indicators: [etcd-server-is-leader]}\n  spread: 10s  # " in read_utf8("only.yaml")
+    assert read_utf8("only.test.yaml").startswith("version: 1\nscenarios: only.yaml\n")
     assert command("test", "only.test.yaml").code == 0
 
 
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (("leader-killed", *LEADER, "--slo", ONE), "a scenario 'leader-killed' already"),
-        (("Leader", *LEADER, "--slo", ONE), "not a valid id"),
-        (("x", "--fault", "kil", "--target", "role=leader", "--slo", ONE), "did you mean 'kill'"),
-        (("x", "--fault", "kill", "--target", "rol=leader", "--slo", ONE), "did you mean 'role'"),
-        (("x", "--fault", "kill", "--target", "role=leeder", "--slo", ONE), "did you mean leader?"),
-        (("x", *LEADER, "--slo", "one-leder within 5s"), "did you mean the indicator 'one-leader'"),
-        (("x", *LEADER, "--slo", "sum(a == 1 within 5s"), "cannot be read"),
-        (("x", *LEADER, "--slo", "one-leader"), "expected 'QUERY THRESHOLD within DURATION'"),
-        (("x", *LEADER, "--slo", "one-leader within 5s", "--hold", "4"), "--hold"),
-        (("x", *LEADER, "--slo", "one-leader within 100ms"), "MC107"),
-        (("x", *LEADER, "--slo", "sum(etcd_server_is_leadr) == 1 within 5s"), "did you mean etcd_server_is_leader?"),
-        (("x", *LEADER, "--slo", ONE, "--file", "none.yaml"), "meshkit-chaos init"),
+        (("leader-killed", *KILL_LEADER_OPTIONS, "--slo", ONE_LEADER_SLO), "a scenario 'leader-killed' already"),
+        (("Leader", *KILL_LEADER_OPTIONS, "--slo", ONE_LEADER_SLO), "not a valid id"),
+        (("x", "--fault", "kil", "--target", "role=leader", "--slo", ONE_LEADER_SLO), "did you mean 'kill'"),
+        (("x", "--fault", "kill", "--target", "rol=leader", "--slo", ONE_LEADER_SLO), "did you mean 'role'"),
+        (("x", "--fault", "kill", "--target", "role=leeder", "--slo", ONE_LEADER_SLO), "did you mean leader?"),
+        (("x", *KILL_LEADER_OPTIONS, "--slo", "one-leder within 5s"), "did you mean the indicator 'one-leader'"),
+        (("x", *KILL_LEADER_OPTIONS, "--slo", "sum(a == 1 within 5s"), "cannot be read"),
+        (("x", *KILL_LEADER_OPTIONS, "--slo", "one-leader"), "expected 'QUERY THRESHOLD within DURATION'"),
+        (("x", *KILL_LEADER_OPTIONS, "--slo", "one-leader within 5s", "--hold", "4"), "--hold"),
+        (("x", *KILL_LEADER_OPTIONS, "--slo", "one-leader within 100ms"), "MC107"),
+        (
+            ("x", *KILL_LEADER_OPTIONS, "--slo", "sum(etcd_server_is_leadr) == 1 within 5s"),
+            "did you mean etcd_server_is_leader?",
+        ),
+        (("x", *KILL_LEADER_OPTIONS, "--slo", ONE_LEADER_SLO, "--file", "none.yaml"), "meshkit-chaos init"),
     ],
 )
-def test_what_cannot_be_added_changes_nothing(arguments: tuple[str, ...], said: str) -> None:
+def test_invalid_arguments_change_no_file(arguments: tuple[str, ...], said: str) -> None:
     """An invalid argument exits with code 4 and a hint, and both files stay unchanged."""
-    before = text("chaos-scenarios.yaml"), text("chaos-scenarios.test.yaml")
-    ended = new(*arguments)
+    before = read_utf8("chaos-scenarios.yaml"), read_utf8("chaos-scenarios.test.yaml")
+    ended = run_new_command(*arguments)
     assert ended.code == 4, ended
     assert said in ended.err
-    assert (text("chaos-scenarios.yaml"), text("chaos-scenarios.test.yaml")) == before
+    assert (read_utf8("chaos-scenarios.yaml"), read_utf8("chaos-scenarios.test.yaml")) == before
 
 
-def test_a_list_in_brackets_grows_in_them() -> None:
+def test_flow_style_list_stays_flow_style() -> None:
     """In a flow-style list, the new scenario is appended on the same line."""
     file = Path("flow.yaml")
     file.write_text(
@@ -189,25 +192,27 @@ def test_a_list_in_brackets_grows_in_them() -> None:
         "objectives: [{converge: a, within: 5s}]}]\n",
         encoding="utf-8",
     )
-    before = text("flow.yaml")
-    assert new("two", *LEADER, "--slo", "a within 5s", "--file", "flow.yaml").code == 0
-    assert text("flow.yaml").startswith(before.removesuffix("]\n") + ', {"id": "two"')
+    before = read_utf8("flow.yaml")
+    assert run_new_command("two", *KILL_LEADER_OPTIONS, "--slo", "a within 5s", "--file", "flow.yaml").code == 0
+    assert read_utf8("flow.yaml").startswith(before.removesuffix("]\n") + ', {"id": "two"')
 
 
 @pytest.mark.slow
-def test_an_objective_that_no_world_makes_fail_is_said() -> None:
+def test_objective_without_failing_test_is_reported() -> None:
     """The scenario is added, with a note that one objective still lacks a test that makes it fail."""
-    ended = new("guarded", *LEADER, "--slo", "one-leader during baseline", "--slo", "one-leader within 5s")
+    ended = run_new_command(
+        "guarded", *KILL_LEADER_OPTIONS, "--slo", "one-leader during baseline", "--slo", "one-leader within 5s"
+    )
     assert ended.code == 0, ended
     assert "could not generate a test" in ended.err
     assert command("test").code == 0
     assert command("test", "--strict").code == 1
 
 
-def test_a_demand_that_looks_at_the_baseline_only_is_refused(golden) -> None:
+def test_baseline_only_objective_is_rejected(golden) -> None:
     """Such a scenario would pass whatever the fault did, so nothing is written."""
     before = Path("chaos-scenarios.yaml").read_bytes()
-    ended = new("guarded", *LEADER, "--slo", "one-leader during baseline")
+    ended = run_new_command("guarded", *KILL_LEADER_OPTIONS, "--slo", "one-leader during baseline")
     assert ended.code == 4, ended
     assert ended.err == golden
     assert Path("chaos-scenarios.yaml").read_bytes() == before
@@ -224,7 +229,7 @@ def test_a_demand_that_looks_at_the_baseline_only_is_refused(golden) -> None:
 )
 def test_the_default_hold_outlasts_every_converge_limit(slos: list[str], hold: str) -> None:
     """Otherwise a system without failover would pass, because the revert restarts the leader within the limit."""
-    before = text("chaos-scenarios.yaml")
-    ended = new("leader-kill", *LEADER, *(word for slo in slos for word in ("--slo", slo)))
+    before = read_utf8("chaos-scenarios.yaml")
+    ended = run_new_command("leader-kill", *KILL_LEADER_OPTIONS, *(word for slo in slos for word in ("--slo", slo)))
     assert ended.code == 0, ended.err
-    assert f"hold: {hold}}}" in text("chaos-scenarios.yaml").removeprefix(before)
+    assert f"hold: {hold}}}" in read_utf8("chaos-scenarios.yaml").removeprefix(before)

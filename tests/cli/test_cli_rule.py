@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from command_lines import command
+from in_process_cli import command
 
 from meshkit_chaos.config.lint_rules import RULES
 
@@ -25,14 +25,14 @@ def test_without_a_rule_all_are_listed() -> None:
     assert [rule["id"] for rule in command("rule", "--format", "json").data] == list(RULES)
 
 
-def test_a_rule_has_two_names() -> None:
+def test_rule_is_found_by_id_or_name() -> None:
     """A rule can be looked up by its id, in any case, or by its name."""
     assert command("rule", "mc105").out == command("rule", "cannot-fail").out
     assert command("rule", "MC105", "--format", "json").data["name"] == "cannot-fail"
 
 
 @pytest.mark.parametrize(("written", "near"), [("MC1055", "MC105"), ("cannot-fial", "cannot-fail"), ("xyz", "lists all")])
-def test_an_unknown_rule_is_4_with_the_nearest(written: str, near: str) -> None:
+def test_unknown_rule_exits_with_4_and_a_suggestion(written: str, near: str) -> None:
     """A misspelt rule is rejected, and the closest one is suggested."""
     ended = command("rule", written)
     assert ended.code == 4

@@ -69,30 +69,30 @@ def failed(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """
     with tempfile.TemporaryDirectory(dir=find_ram_disk()) as place:
         monkeypatch.chdir(place)
-        yield failed_run()
+        yield make_failed_run()
         monkeypatch.undo()
 
 
-def failed_run() -> Path:
+def make_failed_run() -> Path:
     Path("mesh.yaml").write_text(MESH, encoding="utf-8")
     Path("chaos-scenarios.yaml").write_text(SCENARIOS, encoding="utf-8")
     assert run(["run", "--out", "out", "--seed", "3"]) == 1
     return Path("out/runs/quorum/001")
 
 
-def shrunk(capsys: pytest.CaptureFixture[str], *words: str, code: int = 0) -> tuple[str, str]:
+def run_shrink(capsys: pytest.CaptureFixture[str], *words: str, code: int = 0) -> tuple[str, str]:
     capsys.readouterr()
     assert run(["shrink", *words]) == code
-    said = capsys.readouterr()
-    return said.out, said.err
+    captured = capsys.readouterr()
+    return captured.out, captured.err
 
 
-def test_only_what_the_failure_needs_is_left(failed: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_shrink_keeps_only_steps_needed_for_failure(failed: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Both kills stay and the other faults are removed. The printed scenario passes lint and fails when run.
 
     Each attempt is a separate invocation that can be evaluated again, and the log records its purpose.
     """
-    text, said = shrunk(capsys, str(failed), "--out", "small", "--confirm", "4")
+    text, stderr = run_shrink(capsys, str(failed), "--out", "small", "--confirm", "4")
     described = load_environment(MESH.encode(), path="mesh.yaml").value
     loaded = load_scenarios(text.encode(), path="smallest.yaml", environment=described)
     assert (loaded.problems, loaded.value is not None) == ((), True)
@@ -102,17 +102,19 @@ def test_only_what_the_failure_needs_is_left(failed: Path, capsys: pytest.Captur
     assert (
         "# 4 of 4 runs failed: 100 % (95 % confidence interval 40 % to 100 %); this counts only the confirmation runs." in text
     )
-    assert "one that fails 16 % of the time is kept in 4 % of cases" in said
+    assert "one that fails 16 % of the time is kept in 4 % of cases" in stderr
     written = Path("small/smallest.yaml").read_text(encoding="utf-8")
     assert "environment: ../mesh.yaml" in written
     assert run(["lint", "small/smallest.yaml"]) == 0
     assert run(["run", "--file", "small/smallest.yaml", "--out", "again", "--seed", "3"]) == 1
 
-    told = json.loads(shrunk(capsys, str(failed), "--out", "small", "--confirm", "4", "--resume", "--format", "json")[0])
+    summary = json.loads(run_shrink(capsys, str(failed), "--out", "small", "--confirm", "4", "--resume", "--format", "json")[0])
     started, ended = read_shrink_log(Path("small"))
     assert (started.scenario, started.objective, started.seed) == ("quorum", "converge-one-leader", 3)
-    assert len(ended) == told["runs_made"] == len(list(Path("small", TRIES).iterdir())), "a search that is over makes no more"
-    assert [line.purpose for line in ended].count("confirm") == told["runs"] == 4
+    assert len(ended) == summary["runs_made"] == len(list(Path("small", TRIES).iterdir())), (
+        "a search that is over makes no more"
+    )
+    assert [line.purpose for line in ended].count("confirm") == summary["runs"] == 4
     for line in ended:
         results = read_results(Path("small") / line.folder)
         assert results.verdict.verdict == line.verdict
@@ -120,25 +122,25 @@ def test_only_what_the_failure_needs_is_left(failed: Path, capsys: pytest.Captur
 
 
 @pytest.mark.slow
-def test_a_spent_budget_is_not_the_end_of_it(failed: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_search_resumes_after_budget_is_used_up(failed: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A search that stops early prints the best result and exits with code 2. Resuming makes only the missing runs."""
-    text, said = shrunk(capsys, str(failed), "--out", "small", "--runs", "7", "--confirm", "2", code=2)
-    assert "the search stopped early: the budget of 7 runs is used up" in said
+    text, stderr = run_shrink(capsys, str(failed), "--out", "small", "--runs", "7", "--confirm", "2", code=2)
+    assert "the search stopped early: the budget of 7 runs is used up" in stderr
     assert "# The search stopped early" in text
     before = len(read_shrink_log(Path("small"))[1])
-    whole, _ = shrunk(capsys, str(failed), "--out", "small", "--confirm", "2", "--resume", "--format", "json")
-    once, _ = shrunk(capsys, str(failed), "--out", "other", "--confirm", "2", "--format", "json")
+    whole, _ = run_shrink(capsys, str(failed), "--out", "small", "--confirm", "2", "--resume", "--format", "json")
+    once, _ = run_shrink(capsys, str(failed), "--out", "other", "--confirm", "2", "--format", "json")
     assert json.loads(whole)["reductions"] == json.loads(once)["reductions"]
     assert json.loads(whole)["runs_made"] == json.loads(once)["runs_made"]
     assert before < len(read_shrink_log(Path("small"))[1]) <= json.loads(once)["runs_made"] + 2
 
 
-def test_a_failure_that_does_not_come_again_is_no_success(failed: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_unreproducible_failure_exits_with_2(failed: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
     """If the system was fixed, no scenario is printed and the exit code is 2."""
     Path("mesh.yaml").write_text(MESH.replace("count: 3", "count: 5"), encoding="utf-8")
-    text, said = shrunk(capsys, str(failed), "--out", "small", "--first", "4", code=2)
+    text, stderr = run_shrink(capsys, str(failed), "--out", "small", "--first", "4", code=2)
     assert text == ""
-    assert said == golden
+    assert stderr == golden
 
 
 @pytest.mark.parametrize(
@@ -151,24 +153,24 @@ def test_a_failure_that_does_not_come_again_is_no_success(failed: Path, capsys: 
         (("nowhere",), "nowhere"),
     ],
 )
-def test_what_cannot_be_shrunk_is_told(failed: Path, words: tuple[str, ...], said: str) -> None:
+def test_unshrinkable_input_is_rejected(failed: Path, words: tuple[str, ...], said: str) -> None:
     """A passing run, a wrong objective or a non-empty output directory is rejected before any run."""
     code = run(["shrink", "--out", "small", *words])
     assert code in {2, 4}
     assert not Path("small", TRIES).exists()
 
 
-def test_another_search_is_not_mixed_in(failed: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_resume_rejects_different_settings(failed: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
     """--resume continues only a search with the same settings."""
-    shrunk(capsys, str(failed), "--out", "small", "--runs", "4", "--confirm", "2", code=2)
-    _, said = shrunk(capsys, str(failed), "--out", "small", "--resume", "--error", "0.1", code=4)
-    assert said == golden
+    run_shrink(capsys, str(failed), "--out", "small", "--runs", "4", "--confirm", "2", code=2)
+    _, stderr = run_shrink(capsys, str(failed), "--out", "small", "--resume", "--error", "0.1", code=4)
+    assert stderr == golden
 
 
 @pytest.mark.parametrize(
     "number", [pytest.param(signal.SIGINT, marks=pytest.mark.slow), signal.SIGTERM], ids=lambda number: number.name
 )
-def test_a_signal_ends_the_search_and_not_what_was_found(failed: Path, number: signal.Signals) -> None:
+def test_signal_stops_search_and_keeps_best_result(failed: Path, number: signal.Signals) -> None:
     """After a signal, the best scenario so far is printed, the exit code is 2, and the search can be resumed."""
     words = [sys.executable, "-P", "-m", "meshkit_chaos", "shrink", str(failed), "--out", "small"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as search:
@@ -177,8 +179,8 @@ def test_a_signal_ends_the_search_and_not_what_was_found(failed: Path, number: s
                 break
             time.sleep(0.01)
         search.send_signal(number)
-        text, said = search.communicate(timeout=300)
-    assert search.returncode == 2, said
+        text, stderr = search.communicate(timeout=300)
+    assert search.returncode == 2, stderr
     assert "# The search stopped early: " in text
     assert load_scenarios(text.encode(), path="smallest.yaml").value is not None
     assert run(["shrink", str(failed), "--out", "small", "--resume", "--runs", "9", "--confirm", "2"]) == 2

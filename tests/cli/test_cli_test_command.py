@@ -7,7 +7,7 @@ import xml.etree.ElementTree as ET
 from pathlib import Path
 
 import pytest
-from command_lines import command
+from in_process_cli import command
 
 from meshkit_chaos.environments.kinds.simulated.scripted_environment import ScriptedEnvironment
 
@@ -28,21 +28,21 @@ def first_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def write(text: str, *, expected: str = "fail") -> None:
+def write_test_file(text: str, *, expected: str = "fail") -> None:
     Path("chaos-scenarios.test.yaml").write_text(text.replace("EXPECTED", expected), encoding="utf-8")
 
 
-def test_all_as_expected_is_0(golden) -> None:
+def test_passing_tests_exit_with_0(golden) -> None:
     """If every test has its expected result, the exit code is 0 and each test has a line."""
-    write(TESTS)
+    write_test_file(TESTS)
     ended = command("test")
     assert ended.code == 0, ended
     assert ended.out == golden
 
 
-def test_one_not_as_expected_is_1_with_the_reason() -> None:
+def test_failing_test_exits_with_1_and_gives_reason() -> None:
     """A failing test shows its line, the expected result and the actual one."""
-    write(TESTS, expected="{verdict: pass, environment: dirty}")
+    write_test_file(TESTS, expected="{verdict: pass, environment: dirty}")
     ended = command("test")
     assert ended.code == 1
     assert "✗ leader-killed  too <late>" in ended.out
@@ -52,7 +52,9 @@ def test_one_not_as_expected_is_1_with_the_reason() -> None:
 
 def test_objectives_that_no_test_makes_fail_are_reported(golden) -> None:
     """An objective that fails in no test is listed, and with --strict that is a failure."""
-    write(TESTS.replace("  - {scenario: leader-killed, name", "  - {scenario: leader-killed, world: {}, expect: pass}\n#"))
+    write_test_file(
+        TESTS.replace("  - {scenario: leader-killed, name", "  - {scenario: leader-killed, world: {}, expect: pass}\n#")
+    )
     ended = command("test")
     assert ended.code == 0
     assert ended.out == golden
@@ -64,7 +66,7 @@ def test_objectives_that_no_test_makes_fail_are_reported(golden) -> None:
 
 def test_json_holds_everything() -> None:
     """The JSON has the expected and the actual result of each test."""
-    write(TESTS, expected="pass")
+    write_test_file(TESTS, expected="pass")
     ended = command("test", "--format", "json")
     data = ended.data
     assert (ended.code, data["ok"], data["schema"], data["file"]) == (1, False, 1, "chaos-scenarios.test.yaml")
@@ -79,7 +81,7 @@ def test_json_holds_everything() -> None:
 
 def test_junit_has_a_case_for_each_test(tmp_path: Path) -> None:
     """The JUnit file has a case per test, the reason for each failure, and the objectives that no test makes fail."""
-    write(TESTS, expected="pass")
+    write_test_file(TESTS, expected="pass")
     assert command("test", "--strict", "--junit", "results.xml").code == 1
     root = ET.parse("results.xml").getroot()
     cases = {case.get("name"): case for case in root.iter("testcase")}
@@ -92,18 +94,18 @@ def test_junit_has_a_case_for_each_test(tmp_path: Path) -> None:
     assert command("test", "--junit", "no/such/folder.xml").code == 4
 
 
-def test_several_documents_are_tested_one_after_the_other() -> None:
+def test_several_files_are_tested_in_order() -> None:
     """Two files give two results, and the worse one determines the exit code."""
-    write(TESTS)
+    write_test_file(TESTS)
     Path("b.test.yaml").write_text(TESTS.replace("EXPECTED", "pass"), encoding="utf-8")
     ended = command("test", "chaos-scenarios.test.yaml", "b.test.yaml", "--format", "json")
     assert ended.code == 1
     assert [one["ok"] for one in ended.data] == [True, False]
 
 
-def test_a_wrong_document_is_4_with_every_problem(golden) -> None:
+def test_invalid_file_exits_with_4_and_lists_all_problems(golden) -> None:
     """All errors are reported at once with their positions, and nothing is run."""
-    write(TESTS.replace("leader back after: 3s", "leader bak after: 3s").replace("name: too", "nam: too"))
+    write_test_file(TESTS.replace("leader back after: 3s", "leader bak after: 3s").replace("name: too", "nam: too"))
     ended = command("test")
     assert ended.code == 4
     assert ended.out == ""
@@ -111,15 +113,17 @@ def test_a_wrong_document_is_4_with_every_problem(golden) -> None:
     assert "chaos-scenarios.test.yaml:5:31" in ended.err
 
 
-def test_wrong_references_are_4(golden) -> None:
+def test_unknown_references_exit_with_4(golden) -> None:
     """An unknown scenario or objective is an error in the file, with a suggestion for the closest name."""
-    write(TESTS.replace("scenario: leader-killed, name", "scenario: leader-kiled, name"), expected="{objectives: {x: fail}}")
+    write_test_file(
+        TESTS.replace("scenario: leader-killed, name", "scenario: leader-kiled, name"), expected="{objectives: {x: fail}}"
+    )
     ended = command("test")
     assert ended.code == 4
     assert ended.err == golden
 
 
-def test_problems_of_the_scenarios_are_told_too() -> None:
+def test_scenario_file_errors_are_reported_too() -> None:
     """Errors in the scenario file itself are reported with their lines."""
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text("utf-8").replace("rollback:", "roolback:"), encoding="utf-8")
@@ -129,7 +133,7 @@ def test_problems_of_the_scenarios_are_told_too() -> None:
 
 
 @pytest.mark.parametrize("named", ["none.test.yaml", "chaos-scenarios.yaml", "."])
-def test_no_test_document_is_4(named: str) -> None:
+def test_missing_or_wrong_test_file_exits_with_4(named: str) -> None:
     """A path that does not exist or is not a test file is a usage error."""
     assert command("test", named).code == 4
 
@@ -138,15 +142,15 @@ def test_a_recorded_run_is_a_test(tmp_path: Path, golden) -> None:
     """A stored run is evaluated with the current thresholds. A path that is not a run of a known scenario is an error."""
     assert command("run", "--out", "night").code == 0
     record = "version: 1\nscenarios: chaos-scenarios.yaml\ntests:\n  - {record: RECORD, expect: pass}\n"
-    write(record.replace("RECORD", "night/runs/leader-killed/001"))
+    write_test_file(record.replace("RECORD", "night/runs/leader-killed/001"))
     assert command("test").code == 0
-    write(record.replace("RECORD", "night"))
+    write_test_file(record.replace("RECORD", "night"))
     ended = command("test")
     assert ended.code == 4
     assert "chaos-scenarios.test.yaml:4" in ended.err
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text("utf-8").replace("id: leader-killed", "id: other"), encoding="utf-8")
-    write(record.replace("RECORD", "night/runs/leader-killed/001"))
+    write_test_file(record.replace("RECORD", "night/runs/leader-killed/001"))
     ended = command("test")
     assert ended.code == 4
     assert ended.err == golden
@@ -165,21 +169,21 @@ def test_no_command_is_ever_run(tmp_path: Path) -> None:
     start, end = scenarios.index("      http:\n"), scenarios.index("      every: 100ms")
     probed = scenarios[:start] + "      command: [touch, ran-probe]\n" + scenarios[end:].replace("every: 100ms", "every: 1s")
     file.write_text(probed.replace("{for: 2s", "{for: 5s"), encoding="utf-8")
-    write(TESTS)
+    write_test_file(TESTS)
     assert command("test").code == 0
     assert not list(tmp_path.rglob("ran-*"))
 
 
-def test_lint_knows_test_documents() -> None:
+def test_lint_checks_test_files() -> None:
     """Lint checks a test file against its scenarios, and by default includes the one next to them."""
-    write(TESTS.replace("leader-killed, name", "leader-kiled, name"))
+    write_test_file(TESTS.replace("leader-killed, name", "leader-kiled, name"))
     assert command("lint", "chaos-scenarios.test.yaml").code == 4
     ended = command("lint")
     assert ended.code == 4
     assert "unknown scenario 'leader-kiled'" in ended.out
 
 
-def test_the_schema_of_test_documents_is_printed() -> None:
+def test_schema_of_test_files_is_printed() -> None:
     """`schema tests` prints the schema of test files, for use in editors."""
     ended = command("schema", "tests")
     assert ended.code == 0
@@ -196,7 +200,7 @@ def test_ctrl_c_ends_all_tests_and_blames_none(monkeypatch: pytest.MonkeyPatch) 
         return await deploy(environment)
 
     monkeypatch.setattr(ScriptedEnvironment, "deploy", interrupted)
-    write(TESTS)
+    write_test_file(TESTS)
     before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a test suite in the background ignores SIGINT
     try:
         ended = command("test")

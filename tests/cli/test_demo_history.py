@@ -19,30 +19,44 @@ from meshkit_chaos.gate.audit_log import GateLog, verify_log
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.notify.outbox import Outbox
 
-NEWEST = NIGHT_COUNT - OVERRIDE_NIGHT
+NEWEST_NIGHT_COUNT = NIGHT_COUNT - OVERRIDE_NIGHT
 
 
 @pytest.mark.slow
-def test_the_newest_nights_are_run_told_and_decided_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_demo_history_has_runs_notifications_and_decisions(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The demo leaves two branches, a blocked gate that an override opened, delivered messages and working commands."""
     out = tmp_path / "made by a demo"
     assert (
-        run(["demo", "--history", "--nights", str(NEWEST), "--today", "2026-11-25", "--out", str(out), "--format", "json"]) == 0
+        run(
+            [
+                "demo",
+                "--history",
+                "--nights",
+                str(NEWEST_NIGHT_COUNT),
+                "--today",
+                "2026-11-25",
+                "--out",
+                str(out),
+                "--format",
+                "json",
+            ]
+        )
+        == 0
     )
     made = json.loads(capsys.readouterr().out)
 
     with open_history(str(out / "chaos-history")) as history:
         subjects = [one.subject for one in history.invocations()]
-        told = Outbox(history.database).newest(1000)
+        deliveries = Outbox(history.database).newest(1000)
     branches = [one["branch"] for one in subjects]
     assert (branches.count("main"), branches.count("release/1.1")) == (
-        NEWEST,
+        NEWEST_NIGHT_COUNT,
         sum(one >= OVERRIDE_NIGHT for one in RELEASE_NIGHTS),
     )
     assert {"first-failure", "still-failing", "summary", "gate-opened", "override-used"} <= {
-        one.action.occasion for one in told
+        one.action.occasion for one in deliveries
     }
-    assert max(one.attempts for one in told if one.state == "delivered") == 5, "the receiver was away for four requests"
+    assert max(one.attempts for one in deliveries if one.state == "delivered") == 5, "the receiver was away for four requests"
 
     chain = verify_log(GateLog(out / "chaos-gate-log.jsonl").read())
     assert chain.problems == ()
@@ -70,18 +84,18 @@ def test_the_newest_nights_are_run_told_and_decided_on(tmp_path: Path, capsys: p
 
 
 @pytest.mark.parametrize("words", [("--nights", "3"), ("--today", "2026-11-25"), ("--history", "--nights", "91")])
-def test_what_means_nothing_is_refused(words: tuple[str, ...], tmp_path: Path) -> None:
+def test_invalid_demo_options_are_rejected(words: tuple[str, ...], tmp_path: Path) -> None:
     """History options without --history, and more nights than exist, are usage errors."""
     assert run(["demo", *words, "--out", str(tmp_path / "out")]) == 4
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_machine_on_which_nobody_may_listen_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failure_to_listen_on_loopback_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     """The demo fails with a message instead of waiting for receivers that never started."""
 
-    def refused(*_: object, **__: object) -> None:
+    def deny(*_: object, **__: object) -> None:
         raise PermissionError(1, "not permitted")
 
-    monkeypatch.setattr("meshkit_chaos.measure.loopback_http_server.serve_on_loopback", refused)
+    monkeypatch.setattr("meshkit_chaos.measure.loopback_http_server.serve_on_loopback", deny)
     with pytest.raises(CannotRun, match="cannot listen on loopback"), WebhookReceivers(ManualClock()).run_in_background():
         raise AssertionError

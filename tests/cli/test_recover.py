@@ -7,15 +7,15 @@ import threading
 from pathlib import Path
 
 import pytest
-from command_lines import command
 from file_mesh import FileMesh
+from in_process_cli import command
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.state_directory import load_open_run, load_quarantine
 from meshkit_chaos.journal.store import Journal
 
-ALL = ["a", "b", "c"]
+ALL_MEMBERS = ["a", "b", "c"]
 
 
 @pytest.fixture
@@ -26,54 +26,54 @@ def mesh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FileMesh:
     return FileMesh(tmp_path / "mesh")
 
 
-def test_the_record_is_enough_where_the_state_is_gone(mesh: FileMesh, tmp_path: Path) -> None:
+def test_record_alone_is_enough_to_recover(mesh: FileMesh, tmp_path: Path) -> None:
     """A fresh machine registers the environment from the results and reverts the fault, once commands are allowed."""
     mesh.crash()
     shutil.rmtree(tmp_path / "state")
-    refused = command("recover", mesh.out)
-    assert (refused.code, mesh.up) == (3, ["b", "c"])
-    assert "--allow-commands" in refused.out
-    assert "touch up-$0" in refused.out
+    rejected = command("recover", mesh.out)
+    assert (rejected.code, mesh.up) == (3, ["b", "c"])
+    assert "--allow-commands" in rejected.out
+    assert "touch up-$0" in rejected.out
     undone = command("recover", mesh.out, "--allow-commands")
-    assert (undone.code, mesh.up) == (0, ALL), undone
+    assert (undone.code, mesh.up) == (0, ALL_MEMBERS), undone
     assert load_open_run(environment_folder("files")) is None
 
 
-def test_a_mesh_that_was_registered_anew_is_looked_at(mesh: FileMesh, tmp_path: Path) -> None:
+def test_reregistered_environment_is_recovered_from_record(mesh: FileMesh, tmp_path: Path) -> None:
     """A newly registered environment knows of no run, but the record does, so the member is restarted."""
     mesh.crash()
     shutil.rmtree(tmp_path / "state")
     assert command("env", "up", mesh.document, "--allow-commands").code == 0
     assert command("recover", mesh.out).code == 0
-    assert mesh.up == ALL
+    assert mesh.up == ALL_MEMBERS
 
 
-def test_a_document_that_lies_elsewhere_now_can_be_given(mesh: FileMesh, tmp_path: Path) -> None:
+def test_moved_environment_file_can_be_passed(mesh: FileMesh, tmp_path: Path) -> None:
     """If the environment file moved, ``recover`` reports that it is missing and works with --env."""
     mesh.crash()
     shutil.rmtree(tmp_path / "state")
     moved = mesh.folder.rename(tmp_path / "elsewhere")
-    refused = command("recover", moved / "results", "--allow-commands")
-    assert refused.code == 3
-    assert "--env" in refused.out
+    rejected = command("recover", moved / "results", "--allow-commands")
+    assert rejected.code == 3
+    assert "--env" in rejected.out
     undone = command("recover", moved / "results", "--env", moved / "env.yaml", "--allow-commands")
     assert undone.code == 0, undone
     assert (moved / "up-a").exists()
 
 
-def test_the_lever_is_pulled_each_time_until_the_member_is_as_before(mesh: FileMesh) -> None:
+def test_each_recover_retries_the_action_until_it_works(mesh: FileMesh) -> None:
     """If the action succeeds without effect, recover exits with 3 and names the problem. Once it works, recover succeeds."""
     mesh.write(start="test -e works || exit 0; ")
     mesh.crash()
     for _ in range(2):
-        told = command("recover", "files")
-        assert (told.code, "a is down" in told.out) == (3, True), told
+        recovery = command("recover", "files")
+        assert (recovery.code, "a is down" in recovery.out) == (3, True), recovery
     (mesh.folder / "works").touch()
     assert command("recover", "files").code == 0
-    assert (mesh.up, mesh.pulled) == (ALL, ["start a"])
+    assert (mesh.up, mesh.pulled) == (ALL_MEMBERS, ["start a"])
 
 
-def test_a_lever_s_last_words_are_told(mesh: FileMesh) -> None:
+def test_failed_action_output_is_shown(mesh: FileMesh) -> None:
     """The action's last output appears in ``recover`` and in ``env status``, for whoever must fix it manually."""
     mesh.write(start="echo connection refused >&2; exit 1; ")
     mesh.crash()
@@ -84,33 +84,33 @@ def test_a_lever_s_last_words_are_told(mesh: FileMesh) -> None:
     assert "connection refused" in command("env", "status").out
 
 
-def test_a_member_that_is_up_and_not_ready_is_not_called_clean(mesh: FileMesh, golden) -> None:
+def test_member_that_is_up_but_not_ready_stays_dirty(mesh: FileMesh, golden) -> None:
     """If a member moved to another address, recover exits with 3 until the environment file is updated."""
     mesh.write(ready="ready")
     mesh.crash()
-    told = command("recover", "files")
-    assert told.code == 3
-    assert told.out == golden
+    recovery = command("recover", "files")
+    assert recovery.code == 3
+    assert recovery.out == golden
     assert command("recover", "files", "--accept").code == 3
     mesh.write(ready="up")
     assert command("recover", "files", "--env", mesh.document, "--allow-commands").code == 0
 
 
-def test_a_run_s_leftovers_are_undone_without_its_record(mesh: FileMesh) -> None:
+def test_open_run_is_recovered_without_its_record(mesh: FileMesh) -> None:
     """If the results are lost but the environment has an open run, members that are down are started."""
     shutil.rmtree(mesh.crash())
     undone = command("recover", "files")
-    assert (undone.code, mesh.up, mesh.pulled) == (0, ALL, ["start a"]), undone
+    assert (undone.code, mesh.up, mesh.pulled) == (0, ALL_MEMBERS, ["start a"]), undone
     assert load_open_run(environment_folder("files")) is None
 
 
-def test_a_mesh_is_recovered_by_its_document_alone(mesh: FileMesh, golden) -> None:
+def test_recover_works_from_environment_file_alone(mesh: FileMesh, golden) -> None:
     """On a fresh machine, recover exits with 0 if all members are up. A member that no run stopped is only reported."""
     assert command("recover", mesh.document, "--allow-commands").code == 0
     (mesh.folder / "up-b").unlink()
-    told = command("recover", mesh.document, "--allow-commands")
-    assert (told.code, "b is down" in told.out, mesh.pulled) == (3, True, []), told
-    assert told.out == golden
+    recovery = command("recover", mesh.document, "--allow-commands")
+    assert (recovery.code, "b is down" in recovery.out, mesh.pulled) == (3, True, []), recovery
+    assert recovery.out == golden
 
 
 def test_an_environment_that_ends_with_its_run_needs_no_recovery(mesh: FileMesh, tmp_path: Path, golden) -> None:
@@ -122,28 +122,28 @@ def test_an_environment_that_ends_with_its_run_needs_no_recovery(mesh: FileMesh,
     assert ended.out == golden
 
 
-def test_another_build_is_accepted_by_whoever_deployed_it(mesh: FileMesh, golden) -> None:
+def test_changed_binary_needs_accept_option(mesh: FileMesh, golden) -> None:
     """If all members are up but run a different binary, recover exits with 3 and suggests --accept."""
     mesh.write(observe=", binary: {command: [echo, build-2]}")
     mesh.crash()
-    told = command("recover", "files")
-    assert (told.code, "--accept" in told.out) == (3, True)
-    assert told.out == golden
+    recovery = command("recover", "files")
+    assert (recovery.code, "--accept" in recovery.out) == (3, True)
+    assert recovery.out == golden
     assert command("recover", "files", "--accept").code == 0
     assert load_quarantine(environment_folder("files")) is None
 
 
-def test_it_waits_for_the_watchdog_that_undoes(mesh: FileMesh, tmp_path: Path, golden) -> None:
+def test_recover_waits_for_active_watchdog(mesh: FileMesh, tmp_path: Path, golden) -> None:
     """Recover does not interfere with a watchdog that is still writing the record, even if the state directory is gone."""
     run = mesh.crash()
     shutil.rmtree(tmp_path / "state")
     journal = Journal.take_over(run, SystemClock(), writer="watchdog", reason="the runner died")
-    refused = command("recover", run, "--allow-commands")
-    assert (refused.code, mesh.pulled) == (3, [])
-    assert refused.out == golden
+    rejected = command("recover", run, "--allow-commands")
+    assert (rejected.code, mesh.pulled) == (3, [])
+    assert rejected.out == golden
     threading.Timer(0.5, journal.close).start()
     undone = command("recover", run, "--allow-commands", "--wait", "60s")
-    assert (undone.code, mesh.up) == (0, ALL), undone
+    assert (undone.code, mesh.up) == (0, ALL_MEMBERS), undone
 
 
 def test_a_fault_that_another_machine_holds_is_left_alone(mesh: FileMesh, golden) -> None:
@@ -151,13 +151,13 @@ def test_a_fault_that_another_machine_holds_is_left_alone(mesh: FileMesh, golden
     mesh.write(more="lease: staging")
     mesh.crash()
     assert command("history", "lease", "take", "staging", "--holder", "a run on host-b").code == 0
-    told = command("recover", "files")
-    assert (told.code, mesh.up, mesh.pulled) == (3, ["b", "c"], [])
-    assert "host-b" in told.out
+    recovery = command("recover", "files")
+    assert (recovery.code, mesh.up, mesh.pulled) == (3, ["b", "c"], [])
+    assert "host-b" in recovery.out
     (mesh.folder / "no-history").touch()
-    nobody = command("recover", "files", "--history", mesh.folder / "no-history")
-    assert (nobody.code, mesh.pulled) == (3, [])
-    assert nobody.out == golden
+    without_history = command("recover", "files", "--history", mesh.folder / "no-history")
+    assert (without_history.code, mesh.pulled) == (3, [])
+    assert without_history.out == golden
     assert command("history", "lease", "release", "staging", "--token", "1").code == 0
     assert command("recover", "files").code == 0
-    assert mesh.up == ALL
+    assert mesh.up == ALL_MEMBERS

@@ -5,5 +5,5 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-for room in ("run", "environments"):
-    sys.path.insert(0, str(Path(__file__).parents[1] / room))
+for directory in ("run", "environments"):
+    sys.path.insert(0, str(Path(__file__).parents[1] / directory))

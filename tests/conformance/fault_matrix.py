@@ -35,8 +35,8 @@ PARAMETERS: dict[str, dict[str, ParameterValue]] = {
     "duplication": {"share": "50%"},
     "bandwidth": {"rate": "16kbit"},
 }
-_LOOK_EVERY_S = 0.25
-_PATIENCE = 80
+_POLL_INTERVAL_S = 0.25
+_MAX_EXTRA_POLLS = 80
 """How many extra polls a hold may take to see an effect, so that a slow machine only slows the test down."""
 _SCENARIO = """
 version: 1
@@ -102,7 +102,7 @@ class Sequence:
         return self.name
 
 
-def alone(among: Iterable[Variant]) -> Iterator[Sequence]:
+def single_fault_sequences(among: Iterable[Variant]) -> Iterator[Sequence]:
     """Yield each fault by itself, and with a ramp of its first gradable parameter."""
     for one in among:
         yield Sequence(str(one), (one.brief("a"),))
@@ -114,7 +114,7 @@ def alone(among: Iterable[Variant]) -> Iterator[Sequence]:
             yield Sequence(f"{one} ramp", (one.step("a", ramp=ramp, hold="1s"),))
 
 
-def pairs(among: Iterable[Variant]) -> Iterator[Sequence]:
+def fault_pair_sequences(among: Iterable[Variant]) -> Iterator[Sequence]:
     """Yield ``b`` inside ``a``, and ``b`` outlasting ``a``, for all faults that can be active on one member together."""
     everything = list(among)
     for a, b in ((a, b) for a in everything for b in everything if a.lasts and not a.fault.excludes(b.fault)):
@@ -130,7 +130,7 @@ def pairs(among: Iterable[Variant]) -> Iterator[Sequence]:
             yield Sequence(f"{b} outlasts {a}", (a.step("a"), WAIT, b.step("b"), WAIT, {"revert": "a"}, WAIT, {"revert": "b"}))
 
 
-def planned(sequence: Sequence, environment: str) -> Plan:
+def plan_sequence(sequence: Sequence, environment: str) -> Plan:
     return plan_of(_SCENARIO + json.dumps(sequence.steps), environment=environment)
 
 
@@ -154,7 +154,9 @@ class Outcome:
             del self.unproved[event.node]
 
 
-async def play(plan: Plan, environment: Environment, clock: Clock, *, hopeless: frozenset[str] = frozenset()) -> Outcome:
+async def execute_plan(
+    plan: Plan, environment: Environment, clock: Clock, *, hopeless: frozenset[str] = frozenset()
+) -> Outcome:
     """Deploy, run the plan's nodes in order, and tear down. Do not wait for evidence of the nodes in ``hopeless``."""
     outcome = Outcome()
     actor = FaultExecutor(plan, environment, clock, emit=outcome.record, notify=lambda _: None)
@@ -178,13 +180,13 @@ async def play(plan: Plan, environment: Environment, clock: Clock, *, hopeless: 
 
 
 async def _hold(actor: FaultExecutor, environment: Environment, seconds: float, hopeless: frozenset[str]) -> None:
-    least = round(seconds / _LOOK_EVERY_S)
-    for looks in range(least + _PATIENCE):
+    least = round(seconds / _POLL_INTERVAL_S)
+    for looks in range(least + _MAX_EXTRA_POLLS):
         proofs = actor._active.proofs  # a run waits for a fixed time, which would make the test flaky
         silenced = any(proof.fault.silences and not proof.fault.momentary for proof in proofs.values())
         awaited = [proof for node, proof in proofs.items() if node not in hopeless and not silenced]
         if looks >= least and not any(proof.members[MEMBER].missing for proof in awaited):
             return
-        await asyncio.sleep(_LOOK_EVERY_S)
+        await asyncio.sleep(_POLL_INTERVAL_S)
         revision = actor.revision
         actor.add_observation(revision, await environment.observe())

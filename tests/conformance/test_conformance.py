@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 from attached_mesh import Mesh
-from virtual_runs import ENVIRONMENT, described
+from virtual_runs import ENVIRONMENT
+from virtual_runs import parse_test_environment as described
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
@@ -54,7 +55,7 @@ clock: wall
 members: [node-1, node-2]
 command: [{sys.executable}, -IS, -c, "import select, time\\nwhile time.time(): select.select([], [], [], 0.05)"]
 """
-UNFELT = {"bandwidth", "dns-failure"}
+NOT_SIMULATED = {"bandwidth", "dns-failure"}
 """Faults that cannot affect the simulated mesh, whose packets have no size and which resolves no names."""
 
 
@@ -71,21 +72,21 @@ async def simulated() -> AsyncIterator[Environment]:
         await environment.close()
 
 
-def virtually(work: Coroutine[Any, Any, None]) -> None:
+def run_in_new_virtual_loop(work: Coroutine[Any, Any, None]) -> None:
     run_virtually(VirtualTimeLoop(), work)
 
 
-SIMULATED = kit.Case(open=simulated, run=virtually)
+SIMULATED = kit.Case(open=simulated, run=run_in_new_virtual_loop)
 
 
-def on_simulated(kind: str) -> kit.Case:
+def simulated_case(kind: str) -> kit.Case:
     targets = ("node-1", "node-2") if CATALOGUE[kind].in_turn else ("node-2",)
     parameters = PARAMETERS.get(kind, {})
-    return kit.Case(open=simulated, run=virtually, fault=CATALOGUE[kind], targets=targets, parameters=parameters)
+    return kit.Case(open=simulated, run=run_in_new_virtual_loop, fault=CATALOGUE[kind], targets=targets, parameters=parameters)
 
 
 @pytest.mark.parametrize("check", kit.checks(SIMULATED), ids=str)
-def test_the_simulated_mesh_keeps_the_rules(check: kit.Check) -> None:
+def test_simulated_mesh_passes_conformance_checks(check: kit.Check) -> None:
     """The public simulated environment meets the same contract as every other environment."""
     kit.hold(check, SIMULATED)
 
@@ -95,13 +96,13 @@ def test_the_simulated_mesh_keeps_the_rules(check: kit.Check) -> None:
     [
         pytest.param(kind, check, id=f"{kind}: {check}")
         for kind in CATALOGUE
-        if kind not in UNFELT
-        for check in kit.checks(on_simulated(kind))
+        if kind not in NOT_SIMULATED
+        for check in kit.checks(simulated_case(kind))
     ],
 )
-def test_every_kind_keeps_the_rules(kind: str, check: kit.Check) -> None:
+def test_every_fault_passes_conformance_checks(kind: str, check: kit.Check) -> None:
     """Each kind of fault does what it declares, takes effect, and can be reverted from any state."""
-    kit.hold(check, on_simulated(kind))
+    kit.hold(check, simulated_case(kind))
 
 
 @pytest.fixture
@@ -129,20 +130,20 @@ def processes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> kit.Case:
     return kit.Case(open=opened, elsewhere=elsewhere, without=tuple(name for name in CONDITION_NAMES if lacking(name)))
 
 
-ANYWHERE = kit.checks(kit.Case(open=simulated, elsewhere=lambda _, __: asyncio.sleep(0)))
-OF_A_FAULT = kit.checks(kit.Case(open=simulated, fault=CATALOGUE["kill"], elsewhere=lambda _, __: asyncio.sleep(0)))
+ENVIRONMENT_CHECKS = kit.checks(kit.Case(open=simulated, elsewhere=lambda _, __: asyncio.sleep(0)))
+FAULT_CHECKS = kit.checks(kit.Case(open=simulated, fault=CATALOGUE["kill"], elsewhere=lambda _, __: asyncio.sleep(0)))
 
 
-@pytest.mark.parametrize("check", ANYWHERE, ids=str)
-def test_local_processes_keep_the_rules(processes: kit.Case, check: kit.Check) -> None:
+@pytest.mark.parametrize("check", ENVIRONMENT_CHECKS, ids=str)
+def test_local_processes_pass_conformance_checks(processes: kit.Case, check: kit.Check) -> None:
     """Real processes are killed, stopped and paused individually, and another process can revert that."""
     kit.hold(check, processes)
 
 
-ON_REAL_ONES = ("kill", "stop", "pause", "restart", "rolling-restart", "clock-jump", "clock-skew")
+PROCESS_FAULTS = ("kill", "stop", "pause", "restart", "rolling-restart", "clock-jump", "clock-skew")
 
 
-def on_real_ones(check: kit.Check, kind: str) -> object:
+def process_fault_param(check: kit.Check, kind: str) -> object:
     """Return a test parameter. All but one check per fault are marked slow, since each starts with a deployment."""
     quick = str(check) == "it is seen to bite" or (kind == "rolling-restart" and str(check) == "half of it is undone too")
     return pytest.param(kind, check, id=f"{kind}: {check}", marks=[] if quick else pytest.mark.slow)
@@ -150,9 +151,9 @@ def on_real_ones(check: kit.Check, kind: str) -> object:
 
 @pytest.mark.parametrize(
     ("kind", "check"),
-    [on_real_ones(check, kind) for kind in ON_REAL_ONES for check in OF_A_FAULT],
+    [process_fault_param(check, kind) for kind in PROCESS_FAULTS for check in FAULT_CHECKS],
 )
-def test_faults_of_processes_keep_the_rules_on_real_ones(processes: kit.Case, kind: str, check: kit.Check) -> None:
+def test_process_faults_pass_checks_on_real_processes(processes: kit.Case, kind: str, check: kit.Check) -> None:
     """The faults that pass on the simulated mesh also pass on real processes."""
     if missing := sorted(CATALOGUE[kind].levers & set(processes.without)):
         pytest.skip(f"this machine lacks {', '.join(missing)}")
@@ -191,15 +192,15 @@ def attached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[kit.Ca
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("check", ANYWHERE, ids=str)
-def test_an_attached_mesh_keeps_the_rules(attached: kit.Case, check: kit.Check) -> None:
+@pytest.mark.parametrize("check", ENVIRONMENT_CHECKS, ids=str)
+def test_attached_mesh_passes_conformance_checks(attached: kit.Case, check: kit.Check) -> None:
     """An operator's commands behave like any other action: observable, idempotent and revertible by another process."""
     kit.hold(check, attached)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["kill", "stop", "pause", "restart", "rolling-restart"])
-def test_faults_bite_an_attached_mesh(attached: kit.Case, kind: str) -> None:
+def test_faults_take_effect_on_an_attached_mesh(attached: kit.Case, kind: str) -> None:
     """Each fault that the mesh's actions support takes effect and leaves nothing behind."""
-    bite = next(check for check in OF_A_FAULT if str(check) == "it is seen to bite")
-    kit.hold(bite, kit.Case(open=attached.open, fault=CATALOGUE[kind]))
+    effect_check = next(check for check in FAULT_CHECKS if str(check) == "it is seen to bite")
+    kit.hold(effect_check, kit.Case(open=attached.open, fault=CATALOGUE[kind]))

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
-from test_conformance import on_simulated, simulated, virtually
+from test_conformance import run_in_new_virtual_loop, simulated, simulated_case
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
@@ -17,15 +17,15 @@ from meshkit_chaos.faults import CATALOGUE, Kill, LeverCall, MemberState, Pause,
 Defect = Callable[[SimulatedEnvironment], None]
 
 
-def broken_rules(case: kit.Case) -> list[str]:
+def failed_checks(case: kit.Case) -> list[str]:
     """Return the names of the checks that the case fails."""
-    told = []
+    names = []
     for check in kit.checks(case):
         try:
             kit.hold(check, case)
         except kit.Broken:
-            told.append(str(check))
-    return told
+            names.append(str(check))
+    return names
 
 
 def with_defect(defect: Defect) -> kit.Case:
@@ -36,10 +36,10 @@ def with_defect(defect: Defect) -> kit.Case:
             defect(environment)
             yield environment
 
-    return kit.Case(open=opened, run=virtually, within_s=0.2)
+    return kit.Case(open=opened, run=run_in_new_virtual_loop, within_s=0.2)
 
 
-def pulling(change: Callable[[SimulatedEnvironment, LeverCall], list[LeverCall]]) -> Defect:
+def rewrite_actions(change: Callable[[SimulatedEnvironment, LeverCall], list[LeverCall]]) -> Defect:
     """Return a defect that runs the actions returned by ``change`` instead of the requested one."""
 
     def defect(environment: SimulatedEnvironment) -> None:
@@ -54,11 +54,11 @@ def pulling(change: Callable[[SimulatedEnvironment, LeverCall], list[LeverCall]]
     return defect
 
 
-def lies(*names: str) -> Defect:
-    return pulling(lambda _, call: [] if lever_name(call) in names else [call])
+def ignore_actions(*names: str) -> Defect:
+    return rewrite_actions(lambda _, call: [] if lever_name(call) in names else [call])
 
 
-def half_blind(environment: SimulatedEnvironment) -> None:
+def hide_last_member(environment: SimulatedEnvironment) -> None:
     true = environment.observe
 
     async def observe() -> dict[str, MemberState]:
@@ -68,7 +68,7 @@ def half_blind(environment: SimulatedEnvironment) -> None:
     environment.observe = observe  # type: ignore[method-assign]  # the defect
 
 
-def toggles(environment: SimulatedEnvironment, call: LeverCall) -> list[LeverCall]:
+def toggle_pause(environment: SimulatedEnvironment, call: LeverCall) -> list[LeverCall]:
     if isinstance(call, Pause) and call.member in environment.mesh.members and environment.mesh.members[call.member].paused:
         return [Resume(call.member)]
     return [call]
@@ -77,23 +77,26 @@ def toggles(environment: SimulatedEnvironment, call: LeverCall) -> list[LeverCal
 @pytest.mark.parametrize(
     ("defect", "rule"),
     [
-        (lies("kill"), "levers act and are undone"),
-        (lies("start"), "levers act and are undone"),
-        (lies("resume"), "levers act and are undone"),
-        (lies("unshape"), "levers act and are undone"),
-        (pulling(toggles), "levers act and are undone"),
-        (pulling(lambda _, call: [call, Kill("node-3")] if isinstance(call, Kill) else [call]), "levers act and are undone"),
+        (ignore_actions("kill"), "levers act and are undone"),
+        (ignore_actions("start"), "levers act and are undone"),
+        (ignore_actions("resume"), "levers act and are undone"),
+        (ignore_actions("unshape"), "levers act and are undone"),
+        (rewrite_actions(toggle_pause), "levers act and are undone"),
         (
-            pulling(lambda _, call: [Kill(call.member), call] if isinstance(call, Start) else [call]),
+            rewrite_actions(lambda _, call: [call, Kill("node-3")] if isinstance(call, Kill) else [call]),
+            "levers act and are undone",
+        ),
+        (
+            rewrite_actions(lambda _, call: [Kill(call.member), call] if isinstance(call, Start) else [call]),
             "undoing nothing does nothing",
         ),
-        (half_blind, "members are seen"),
-        (pulling(lambda mesh, call: [call] if call.member in mesh.mesh.members else []), "unknown members are refused"),
+        (hide_last_member, "members are seen"),
+        (rewrite_actions(lambda mesh, call: [call] if call.member in mesh.mesh.members else []), "unknown members are refused"),
     ],
 )
-def test_an_environment_with_a_defect_breaks_a_rule(defect: Defect, rule: str) -> None:
+def test_defective_environment_fails_a_check(defect: Defect, rule: str) -> None:
     """Each defect that real environments have had is caught by the expected check."""
-    assert rule in broken_rules(with_defect(defect))
+    assert rule in failed_checks(with_defect(defect))
 
 
 KILL, SLOW = CATALOGUE["kill"], CATALOGUE["latency"]
@@ -113,10 +116,10 @@ KILL, SLOW = CATALOGUE["kill"], CATALOGUE["latency"]
         (replace(SLOW, inject=lambda aim: tuple(_towards_all(call) for call in SLOW.inject(aim))), "it does what it declares"),
     ],
 )
-def test_a_fault_with_a_defect_breaks_a_rule(fault: kit.Case, rule: str) -> None:
+def test_defective_fault_fails_a_check(fault: kit.Case, rule: str) -> None:
     """A fault fails a check if its effect test is wrong, it is not reverted, or it does more than it declares."""
-    case = replace(on_simulated("latency"), fault=fault, within_s=0.2)
-    assert rule in broken_rules(case)
+    case = replace(simulated_case("latency"), fault=fault, within_s=0.2)
+    assert rule in failed_checks(case)
 
 
 def _towards_all(call: LeverCall) -> LeverCall:

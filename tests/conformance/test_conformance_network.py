@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from test_conformance import ANYWHERE, OF_A_FAULT, PARAMETERS
-from virtual_runs import described
+from test_conformance import ENVIRONMENT_CHECKS, FAULT_CHECKS, PARAMETERS
+from virtual_runs import parse_test_environment
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
@@ -22,14 +22,14 @@ from meshkit_chaos.network.host_support import require_network_support
 from meshkit_chaos.scenario.environment import NetworkSettings
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
-CHATTER = (
+TRAFFIC_PROGRAM = (
     "import socket, sys, time; s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)\n"
     "while True:\n"
     " for peer, gossip in (word.split(':') for word in sys.argv[1].split(',')):\n"
     "  for port in (53, int(gossip)): s.sendto(bytes(300), (peer, port))\n"
     " time.sleep(0.005)"
 )
-TALKERS = f"""
+TRAFFIC_ENVIRONMENT = f"""
 version: 1
 name: talkers
 kind: process
@@ -37,7 +37,7 @@ network: isolated
 members: {{count: 3, name: "node-${{index}}"}}
 ports: [gossip]
 joined: {{all: {{item: "${{member.host}}:${{member.port.gossip}}"}}}}
-command: ["{sys.executable}", -I, -S, -c, {CHATTER!r}, "${{joined.all}}"]
+command: ["{sys.executable}", -I, -S, -c, {TRAFFIC_PROGRAM!r}, "${{joined.all}}"]
 """
 """Each member sends two datagrams to all others 200 times a second, one of them to the DNS port."""
 
@@ -54,7 +54,11 @@ def talkers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> kit.Case:
     @asynccontextmanager
     async def opened() -> AsyncIterator[Environment]:
         environment = ProcessEnvironment.prepare(
-            folder, described(TALKERS), environment_id="talkers", marker=ulid(SystemClock()), overrides={}
+            folder,
+            parse_test_environment(TRAFFIC_ENVIRONMENT),
+            environment_id="talkers",
+            marker=ulid(SystemClock()),
+            overrides={},
         )
         try:
             await environment.deploy()
@@ -72,18 +76,18 @@ def talkers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> kit.Case:
     )
 
 
-OF_LINKS = [kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls]
+NETWORK_FAULTS = [kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls]
 
 
-@pytest.mark.parametrize("check", ANYWHERE, ids=str)
-def test_members_in_a_network_keep_the_rules(talkers: kit.Case, check: kit.Check) -> None:
+@pytest.mark.parametrize("check", ENVIRONMENT_CHECKS, ids=str)
+def test_networked_members_pass_conformance_checks(talkers: kit.Case, check: kit.Check) -> None:
     """An environment with an isolated network passes the same checks, and teardown removes the network too."""
     kit.hold(check, talkers)
 
 
-@pytest.mark.parametrize("kind", OF_LINKS)
-@pytest.mark.parametrize("check", OF_A_FAULT, ids=str)
-def test_every_fault_of_links_keeps_the_rules_on_real_ones(talkers: kit.Case, kind: str, check: kit.Check) -> None:
+@pytest.mark.parametrize("kind", NETWORK_FAULTS)
+@pytest.mark.parametrize("check", FAULT_CHECKS, ids=str)
+def test_network_faults_pass_conformance_checks_on_real_links(talkers: kit.Case, kind: str, check: kit.Check) -> None:
     """The switch counts each fault's packets, and each fault can be reverted from any state, even by another process."""
     case = kit.Case(
         open=talkers.open,

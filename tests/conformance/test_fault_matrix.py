@@ -7,7 +7,16 @@ import sys
 from pathlib import Path
 
 import pytest
-from fault_matrix import Outcome, Sequence, Variant, alone, pairs, planned, play, variants
+from fault_matrix import (
+    Outcome,
+    Sequence,
+    Variant,
+    execute_plan,
+    fault_pair_sequences,
+    plan_sequence,
+    single_fault_sequences,
+    variants,
+)
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
@@ -17,7 +26,7 @@ from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvi
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
 
-LEVERS = """
+COMMON_SETTINGS = """
 ports: [client]
 members: {count: 2, name: "node-${index}"}
 named_levers:
@@ -29,7 +38,7 @@ named_levers:
     do: [touch, "${member.dir}/switched"]
     check: {command: [test, -e, "${member.dir}/switched"]}
 """
-SIMULATED = "version: 1\nname: matrix\nkind: simulated" + LEVERS
+SIMULATED = "version: 1\nname: matrix\nkind: simulated" + COMMON_SETTINGS
 PROCESSES = f"""
 version: 1
 name: matrix
@@ -42,7 +51,7 @@ env: {{CERT: "${{certificate.cert}}", KEY: "${{certificate.key}}"}}
 joined: {{peers: {{item: "${{member.host}}"}}}}
 command: [{sys.executable}, -IS, {Path(__file__).with_name("busy_member.py")},
   "${{member.host}}", "${{member.port.client}}", "${{joined.peers}}"]
-ready: {{tcp: {{address: "${{member.host}}:${{member.port.client}}"}}, within: 20s}}{LEVERS}"""
+ready: {{tcp: {{address: "${{member.host}}:${{member.port.client}}"}}, within: 20s}}{COMMON_SETTINGS}"""
 
 ALL = list(variants())
 ON_PROCESSES = [one for one in ALL if "leave" not in one.fault.pulls]
@@ -53,33 +62,35 @@ ONE_PER_MECHANISM = list(
     }.values()
 )
 """One fault per mechanism, since faults that use the same actions overlap with others in the same way."""
-REAL = {str(one): one for one in (*alone(ON_PROCESSES), *pairs(ONE_PER_MECHANISM))}
+REAL = {str(one): one for one in (*single_fault_sequences(ON_PROCESSES), *fault_pair_sequences(ONE_PER_MECHANISM))}
 SAMPLE = ("kill inside io-pressure", "restart inside descriptors", "cpu-pressure ramp", "memory-pressure outlasts kill")
 
 
-def check(sequence: Sequence, outcome: Outcome) -> None:
+def assert_expected_outcome(sequence: Sequence, outcome: Outcome) -> None:
     assert (outcome.failed, outcome.left) == ({}, ()), sequence
     assert outcome.unproved.keys() == sequence.unproved, (str(sequence), outcome.unproved)
 
 
 @pytest.mark.parametrize("first", ALL, ids=str)
-def test_on_the_simulated_mesh(first: Variant) -> None:
+def test_fault_combinations_on_the_simulated_mesh(first: Variant) -> None:
     """Each fault works alone, with a ramp, and with every other fault that starts while it is active."""
-    together = (one for one in pairs(ALL) if one.steps[0] == first.step("a"))
-    for sequence in (*alone([first]), *together):
-        plan, loop = planned(sequence, SIMULATED), VirtualTimeLoop()
+    together = (one for one in fault_pair_sequences(ALL) if one.steps[0] == first.step("a"))
+    for sequence in (*single_fault_sequences([first]), *together):
+        plan, loop = plan_sequence(sequence, SIMULATED), VirtualTimeLoop()
         clock = VirtualClock(loop)
         environment = SimulatedEnvironment(plan.environment, clock, marker="matrix")
-        check(sequence, run_in_virtual_time(loop, play(plan, environment, clock, hopeless=sequence.unproved)))
+        assert_expected_outcome(
+            sequence, run_in_virtual_time(loop, execute_plan(plan, environment, clock, hopeless=sequence.unproved))
+        )
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name if name in SAMPLE else pytest.param(name, marks=pytest.mark.nightly) for name in REAL])
-def test_on_real_processes(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fault_combinations_on_real_processes(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Faults work alone, with a ramp and in pairs with real limits, clocks, certificates and links."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     sequence, clock = REAL[name], SystemClock()
-    plan = planned(sequence, PROCESSES)
+    plan = plan_sequence(sequence, PROCESSES)
     try:
         DRIVER.require_deployable(plan.environment)
     except CannotRun as error:
@@ -94,4 +105,4 @@ def test_on_real_processes(name: str, tmp_path: Path, monkeypatch: pytest.Monkey
         overrides={},
         may_run=build_allowlist(environment_commands(plan.environment)),
     )
-    check(sequence, asyncio.run(play(plan, environment, clock, hopeless=sequence.unproved)))
+    assert_expected_outcome(sequence, asyncio.run(execute_plan(plan, environment, clock, hopeless=sequence.unproved)))

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from msgspec import structs
-from own_engine import OwnEngine
-from small_project import MESH, arrivals, deployed, shaping
+from private_docker_engine import PrivateEngine
+from small_compose_project import MESH, deployed, send_datagrams, shape_link
 
 from meshkit_chaos.environments.kinds.compose.network_fault_requirements import find_missing_kernel_features
 from meshkit_chaos.faults import LinkPolicy, Unshape
@@ -19,24 +19,24 @@ LATE, HALF = Duration.parse("400ms"), Ratio(0.5)
 
 
 @pytest.mark.timeout(2400)
-def test_packets_are_delayed_duplicated_reordered_and_corrupted(tmp_path: Path, engine: OwnEngine) -> None:
+def test_packets_are_delayed_duplicated_reordered_and_corrupted(tmp_path: Path, engine: PrivateEngine) -> None:
     """Each policy is seen at the receiver's socket, delays add up, other links are unaffected, and no qdisc is left."""
 
     async def work() -> None:
         async with deployed(tmp_path, MESH.replace("[compose.yaml]", "[compose.yaml], within: 10m")) as mesh:
 
             async def numbers_under(policy: LinkPolicy) -> list[int]:
-                await mesh.pull(structs.replace(shaping(policy), towards=("node-2", "node-3")))
-                return [number for number, _ in await arrivals(mesh, count=100, quiet_s=2)]
+                await mesh.pull(structs.replace(shape_link(policy), towards=("node-2", "node-3")))
+                return [number for number, _ in await send_datagrams(mesh, count=100, quiet_s=2)]
 
             async def delay(receiver: str) -> float:
-                return min(took for _, took in await arrivals(mesh, receiver=receiver, quiet_s=2))
+                return min(took for _, took in await send_datagrams(mesh, receiver=receiver, quiet_s=2))
 
             assert await find_missing_kernel_features(mesh.containers.engine, HELPER_IMAGE) == {}
-            await mesh.pull(shaping(LinkPolicy(delay=LATE)))
+            await mesh.pull(shape_link(LinkPolicy(delay=LATE)))
             assert await delay("node-3") < 0.4 <= await delay("node-2") < 0.8
             assert (await mesh.observe())["node-1"].counts["trial"].seen == 20
-            await mesh.pull(shaping(LinkPolicy(delay=LATE, jitter=Duration.parse("10ms")), layer="more"))
+            await mesh.pull(shape_link(LinkPolicy(delay=LATE, jitter=Duration.parse("10ms")), layer="more"))
             assert await delay("node-2") >= 0.79
             await mesh.pull(Unshape(member="node-1", layer="more"))
 

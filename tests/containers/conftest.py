@@ -1,4 +1,4 @@
-"""Every test here that needs Docker gets an Engine of its worker's own, and runs in that Engine's network."""
+"""Fixtures that give each test worker its own Docker Engine and run tests in that Engine's network namespace."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from pathlib import Path
 
 import pytest
 
-for room in ("lab", "pipelines", "notify"):
-    sys.path.append(str(Path(__file__).parents[1] / room))
+for directory in ("lab", "pipelines", "notify"):
+    sys.path.append(str(Path(__file__).parents[1] / directory))
 
-from lab_runs import Corner  # noqa: E402  # found through the lines above
-from own_engine import OwnEngine, in_network_of  # noqa: E402  # as above
+from lab_runs import Sandbox  # noqa: E402  # found through the lines above
+from private_docker_engine import PrivateEngine, in_network_of  # noqa: E402  # as above
 
 
 @pytest.fixture(scope="session")
-def started_engine() -> Iterator[OwnEngine]:
+def started_engine() -> Iterator[PrivateEngine]:
     if os.getuid() or not all(map(shutil.which, ("dockerd", "docker-compose", "nft", "tc", "busybox"))):
         pytest.skip("needs root, docker-compose 2 or later, and Debian's docker.io, nftables, iproute2 and busybox-static")
-    engine = OwnEngine(Path(tempfile.mkdtemp(prefix="engine-", dir=os.environ.get("MESHKIT_CHAOS_ENGINE_IN"))))
+    engine = PrivateEngine(Path(tempfile.mkdtemp(prefix="engine-", dir=os.environ.get("MESHKIT_CHAOS_ENGINE_IN"))))
     try:
         engine.start()
         engine.make_images()
@@ -32,7 +32,7 @@ def started_engine() -> Iterator[OwnEngine]:
 
 
 @pytest.fixture
-def engine(started_engine: OwnEngine, monkeypatch: pytest.MonkeyPatch) -> Iterator[OwnEngine]:
+def engine(started_engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch) -> Iterator[PrivateEngine]:
     """The worker's Docker Engine. The test fails if it leaves anything on the Engine."""
     for name in [name for name in os.environ if name.startswith(("DOCKER_", "COMPOSE_"))]:
         monkeypatch.delenv(name)
@@ -47,7 +47,7 @@ def engine(started_engine: OwnEngine, monkeypatch: pytest.MonkeyPatch) -> Iterat
 
 
 @pytest.fixture
-def corner(tmp_path: Path, engine: OwnEngine) -> Iterator[Corner]:
-    place = Corner(tmp_path, extra=dict(engine.variables))
+def corner(tmp_path: Path, engine: PrivateEngine) -> Iterator[Sandbox]:
+    place = Sandbox(tmp_path, extra=dict(engine.variables))
     yield place
     place.sweep()

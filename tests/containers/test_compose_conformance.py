@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from small_project import COMPOSE, TWO, chattering, deployed
+from small_compose_project import COMPOSE, TWO_MEMBER_MESH, background_traffic, deployed
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.faults import CATALOGUE
@@ -26,9 +26,9 @@ PARAMETERS = {
 }
 
 
-async def hold_all(folder: Path, faults: Iterable[str | None]) -> None:
+async def run_conformance_checks(folder: Path, faults: Iterable[str | None]) -> None:
     """Run the checks on one deployment. Each leaves the members unchanged, and the teardown check runs last."""
-    async with deployed(folder, TWO, BUSY) as environment, chattering(environment):
+    async with deployed(folder, TWO_MEMBER_MESH, BUSY) as environment, background_traffic(environment):
         await environment._links.prestart_helpers()
         shared = kit.Case(
             open=lambda: contextlib.nullcontext(environment),
@@ -44,12 +44,14 @@ async def hold_all(folder: Path, faults: Iterable[str | None]) -> None:
                     await environment.pull(call)
 
 
-def test_containers_keep_the_rules_of_an_environment(tmp_path: Path) -> None:
+def test_containers_pass_environment_conformance_checks(tmp_path: Path) -> None:
     """Each action affects only its member, is idempotent and can be undone elsewhere, and teardown leaves nothing."""
-    asyncio.run(hold_all(tmp_path, [None]))
+    asyncio.run(run_conformance_checks(tmp_path, [None]))
 
 
-def test_faults_keep_their_rules_on_containers(tmp_path: Path) -> None:
+def test_faults_pass_conformance_checks_on_containers(tmp_path: Path) -> None:
     """This covers the faults that need no netem. Network faults go first, since a restart ends the background traffic."""
     links = ("partition", "packet-loss", "bandwidth", "dns-failure", "udp-blocked", "port-blocked")
-    asyncio.run(hold_all(tmp_path, [*links, "cpu-pressure", "pause", "kill", "stop", "restart", "rolling-restart"]))
+    asyncio.run(
+        run_conformance_checks(tmp_path, [*links, "cpu-pressure", "pause", "kill", "stop", "restart", "rolling-restart"])
+    )

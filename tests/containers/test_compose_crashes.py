@@ -11,18 +11,18 @@ import random
 import signal
 
 import pytest
-from lab_runs import Corner, LabRun, let_pass, wait_for
-from own_engine import OwnEngine, output
-from small_project import SCENARIOS, staging, write_project
+from lab_runs import LabRun, Sandbox, let_pass, wait_for
+from private_docker_engine import PrivateEngine, run_checked
+from small_compose_project import SCENARIOS, running_project, write_project
 
+from command_stopping import stop_command
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.journal import events as ev
-from stopping import stop_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1800)]
-BLOWS = 30 if os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all" else 6
-FAULTS = [(ev.FaultIntended, number, 0.4) for number in (1, 2, 3, 4, 5)] + [(ev.RevertIntended, 1, 2.0)]
-DEPLOYMENT = [
+KILL_COUNT = 30 if os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all" else 6
+FAULT_KILL_POINTS = [(ev.FaultIntended, number, 0.4) for number in (1, 2, 3, 4, 5)] + [(ev.RevertIntended, 1, 2.0)]
+DEPLOYMENT_KILL_POINTS = [
     (ev.DeployIntended, 1, 0.7),
     (ev.DeployIntended, 1, 2.0),
     (ev.TeardownIntended, 1, 0.5),
@@ -31,20 +31,20 @@ DEPLOYMENT = [
 """An event type, which occurrence of it, and the maximum delay in seconds until the kill."""
 
 
-def reach(run: LabRun, kind: type, number: int = 1) -> None:
+def wait_for_event(run: LabRun, kind: type, number: int = 1) -> None:
     """Wait for the n-th event of a type for as long as the run lasts, since containers are slow on a busy machine."""
     while sum(isinstance(entry.event, kind) for entry in run.entries()) < number:
         assert run.process.poll() is None, run.said()
         let_pass(0.03)
 
 
-def recovered(run: LabRun) -> tuple[int, str]:
+def run_recover(run: LabRun) -> tuple[int, str]:
     """Run ``recover`` and return its exit code and combined output."""
-    code, printed, said = run.corner.command("recover", str(run.out), within=180)
-    return code, printed + said
+    code, printed, stderr = run.corner.command("recover", str(run.out), within=180)
+    return code, printed + stderr
 
 
-def be_impatient(corner: Corner) -> None:
+def shorten_rollback_timeout(corner: Sandbox) -> None:
     """Prepare for a rollback that cannot succeed.
 
     The target is node-3, as Compose recreates only the last replica as it was.
@@ -53,7 +53,7 @@ def be_impatient(corner: Corner) -> None:
     (corner.folder / "chaos-scenarios.yaml").write_text(scenarios)
 
 
-def kill(*pids: int) -> None:
+def kill_together(*pids: int) -> None:
     """Stop and then kill all the processes, so that none notices the death of another."""
     for act in (stop_command, lambda pid: os.kill(pid, signal.SIGKILL)):
         for pid in pids:
@@ -61,82 +61,82 @@ def kill(*pids: int) -> None:
                 act(pid)
 
 
-def strike(corner: Corner, seed: int, moments: list[tuple[type, int, float]]) -> None:
+def run_and_kill(corner: Sandbox, seed: int, moments: list[tuple[type, int, float]]) -> None:
     """Start a run and kill its runner, its watchdog or both. Run ``recover`` only if both were killed."""
     kind, number, within = moments[seed % len(moments)]
     run = corner.run("everything", out=f"out-{seed}")
-    reach(run, kind, number)
+    wait_for_event(run, kind, number)
     let_pass(random.Random(seed).uniform(0, within))
     victims = [(run.process.pid,), (run.process.pid, run.watchdog), (run.watchdog,)][(seed + seed // len(moments)) % 3]
-    kill(*victims)
+    kill_together(*victims)
     run.ended(within=180)
     if len(victims) == 2:
-        code, said = recovered(run)
-        assert code == 0, f"seed {seed}: {said}"
+        code, details = run_recover(run)
+        assert code == 0, f"seed {seed}: {details}"
     wait_for(lambda: let_pass(0.1) or not corner.alive(), within=180, what=corner.left)
 
 
-@pytest.mark.parametrize("seed", range(BLOWS))
-def test_a_deployed_project_is_removed_after_any_blow(corner: Corner, engine: OwnEngine, seed: int) -> None:
+@pytest.mark.parametrize("seed", range(KILL_COUNT))
+def test_deployed_project_is_removed_after_any_kill(corner: Sandbox, engine: PrivateEngine, seed: int) -> None:
     """No container, network, volume, qdisc or nftables table is left."""
     write_project(corner.folder)
-    strike(corner, seed, DEPLOYMENT + FAULTS[::-1])
+    run_and_kill(corner, seed, DEPLOYMENT_KILL_POINTS + FAULT_KILL_POINTS[::-1])
     assert engine.things() == []
 
 
-def test_a_running_project_is_as_before_after_any_blow(corner: Corner, engine: OwnEngine) -> None:
+def test_running_project_is_restored_after_any_kill(corner: Sandbox, engine: PrivateEngine) -> None:
     """The same containers are running afterwards, with no network rule, limit or helper left."""
-    with staging(corner.folder):
+    with running_project(corner.folder):
         before, containers = engine.things(), engine.docker("ps", "--quiet").split()
-        for seed in range(BLOWS):
-            strike(corner, seed, FAULTS)
+        for seed in range(KILL_COUNT):
+            run_and_kill(corner, seed, FAULT_KILL_POINTS)
             assert engine.things() == before, f"seed {seed}"
             assert set(engine.docker("inspect", "--format={{.HostConfig.CpuQuota}}", *containers).split()) <= {"0", "-1"}
 
 
-def test_an_engine_that_restarts_in_mid_run_leaves_no_pass_and_nothing_else(corner: Corner, engine: OwnEngine) -> None:
+def test_engine_restart_prevents_a_pass_and_leaves_nothing(corner: Sandbox, engine: PrivateEngine) -> None:
     """Members that died with the Engine are not evidence for a pass, and their containers are removed."""
     write_project(corner.folder)
-    be_impatient(corner)
+    shorten_rollback_timeout(corner)
     run = corner.run("crash")
-    reach(run, ev.FaultInjected)
+    wait_for_event(run, ev.FaultInjected)
     engine.stop()
     engine.start()
     assert run.ended(within=180) != 0
-    assert recovered(run)[0] == 0
+    assert run_recover(run)[0] == 0
     assert engine.things() == []
 
 
-def test_recover_cleans_up_after_a_reboot_on_the_engine_of_the_run(corner: Corner, engine: OwnEngine) -> None:
+def test_recover_after_reboot_uses_the_runs_own_engine(corner: Sandbox, engine: PrivateEngine) -> None:
     """While the Engine is down, ``recover`` reports what may be left. Later it removes that, whatever ``DOCKER_HOST`` is."""
     write_project(corner.folder)
     run = corner.run("crash")
-    reach(run, ev.FaultInjected)
-    kill(run.process.pid, run.watchdog)
+    wait_for_event(run, ev.FaultInjected)
+    kill_together(run.process.pid, run.watchdog)
     run.ended()
     engine.docker("rm", engine.container("node"))  # leaves its anonymous volume behind
     engine.stop()
     for file in (run.folder / "journal.jsonl", run.folder / "environment/environment.json"):
         file.write_text(file.read_text().replace(boot_id(), "an-earlier-boot"))
-    code, said = recovered(run)
-    assert (code, f"project chaos-{run.marker.lower()} may still be there" in said) == (3, True), said
+    code, details = run_recover(run)
+    assert (code, f"project chaos-{run.marker.lower()} may still be there" in details) == (3, True), details
     engine.start()
     corner.extra["DOCKER_HOST"] = f"unix://{corner.folder}/nobody.sock"
     assert engine.things()
-    assert recovered(run)[0] == 0
+    assert run_recover(run)[0] == 0
     assert engine.things() == []
 
 
-def test_a_container_that_somebody_removes_is_told_exactly(corner: Corner, engine: OwnEngine) -> None:
+def test_externally_removed_container_is_reported(corner: Sandbox, engine: PrivateEngine) -> None:
     """The run is dirty and names the container. ``recover`` succeeds once the team has recreated it."""
-    with staging(corner.folder) as compose:
-        be_impatient(corner)
+    with running_project(corner.folder) as compose:
+        shorten_rollback_timeout(corner)
         run = corner.run("crash")
-        reach(run, ev.FaultInjected)
+        wait_for_event(run, ev.FaultInjected)
         engine.docker("rm", "--volumes", "staging-node-3")
         assert run.ended(within=180) == 3
         assert "no container for node-3; it was removed outside this tool" in run.said()
-        kill(run.watchdog)
-        output(*compose, "up", "--detach")
-        code, said = recovered(run)
-        assert code == 0, said
+        kill_together(run.watchdog)
+        run_checked(*compose, "up", "--detach")
+        code, details = run_recover(run)
+        assert code == 0, details

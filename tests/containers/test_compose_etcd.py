@@ -11,9 +11,9 @@ import re
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner
-from own_engine import OwnEngine
-from small_project import ROOT, deployed, write_project
+from lab_runs import Sandbox
+from private_docker_engine import PrivateEngine
+from small_compose_project import ROOT, deployed, write_project
 
 from meshkit_chaos.faults import Join, Leave
 from meshkit_chaos.run.undo_and_verification import diff_fingerprints
@@ -35,11 +35,11 @@ services:
     command: [prometheus, --config.file=/scraping.yml, --storage.tsdb.path=/data]
     volumes: [./scraping.yml:/scraping.yml]
 """
-SCRAPING = """
+SCRAPE_CONFIG = """
 global: {scrape_interval: 500ms}
 scrape_configs: [{job_name: etcd, static_configs: [{targets: ["etcd-1:2379", "etcd-2:2379", "etcd-3:2379"]}]}]
 """
-ASKING = """
+PROMETHEUS_SETTINGS = """
 dependencies:
   - name: prometheus
     ports: {web: 9090}
@@ -49,30 +49,30 @@ metrics:
 """
 
 
-def assert_as_on_processes(corner: Corner, scenario: str, environment: Path) -> None:
+def assert_documented_verdict(corner: Sandbox, scenario: str, environment: Path) -> None:
     fails = re.search(rf"^\| `{scenario}` \| \**fail", (PACK / "README.md").read_text("utf-8"), re.MULTILINE)
     words = ("run", scenario, f"--file={FILES[scenario]}", f"--env={environment}", "--out=out", "--seed=7")
-    code, printed, said = corner.command(*words, within=300)
-    assert code == (1 if fails else 0), said + printed
+    code, printed, stderr = corner.command(*words, within=300)
+    assert code == (1 if fails else 0), stderr + printed
 
 
 @pytest.mark.parametrize("scenario", FILES if ALL else ["leader-isolated"])
-def test_the_pack_has_the_verdicts_of_its_page(corner: Corner, scenario: str) -> None:
+def test_pack_gets_its_documented_verdicts(corner: Sandbox, scenario: str) -> None:
     """The scenarios get the verdicts in the pack's README, even in an image without a shell."""
-    assert_as_on_processes(corner, scenario, EXAMPLE / "etcd-compose.yaml")
+    assert_documented_verdict(corner, scenario, EXAMPLE / "etcd-compose.yaml")
 
 
-def test_metrics_come_from_the_projects_own_prometheus(corner: Corner, engine: OwnEngine) -> None:
+def test_metrics_come_from_the_projects_own_prometheus(corner: Sandbox, engine: PrivateEngine) -> None:
     """Prometheus is added by a second Compose file and is addressed by its service name."""
     engine.image_of("prometheus")
-    mesh = MESH.partition("\nmetrics:")[0].replace("[compose.yaml]", "[compose.yaml, compose.chaos.yaml]") + ASKING
+    mesh = MESH.partition("\nmetrics:")[0].replace("[compose.yaml]", "[compose.yaml, compose.chaos.yaml]") + PROMETHEUS_SETTINGS
     write_project(corner.folder, mesh, COMPOSE)
     (corner.folder / "compose.chaos.yaml").write_text(PROMETHEUS)
-    (corner.folder / "scraping.yml").write_text(SCRAPING)
-    assert_as_on_processes(corner, "leader-killed", corner.folder / "mesh.yaml")
+    (corner.folder / "scraping.yml").write_text(SCRAPE_CONFIG)
+    assert_documented_verdict(corner, "leader-killed", corner.folder / "mesh.yaml")
 
 
-def test_a_member_leaves_and_joins_as_a_new_one(tmp_path: Path, engine: OwnEngine) -> None:
+def test_member_leaves_and_rejoins_with_a_new_container(tmp_path: Path, engine: PrivateEngine) -> None:
     """The member's container and volume are recreated, and both leaving and joining are idempotent."""
 
     async def work() -> None:

@@ -12,9 +12,20 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner, wait_for
-from own_engine import OwnEngine, output
-from small_project import COMPOSE, MESH, SERVER, STAGING, TWO, arrivals, deployed, request_for, shaping, write_project
+from lab_runs import Sandbox, wait_for
+from private_docker_engine import PrivateEngine, run_checked
+from small_compose_project import (
+    COMPOSE,
+    MESH,
+    SERVER,
+    STAGING,
+    TWO_MEMBER_MESH,
+    deployed,
+    request_for,
+    send_datagrams,
+    shape_link,
+    write_project,
+)
 
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
@@ -22,8 +33,8 @@ from meshkit_chaos.faults import CpuLimit, Impose, Kill, Lift, LinkPolicy, Memor
 from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("engine")]
-ONE = MESH.replace("{service: node, replicas: 3}", "[node]")
-TEAM = f"""
+SINGLE_MEMBER_MESH = MESH.replace("{service: node, replicas: 3}", "[node]")
+TEAM_COMPOSE = f"""
 name: team
 services:
   Web_Node:
@@ -49,7 +60,7 @@ networks: {{default: {{name: team-net}}}}
 volumes: {{data: {{name: team-data}}, kept: {{external: true}}}}
 """
 TEAM_MESH = (
-    ONE.replace("[node]", "[web-node]").replace(
+    SINGLE_MEMBER_MESH.replace("[node]", "[web-node]").replace(
         "[compose.yaml]", "[compose.yaml], profiles: [chaos], env_files: [team.env], variables: {TAG: '${var.tag}'}"
     )
     + """
@@ -66,7 +77,7 @@ named_levers:
 )
 
 
-def test_a_teams_project_runs_twice_at_once(tmp_path: Path, engine: OwnEngine) -> None:
+def test_a_teams_project_runs_twice_at_once(tmp_path: Path, engine: PrivateEngine) -> None:
     """Runs stay separate despite fixed names and ports, profiles, extends, builds and conditions. External volumes stay."""
     folders = [tmp_path / "our mesh", tmp_path / "other"]
     for folder in folders:
@@ -77,9 +88,9 @@ def test_a_teams_project_runs_twice_at_once(tmp_path: Path, engine: OwnEngine) -
     engine.docker("volume", "create", "kept")
 
     async def work() -> None:
-        async with deployed(folders[0], TEAM_MESH, TEAM) as ours:
+        async with deployed(folders[0], TEAM_MESH, TEAM_COMPOSE) as ours:
             before, node = await ours.observe(), await ours.containers.require("web-node")
-            async with deployed(folders[1], TEAM_MESH, TEAM) as other:
+            async with deployed(folders[1], TEAM_MESH, TEAM_COMPOSE) as other:
                 await other.pull(Stop("web-node"))
                 asked = 'cat /data/log; echo "$PRICE, $TAG, $STORE"; wget -qO- the-node:8080/hostname'
                 said = engine.docker("exec", node.id, "busybox", "sh", "-c", asked)
@@ -101,7 +112,7 @@ def test_a_teams_project_runs_twice_at_once(tmp_path: Path, engine: OwnEngine) -
 
 
 @pytest.mark.parametrize("own", ["", "    mem_limit: 200m\n"], ids=["unlimited", "limited"])
-def test_a_limit_of_memory_kills_who_wants_more(tmp_path: Path, engine: OwnEngine, own: str) -> None:
+def test_memory_limit_kills_a_process_that_exceeds_it(tmp_path: Path, engine: PrivateEngine, own: str) -> None:
     """After the limit is removed, the same allocation succeeds and the fingerprint is unchanged."""
 
     def status_of_a_greedy_program() -> str:
@@ -109,7 +120,7 @@ def test_a_limit_of_memory_kills_who_wants_more(tmp_path: Path, engine: OwnEngin
         return engine.docker("exec", engine.container("node"), "busybox", "sh", "-c", greedy).strip()
 
     async def work() -> None:
-        async with deployed(tmp_path, ONE, f"services:\n  node:{SERVER}{own}") as mesh:
+        async with deployed(tmp_path, SINGLE_MEMBER_MESH, f"services:\n  node:{SERVER}{own}") as mesh:
             before = await mesh.observe()
             await mesh.pull(Impose(member="node", condition=MemoryLimit(more=2**24), layer="trial", lasting=Duration(0)))
             assert status_of_a_greedy_program() == "137"
@@ -126,7 +137,7 @@ def test_a_limit_of_memory_kills_who_wants_more(tmp_path: Path, engine: OwnEngin
     asyncio.run(work())
 
 
-def test_the_hosts_network_is_never_shaped(corner: Corner, engine: OwnEngine) -> None:
+def test_the_hosts_network_is_never_shaped(corner: Sandbox, engine: PrivateEngine) -> None:
     """A host-network member can be killed and started, but both the run and the action reject network faults."""
     compose = f"services:\n  node:{SERVER}    network_mode: host\n"
     write_project(corner.folder, MESH, compose)
@@ -139,7 +150,7 @@ def test_the_hosts_network_is_never_shaped(corner: Corner, engine: OwnEngine) ->
             await mesh.pull(Kill("node-1"))
             await mesh.pull(Start("node-1"))
             with pytest.raises(EnvironmentProblem, match="network_mode: host"):
-                await mesh.pull(shaping(LinkPolicy(cut=True)))
+                await mesh.pull(shape_link(LinkPolicy(cut=True)))
             assert engine.rules() == []
 
     asyncio.run(work())
@@ -154,21 +165,21 @@ def test_the_hosts_network_is_never_shaped(corner: Corner, engine: OwnEngine) ->
     ],
     ids=["misspelt", "no image", "ends"],
 )
-def test_what_cannot_be_deployed_is_told(tmp_path: Path, compose: str, said: str) -> None:
+def test_deployment_failure_quotes_the_cause(tmp_path: Path, compose: str, said: str) -> None:
     """The error quotes the message from Compose or the member's output."""
     with pytest.raises(EnvironmentProblem) as raised:
-        asyncio.run(deployed(tmp_path, ONE, compose).__aenter__())
+        asyncio.run(deployed(tmp_path, SINGLE_MEMBER_MESH, compose).__aenter__())
     assert re.search(said, f"{raised.value.message} {raised.value.hint}")
 
 
-def test_a_project_that_does_not_run_is_refused(tmp_path: Path) -> None:
+def test_project_that_is_not_running_is_rejected(tmp_path: Path) -> None:
     """A project without running containers is rejected before anything is registered."""
     write_project(tmp_path, STAGING)
     with pytest.raises(CannotRun, match="project staging has no container for node-1, node-2, node-3"):
         DRIVER.register(request_for(tmp_path / "mesh.yaml", tmp_path / "state"))
 
 
-def test_plan_says_what_the_kernel_lacks(corner: Corner) -> None:
+def test_plan_reports_missing_kernel_features(corner: Sandbox) -> None:
     """The latency fault is rejected with a mention of netem if and only if the kernel lacks netem."""
     write_project(corner.folder)
     trial = ["unshare", "--net", "tc", "qdisc", "add", "dev", "lo", "root", "netem"]
@@ -178,7 +189,7 @@ def test_plan_says_what_the_kernel_lacks(corner: Corner) -> None:
     assert printed.count("cannot run") == lacks
 
 
-def test_a_binary_is_mounted_and_its_digest_is_in_the_verdict(corner: Corner) -> None:
+def test_a_binary_is_mounted_and_its_digest_is_in_the_verdict(corner: Sandbox) -> None:
     """The mounted binary runs although the image lacks it and the container uses another user."""
     program = Path(shutil.copy(shutil.which("busybox"), corner.folder))
     binary = 'binaries: {busybox: {path: busybox}}\ncommand: ["${binary.busybox}"]\n'
@@ -190,33 +201,35 @@ def test_a_binary_is_mounted_and_its_digest_is_in_the_verdict(corner: Corner) ->
     assert hashlib.sha256(program.read_bytes()).hexdigest() in (run.out / "verdict.json").read_text()
 
 
-async def broken_and_mended(folder: Path, compose: str) -> None:
+async def restart_and_cut_link(folder: Path, compose: str) -> None:
     """Restart a member, which must become ready on its newly published port, and check that a link can be cut."""
-    async with deployed(folder, TWO, compose) as mesh:
-        for call in (Kill("node-1"), Start("node-1"), shaping(LinkPolicy(cut=True))):
+    async with deployed(folder, TWO_MEMBER_MESH, compose) as mesh:
+        for call in (Kill("node-1"), Start("node-1"), shape_link(LinkPolicy(cut=True))):
             await mesh.pull(call)
-        assert await arrivals(mesh) == []
+        assert await send_datagrams(mesh) == []
 
 
-def test_an_engine_behind_tls_in_a_context(tmp_path: Path, engine: OwnEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_engine_behind_tls_works_via_a_docker_context(
+    tmp_path: Path, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Members are reached through ports that the run publishes on loopback, as on Docker Desktop."""
     key, cert = tmp_path / "key.pem", tmp_path / "cert.pem"
     subject = ("-subj", "/CN=engine", "-addext", "subjectAltName=IP:127.0.0.1")
-    output("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, "-out", cert, *subject)
+    run_checked("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, "-out", cert, *subject)
     engine.stop()
     engine.start("--host=tcp://127.0.0.1:2376", "--tlsverify", f"--tlscacert={cert}", f"--tlscert={cert}", f"--tlskey={key}")
     engine.docker("context", "create", "secure", f"--docker=host=tcp://127.0.0.1:2376,ca={cert},cert={cert},key={key}")
     monkeypatch.setenv("DOCKER_CONTEXT", "secure")
     monkeypatch.delenv("DOCKER_HOST")
-    asyncio.run(broken_and_mended(tmp_path, COMPOSE))
+    asyncio.run(restart_and_cut_link(tmp_path, COMPOSE))
 
 
-def test_an_engine_behind_ssh(tmp_path: Path, engine: OwnEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_engine_behind_ssh_works(tmp_path: Path, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch) -> None:
     """Members are reached on the Engine's host, at the ports that the compose file publishes."""
     if (sshd := shutil.which("sshd")) is None:
         pytest.skip("needs Debian's openssh-server")
     key, host = tmp_path / "key", "127.0.0.2"
-    output("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
+    run_checked("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
     (tmp_path / "known").write_text(f"{host} {key.with_suffix('.pub').read_text()}")
     client = f"{shutil.which('ssh')} -F /dev/null -i {key} -oIdentitiesOnly=yes -oUserKnownHostsFile={tmp_path}/known"
     (tmp_path / "ssh").write_text(f'#!/bin/sh\nexec {client} -oKexAlgorithms=curve25519-sha256 "$@"\n')
@@ -225,12 +238,12 @@ def test_an_engine_behind_ssh(tmp_path: Path, engine: OwnEngine, monkeypatch: py
         f"ListenAddress {host}\nHostKey {key}\nAuthorizedKeysFile {key}.pub\nStrictModes no\nPidFile {tmp_path}/pid\n"
         f"PasswordAuthentication no\nSetEnv HOME={tmp_path} DOCKER_HOST={engine.variables['DOCKER_HOST']}\n"
     )
-    output(*engine.inside, "mkdir", "-p", "/run/sshd")
+    run_checked(*engine.inside, "mkdir", "-p", "/run/sshd")
     with subprocess.Popen([*engine.inside, sshd, "-D", "-f", tmp_path / "sshd.conf"]) as server:
         try:
             wait_for((tmp_path / "pid").exists, within=60, what="sshd listens")
             monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
             monkeypatch.setenv("DOCKER_HOST", f"ssh://{host}")
-            asyncio.run(broken_and_mended(tmp_path, COMPOSE.replace("scale: 3", "ports: ['8080:8080']")))
+            asyncio.run(restart_and_cut_link(tmp_path, COMPOSE.replace("scale: 3", "ports: ['8080:8080']")))
         finally:
             server.terminate()

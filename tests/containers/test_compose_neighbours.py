@@ -7,8 +7,8 @@ import contextlib
 from pathlib import Path
 
 import pytest
-from own_engine import OwnEngine
-from small_project import MESH, SERVER, deployed, request_for, write_project
+from private_docker_engine import PrivateEngine
+from small_compose_project import MESH, SERVER, deployed, request_for, write_project
 
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.errors import CannotRun
@@ -16,7 +16,7 @@ from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal.events import ProblemNoted
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
-ONE = MESH.replace("{service: node, replicas: 3}", "[node]")
+SINGLE_MEMBER_MESH = MESH.replace("{service: node, replicas: 3}", "[node]")
 WITH_SIDECAR = f"""
 services:
   node:{SERVER}
@@ -28,7 +28,7 @@ services:
     network_mode: container:primary
     volumes_from: ["container:primary:ro"]
 """
-SHARING = f"""
+WITH_SHARED_RESOURCES = f"""
 services:
   node:{SERVER}
     volumes: ["./data:/data", "./compose.yaml:/settings", ".:/source:ro"]
@@ -36,14 +36,14 @@ networks: {{default: {{name: team, external: true}}}}
 """
 
 
-def test_a_sidecar_follows_its_member(tmp_path: Path, engine: OwnEngine) -> None:
+def test_a_sidecar_follows_its_member(tmp_path: Path, engine: PrivateEngine) -> None:
     """A sidecar joins the run's project and its member's new network namespace.
 
     Its failure is reported; a disabled log is not.
     """
 
     async def problems() -> list[str]:
-        async with deployed(tmp_path, ONE + "roles: {slow: {command: [sleep, '1.1']}}", WITH_SIDECAR) as mesh:
+        async with deployed(tmp_path, SINGLE_MEMBER_MESH + "roles: {slow: {command: [sleep, '1.1']}}", WITH_SIDECAR) as mesh:
             holders = asyncio.create_task(mesh.holders("slow"))
             await mesh.pull(Kill("node"))
             await mesh.pull(Start("node"))
@@ -59,12 +59,12 @@ def test_a_sidecar_follows_its_member(tmp_path: Path, engine: OwnEngine) -> None
     assert asyncio.run(problems()) == ["service exporter: it exited with code 7"]
 
 
-def test_the_teams_own_containers_are_not_disturbed_unawares(
-    tmp_path: Path, engine: OwnEngine, capsys: pytest.CaptureFixture[str]
+def test_conflicts_with_other_containers_are_detected(
+    tmp_path: Path, engine: PrivateEngine, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A host name already used in an external network is rejected, and a shared writable directory gives a warning."""
     mounts = (f"-v{tmp_path}/data:/data", f"-v{tmp_path}/compose.yaml:/settings", f"-v{tmp_path}:/source")
-    write_project(tmp_path, ONE, SHARING)
+    write_project(tmp_path, SINGLE_MEMBER_MESH, WITH_SHARED_RESOURCES)
     request = request_for(tmp_path / "mesh.yaml", tmp_path / "environment")
     with contextlib.ExitStack() as stack:
         stack.callback(engine.clear)
@@ -73,10 +73,10 @@ def test_the_teams_own_containers_are_not_disturbed_unawares(
         engine.docker("run", "--detach", *theirs, "local/busybox", "busybox", "sleep", "9999")
         with pytest.raises(CannotRun, match="theirs already uses the host name node in the external network team"):
             DRIVER.prepare_deployment(request)
-        write_project(tmp_path, ONE, SHARING.partition("networks:")[0])
-        asyncio.run(_prepared(request))
+        write_project(tmp_path, SINGLE_MEMBER_MESH, WITH_SHARED_RESOURCES.partition("networks:")[0])
+        asyncio.run(_prepare_and_close(request))
     assert capsys.readouterr().err == f"warning: node may write to {tmp_path}/data, which the container theirs is using\n"
 
 
-async def _prepared(request) -> None:
+async def _prepare_and_close(request) -> None:
     await (await DRIVER.prepare(request)).close()

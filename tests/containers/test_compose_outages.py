@@ -9,19 +9,19 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner
-from own_engine import OwnEngine
-from small_project import MESH, SCENARIOS, SERVER, deployed, write_project
-from test_compose_crashes import reach
+from lab_runs import Sandbox
+from private_docker_engine import PrivateEngine
+from small_compose_project import MESH, SCENARIOS, SERVER, deployed, write_project
+from test_compose_crashes import wait_for_event
 
 from meshkit_chaos.journal.events import FaultInjected
 from meshkit_chaos.network.request_timeout import MemberTimeout
 from meshkit_chaos.slo import Duration, TcpCheck
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
-ONE = MESH.replace("replicas: 3", "replicas: 1")
-ALONE = f"services:\n  node:{SERVER}    network_mode: bridge\n"
-TRIAL = """
+SINGLE_MEMBER_MESH = MESH.replace("replicas: 3", "replicas: 1")
+SINGLE_SERVICE_COMPOSE = f"services:\n  node:{SERVER}    network_mode: bridge\n"
+KERNEL_CHECK_PROGRAM = """
 import asyncio, sys
 from meshkit_chaos.environments.kinds.compose import engine_client, network_fault_requirements as needs
 asyncio.run(needs.find_missing_kernel_features(engine_client.DockerEngine({"DOCKER_HOST": sys.argv[1]}), needs.HELPER_IMAGE))
@@ -29,7 +29,7 @@ asyncio.run(needs.find_missing_kernel_features(engine_client.DockerEngine({"DOCK
 
 
 @contextlib.asynccontextmanager
-async def relayed(engine: OwnEngine, before: Callable[[bytes], Awaitable[None]]) -> AsyncIterator[str]:
+async def engine_proxy(engine: PrivateEngine, before: Callable[[bytes], Awaitable[None]]) -> AsyncIterator[str]:
     """Yield a ``DOCKER_HOST`` that proxies to the Engine. ``before`` sees all data and may raise OSError to disconnect."""
 
     async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -46,13 +46,13 @@ async def relayed(engine: OwnEngine, before: Callable[[bytes], Awaitable[None]])
         yield f"unix://{engine.folder}/relay.sock"
 
 
-async def until_clean(engine: OwnEngine) -> None:
+async def until_clean(engine: PrivateEngine) -> None:
     async with asyncio.timeout(90):
         while await asyncio.to_thread(engine.things):  # noqa: ASYNC110  # another process cleans up
             await asyncio.sleep(0.3)
 
 
-def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: OwnEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch) -> None:
     """Probes avoid ``inspect``, which hangs for seconds when a CPU-starved container starts its health check."""
     passed: list[bytes] = []
 
@@ -60,9 +60,9 @@ def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: OwnEngine, monke
         passed.append(data)
 
     async def probe() -> None:
-        async with relayed(engine, note) as host:
+        async with engine_proxy(engine, note) as host:
             monkeypatch.setenv("DOCKER_HOST", host)
-            async with deployed(tmp_path, ONE, ALONE) as mesh:
+            async with deployed(tmp_path, SINGLE_MEMBER_MESH, SINGLE_SERVICE_COMPOSE) as mesh:
                 inspect = f"{(await mesh.containers.require('node-1')).path}/json".encode()
                 passed.clear()
                 assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("30s"))).ok
@@ -72,15 +72,15 @@ def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: OwnEngine, monke
 
 
 def test_a_slow_engine_does_not_use_up_a_probes_timeout(
-    tmp_path: Path, engine: OwnEngine, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The address lookup takes longer than the timeout, and the member still answers in time."""
     delay = [0.0]
 
     async def probe() -> None:
-        async with relayed(engine, lambda _: asyncio.sleep(delay[0])) as host:
+        async with engine_proxy(engine, lambda _: asyncio.sleep(delay[0])) as host:
             monkeypatch.setenv("DOCKER_HOST", host)
-            async with deployed(tmp_path, ONE, ALONE) as mesh:
+            async with deployed(tmp_path, SINGLE_MEMBER_MESH, SINGLE_SERVICE_COMPOSE) as mesh:
                 delay[0] = 0.3
                 async with (timeout := MemberTimeout(Duration.parse("500ms"))):
                     assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("500ms"))).ok
@@ -90,29 +90,29 @@ def test_a_slow_engine_does_not_use_up_a_probes_timeout(
     asyncio.run(probe())
 
 
-def test_the_trial_of_the_kernel_leaves_nothing_when_it_is_killed(engine: OwnEngine) -> None:
+def test_killed_kernel_feature_check_leaves_nothing(engine: PrivateEngine) -> None:
     """Nothing is left even if the check is killed after creating its container and before starting it."""
 
     async def killed() -> None:
-        async def strike(data: bytes) -> None:
+        async def kill_after_create(data: bytes) -> None:
             if data.startswith(b"HTTP/1.1 201"):
                 trial.kill()
 
-        async with relayed(engine, strike) as host:
-            trial = await asyncio.create_subprocess_exec(sys.executable, "-c", TRIAL, host)
+        async with engine_proxy(engine, kill_after_create) as host:
+            trial = await asyncio.create_subprocess_exec(sys.executable, "-c", KERNEL_CHECK_PROGRAM, host)
             assert await trial.wait() == -9
             await until_clean(engine)
 
     asyncio.run(killed())
 
 
-def test_an_engine_that_is_away_until_the_run_is_over(corner: Corner, engine: OwnEngine) -> None:
+def test_engine_outage_until_the_run_ends_is_cleaned_up(corner: Sandbox, engine: PrivateEngine) -> None:
     """The mesh is not blamed, and the watchdog removes the project once the Engine is back."""
-    write_project(corner.folder, ONE, ALONE)
+    write_project(corner.folder, SINGLE_MEMBER_MESH, SINGLE_SERVICE_COMPOSE)
     scenarios = SCENARIOS.partition("  - id: everything")[0].replace("{within: 20s}", "{within: 1s, verify: [answers]}")
     (corner.folder / "chaos-scenarios.yaml").write_text(scenarios.replace("timeout: 2s", "every: 200ms, timeout: 2s"))
     run = corner.run("crash")
-    reach(run, FaultInjected)
+    wait_for_event(run, FaultInjected)
     engine.stop()
     assert run.ended(within=180) == 3
     engine.start()

@@ -19,10 +19,10 @@ import pytest
 
 from unpacking import untar
 
-AXE: Final = ("axe-core@4.14.1", "29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c")
-RULES: Final = ("wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice")
+AXE_PACKAGE: Final = ("axe-core@4.14.1", "29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c")
+AXE_RULE_TAGS: Final = ("wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice")
 PHONE, LAPTOP, WALL = {"width": 390, "height": 844}, {"width": 1280, "height": 900}, {"width": 3840, "height": 2160}
-SMALL: Final = {"width": 320, "height": 640}
+SMALL_PHONE: Final = {"width": 320, "height": 640}
 _FLAGS: Final = (
     "--no-sandbox --disable-gpu --disable-quic --no-first-run --disable-background-networking --disable-component-update "
     "--disable-sync"
@@ -46,14 +46,14 @@ _AXE: Final = """async (tags) => {
 
 
 @dataclass
-class Watched:
+class MonitoredPage:
     """A browser page and the problems recorded on it. Every request must stay under the base URL ``home``."""
 
     page: Any
     home: str
     problems: list[str] = field(default_factory=list)
 
-    def begin(self) -> Watched:
+    def begin(self) -> MonitoredPage:
         """Attach the listeners that record problems, and return this page."""
         page, add = self.page, self.problems.append
         page.add_init_script(_WATCH_POLICY)
@@ -80,11 +80,11 @@ class Watched:
     def inaccessible(self, axe: str) -> list[str]:
         """Return the violations that axe-core finds, each with its location and reason."""
         self.page.evaluate(axe)
-        return list(self.page.evaluate(_AXE, list(RULES)))
+        return list(self.page.evaluate(_AXE, list(AXE_RULE_TAGS)))
 
 
 @contextmanager
-def chromium() -> Iterator[Any]:
+def launch_chromium() -> Iterator[Any]:
     """Launch headless Chromium, or skip the test if it or Playwright is missing."""
     playwright: Any = pytest.importorskip("playwright.sync_api", reason="playwright is missing: it drives the browser")
     program = shutil.which("chromium")
@@ -99,24 +99,26 @@ def chromium() -> Iterator[Any]:
 
 
 @contextmanager
-def watched(browser: Any, home: str, *, size: Mapping[str, int] = LAPTOP, **options: Any) -> Iterator[Watched]:
+def open_monitored_page(
+    browser: Any, home: str, *, size: Mapping[str, int] = LAPTOP, **options: Any
+) -> Iterator[MonitoredPage]:
     """Open a page in a new browser context, and assert on exit that it recorded no problems."""
     context = browser.new_context(viewport=size, **options)
     context.set_default_timeout(30_000)
     try:
-        one = Watched(context.new_page(), home).begin()
+        one = MonitoredPage(context.new_page(), home).begin()
         yield one
         assert one.problems == [], one.problems
     finally:
         context.close()
 
 
-def axe_core(folder: Path) -> str:
+def download_axe_core(folder: Path) -> str:
     """Download axe-core with npm, verify its digest and return the script."""
     npm = shutil.which("npm")
     if npm is None:
         pytest.skip("npm is missing")
-    name, digest = AXE
+    name, digest = AXE_PACKAGE
     subprocess.run([npm, "pack", "--silent", name], cwd=folder, check=True, capture_output=True, timeout=300)
     (packed,) = folder.glob("*.tgz")
     untar(packed, folder)

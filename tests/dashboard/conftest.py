@@ -1,4 +1,7 @@
-"""Small histories are built by the tests of the gate, histories on disk by those of history. A browser and what it sees."""
+"""Fixtures for the dashboard tests: histories, a browser and the site that it visits.
+
+The gate tests provide the builders for in-memory histories, and the history tests those for histories on disk.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ import pytest
 from meshkit_chaos.dashboard.static_export import export_site as export
 
 if TYPE_CHECKING:
-    from browser_world import BrowserWorld
+    from browser_test_site import BrowserTestSite
 
 HERE = Path(__file__).parent
 for folder in (*HERE.glob("[a-z]*/"), *(HERE.parent / name for name in ("gate", "history", "run"))):
@@ -22,45 +25,45 @@ for folder in (*HERE.glob("[a-z]*/"), *(HERE.parent / name for name in ("gate", 
 @pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.slow)])
 def location(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     """The location of an empty history, in SQLite or PostgreSQL."""
-    from history_builder import opened  # noqa: PLC0415  # importable only after sys.path is extended
-    from postgres_server import server  # noqa: PLC0415  # as above
+    from history_builder import open_test_history  # noqa: PLC0415  # importable only after sys.path is extended
+    from postgres_server import run_postgres  # noqa: PLC0415  # as above
 
     if request.param == "postgres":
-        with server() as url:
+        with run_postgres() as url:
             yield url
     else:
-        with opened(tmp_path / "history"):
+        with open_test_history(tmp_path / "history"):
             pass
         yield str(tmp_path / "history")
 
 
 @pytest.fixture(scope="module")
-def browser(world: BrowserWorld) -> Iterator[Any]:
+def browser(world: BrowserTestSite) -> Iterator[Any]:
     """A Chromium browser. It starts after ``world``, whose runs need an event loop that cannot run alongside Playwright's."""
     del world
-    from browser import chromium  # noqa: PLC0415  # importable only from this directory
+    from browser import launch_chromium  # noqa: PLC0415  # importable only from this directory
 
-    with chromium() as one:
+    with launch_chromium() as one:
         yield one
 
 
 @pytest.fixture(scope="module")
 def axe(tmp_path_factory: pytest.TempPathFactory) -> str:
-    from browser import axe_core  # noqa: PLC0415  # importable only from this directory
+    from browser import download_axe_core  # noqa: PLC0415  # importable only from this directory
 
-    return axe_core(tmp_path_factory.mktemp("axe"))
+    return download_axe_core(tmp_path_factory.mktemp("axe"))
 
 
 @pytest.fixture(scope="module")
-def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BrowserWorld]:
-    from browser_world import browser_world  # noqa: PLC0415  # importable only after sys.path is extended
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BrowserTestSite]:
+    from browser_test_site import open_browser_test_site  # noqa: PLC0415  # importable only after sys.path is extended
 
-    with browser_world(tmp_path_factory.mktemp("world")) as made:
+    with open_browser_test_site(tmp_path_factory.mktemp("world")) as made:
         yield made
 
 
 @pytest.fixture(scope="module")
-def exported(world: BrowserWorld, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def exported(world: BrowserTestSite, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directory of the exported site."""
     folder = tmp_path_factory.mktemp("export") / "site"
     export(world.site(served=False), folder, progress=lambda count: None)
@@ -68,9 +71,9 @@ def exported(world: BrowserWorld, tmp_path_factory: pytest.TempPathFactory) -> P
 
 
 @pytest.fixture(scope="module")
-def homes(world: BrowserWorld, exported: Path) -> Iterator[dict[str, str]]:
+def homes(world: BrowserTestSite, exported: Path) -> Iterator[dict[str, str]]:
     """The base URLs of the served site and of the exported files."""
-    from dashboard_server import answering  # noqa: PLC0415  # skips if the server's packages are missing
+    from dashboard_server import serve_components  # noqa: PLC0415  # skips if the server's packages are missing
 
-    with answering(world.served()) as client:
+    with serve_components(world.served()) as client:
         yield {"server": f"http://127.0.0.1:{client.port}", "file": exported.as_uri()}

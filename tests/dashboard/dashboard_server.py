@@ -19,7 +19,7 @@ pytest.importorskip("starlette", reason="pip install 'meshkit-chaos[dashboard]':
 
 
 @dataclass(frozen=True)
-class Answer:
+class HttpReply:
     status: int
     headers: Mapping[str, str]
     body: bytes
@@ -33,7 +33,7 @@ class Answer:
 class Client:
     port: int
 
-    def get(self, path: str, *, method: str = "GET", headers: Mapping[str, str] | None = None) -> Answer:
+    def get(self, path: str, *, method: str = "GET", headers: Mapping[str, str] | None = None) -> HttpReply:
         """Send a request with the path exactly as given, without normalising it."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=300)
         try:
@@ -42,7 +42,7 @@ class Client:
                 connection.putheader(name, value)
             connection.endheaders()
             answer = connection.getresponse()
-            return Answer(answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read())
+            return HttpReply(answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read())
         finally:
             connection.close()
 
@@ -57,7 +57,7 @@ class Client:
 
 
 @contextmanager
-def serving(
+def serve_history(
     history: History, *, runs: Path | None = None, names: tuple[str, ...] = (), policy: Path | None = None
 ) -> Iterator[Client]:
     """Serve a history with the same components as the serve command. The history becomes read-only."""
@@ -65,12 +65,12 @@ def serving(
 
     history.database.make_read_only()
     shown: dict[str, Any] = {"policy": policy, "overrides": None, "log": None, "compare": "", "project": "mesh"}
-    with answering(build_server_parts(history, host="127.0.0.1", names=names, runs=runs, **shown)) as client:
+    with serve_components(build_server_parts(history, host="127.0.0.1", names=names, runs=runs, **shown)) as client:
         yield client
 
 
 @contextmanager
-def answering(served: Any) -> Iterator[Client]:
+def serve_components(served: Any) -> Iterator[Client]:
     """Serve the given server components on a free port, and yield a client."""
     from meshkit_chaos.dashboard.server.app import create_app  # noqa: PLC0415  # as above
     from meshkit_chaos.dashboard.server.startup import UVICORN_SETTINGS  # noqa: PLC0415  # needs the packages checked for above

@@ -5,17 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from browser import LAPTOP, PHONE, SMALL, WALL, watched
+from browser import LAPTOP, PHONE, SMALL_PHONE, WALL, open_monitored_page
 
 from meshkit_chaos.dashboard.page_router import PAGES
 from meshkit_chaos.dashboard.shared import paths
 
 if TYPE_CHECKING:
-    from browser_world import BrowserWorld
+    from browser_test_site import BrowserTestSite
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 
-MADE_RUN = "NIGHT03longname1"
+RUN_WITHOUT_EVIDENCE = "NIGHT03longname1"
 """The id of a run whose evidence is not available."""
 PAGES = (
     *PAGES,
@@ -23,14 +23,14 @@ PAGES = (
     paths.scenario_page("long-name"),
     "invocation",
     "run",
-    paths.run_page(MADE_RUN),
+    paths.run_page(RUN_WITHOUT_EVIDENCE),
 )
 
-ABSENT = {("file", paths.LIVE), ("server", paths.BY_VERSION), ("file", paths.BY_VERSION)}
+ABSENT_PAGES = {("file", paths.LIVE), ("server", paths.BY_VERSION), ("file", paths.BY_VERSION)}
 """Pages that do not exist: an export has no live page, and the readiness page is already by version."""
 
 
-def path_of(page: str, world: BrowserWorld) -> str:
+def resolve_page_path(page: str, world: BrowserTestSite) -> str:
     """Return a page's path. ``run`` and ``invocation`` stand for the newest one with evidence."""
     newest = world.sources.reader.newest(1)[0].invocation
     if page == "invocation":
@@ -44,20 +44,20 @@ def path_of(page: str, world: BrowserWorld) -> str:
 
 @pytest.mark.parametrize("page", [*PAGES, paths.LIVE])
 @pytest.mark.parametrize("mode", ["server", "file"])
-def test_every_page_is_whole_in_a_browser(
-    mode: str, page: str, world: BrowserWorld, browser: Any, homes: dict[str, str], axe: str
+def test_every_page_renders_cleanly_in_a_browser(
+    mode: str, page: str, world: BrowserTestSite, browser: Any, homes: dict[str, str], axe: str
 ) -> None:
     """No page has errors, external requests, horizontal scrolling or axe-core violations."""
-    path = path_of(page, world)
+    path = resolve_page_path(page, world)
     if world.site(served=mode == "server").page(path) is None:
-        assert (mode, page) in ABSENT
+        assert (mode, page) in ABSENT_PAGES
         return
-    with watched(browser, homes[mode], size=LAPTOP) as one:
+    with open_monitored_page(browser, homes[mode], size=LAPTOP) as one:
         shown = one.go(path)
         assert shown.locator("main").inner_text().strip()
         for scheme, axe_at in (("light", PHONE), ("dark", LAPTOP)):
             shown.emulate_media(color_scheme=scheme)
-            for size in (LAPTOP, WALL, SMALL, PHONE) if scheme == "light" else (WALL, LAPTOP):
+            for size in (LAPTOP, WALL, SMALL_PHONE, PHONE) if scheme == "light" else (WALL, LAPTOP):
                 shown.set_viewport_size(size)
                 assert one.too_wide() == [], (size, scheme)
             shown.set_viewport_size(axe_at)

@@ -7,7 +7,7 @@ from pathlib import Path
 from urllib.parse import unquote
 
 
-def test_every_link_of_the_export_leads_somewhere(exported: Path) -> None:
+def test_export_has_no_broken_links(exported: Path) -> None:
     """Every link leads to an existing file and anchor in the export, or to the configured forge."""
     ids: dict[Path, set[str]] = {}
     seen = 0
@@ -17,11 +17,11 @@ def test_every_link_of_the_export_leads_somewhere(exported: Path) -> None:
             if link.startswith("https://forge.example/"):
                 continue
             path, _, place = link.partition("#")
-            there = (file.parent / unquote(path)).resolve() if path else file.resolve()
-            assert there.is_relative_to(exported.resolve()), (file, link)
-            assert there.is_file(), (file, link)
+            target = (file.parent / unquote(path)).resolve() if path else file.resolve()
+            assert target.is_relative_to(exported.resolve()), (file, link)
+            assert target.is_file(), (file, link)
             if place and not place.startswith("filter="):
-                known = ids.setdefault(there, set(re.findall(r'\sid="([^"]+)"', there.read_text(encoding="utf-8"))))
+                known = ids.setdefault(target, set(re.findall(r'\sid="([^"]+)"', target.read_text(encoding="utf-8"))))
                 assert place in known, (file, link)
             seen += 1
     assert seen > 500

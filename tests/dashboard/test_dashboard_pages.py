@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from gate_worlds import HOUR, NOW, history, one_run, policy, result
-from history_builder import TWO, evidence_of, opened, variant, written
+from gate_builders import HOUR, NOW, make_history, make_policy, make_result, make_run
+from history_builder import TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 
 from meshkit_chaos.campaign.failure_statistics import confidence_interval
 from meshkit_chaos.clock import ManualClock
@@ -27,7 +27,7 @@ from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyA
 from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Message
 
-NIGHTLY = b"""version: 1
+NIGHTLY_POLICY = b"""version: 1
 match: commit
 requirements: [{id: all, scenarios: ["*"]}]
 nightly: {cron: "0 2 * * *", grace: 1h}
@@ -35,69 +35,70 @@ nightly: {cron: "0 2 * * *", grace: 1h}
 HOSTILE = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>&amp;\x1b[2J\u202e"
 
 
-def site(held: MemoryHistory, *, nightly: bool = False) -> Site:
+def make_site(held: MemoryHistory, *, nightly: bool = False) -> Site:
     settings = DashboardSettings(
-        project="mesh", policy=policy(NIGHTLY) if nightly else None, compare="https://forge/c/{last}...{first}"
+        project="mesh", policy=make_policy(NIGHTLY_POLICY) if nightly else None, compare="https://forge/c/{last}...{first}"
     )
     return Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW)))
 
 
-def text_of(page: str | None) -> str:
+def extract_main_text(page: str | None) -> str:
     """Return a page's main text without markup."""
     assert page is not None
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", page.partition("<main")[2].partition("<footer")[0]))
 
 
-def test_what_fails_stands_first() -> None:
+def test_failing_scenarios_come_first() -> None:
     """The grid lists scenarios that fail now, then those that failed earlier, then those that never failed."""
-    held = history(
-        result("pass", scenario="always-good", invocation="I2", hours=2),
-        result("fail", scenario="fails-now", invocation="I2", hours=2),
-        result("pass", scenario="failed-before", invocation="I2", hours=2),
-        result("fail", scenario="failed-before", invocation="I1", hours=26),
+    held = make_history(
+        make_result("pass", scenario="always-good", invocation="I2", hours=2),
+        make_result("fail", scenario="fails-now", invocation="I2", hours=2),
+        make_result("pass", scenario="failed-before", invocation="I2", hours=2),
+        make_result("fail", scenario="failed-before", invocation="I1", hours=26),
     )
-    rows = re.findall(r'<tr data-search="([\w-]+)', site(held).page(paths.GRID) or "")
+    rows = re.findall(r'<tr data-search="([\w-]+)', make_site(held).page(paths.GRID) or "")
     assert rows == ["fails-now", "failed-before", "always-good"]
 
 
-def test_a_night_that_did_not_run_is_a_gap() -> None:
+def test_missed_nightly_run_is_shown_as_gap() -> None:
     """The grid has a column for a scheduled nightly run that did not happen."""
-    held = history(result("pass", hours=6, invocation="I3"), result("pass", hours=54, invocation="I1"))
-    assert text_of(site(held, nightly=True).page(paths.GRID)).count("did not run") == 1
-    assert text_of(site(held).page(paths.GRID)).count("did not run") == 0  # without a schedule nothing was due
+    held = make_history(make_result("pass", hours=6, invocation="I3"), make_result("pass", hours=54, invocation="I1"))
+    assert extract_main_text(make_site(held, nightly=True).page(paths.GRID)).count("did not run") == 1
+    assert extract_main_text(make_site(held).page(paths.GRID)).count("did not run") == 0  # without a schedule nothing was due
 
 
-def test_shards_are_one_night_and_repeated_runs_are_two() -> None:
+def test_shards_share_a_column_but_reruns_do_not() -> None:
     """Invocations that split one build's scenarios share a column. Running the same scenario twice gives two."""
-    shards = history(
-        result("pass", scenario="one", invocation="A", hours=2), result("fail", scenario="two", invocation="B", hours=3)
+    shards = make_history(
+        make_result("pass", scenario="one", invocation="A", hours=2),
+        make_result("fail", scenario="two", invocation="B", hours=3),
     )
-    assert text_of(site(shards).page(paths.GRID)).count("11-25") == 1
-    repeated = history(result("pass", invocation="A", hours=2), result("fail", invocation="B", hours=3))
-    assert text_of(site(repeated).page(paths.GRID)).count("11-25") == 2
+    assert extract_main_text(make_site(shards).page(paths.GRID)).count("11-25") == 1
+    repeated = make_history(make_result("pass", invocation="A", hours=2), make_result("fail", invocation="B", hours=3))
+    assert extract_main_text(make_site(repeated).page(paths.GRID)).count("11-25") == 2
 
 
-def test_an_announced_scenario_without_a_result_is_lost_and_no_pass() -> None:
+def test_announced_scenario_without_result_is_shown_as_lost() -> None:
     """The missing result is shown in the grid and on the invocation's page."""
-    held = history(result("pass", invocation="I1"))
-    from gate_worlds import invocation  # noqa: PLC0415  # only here
+    held = make_history(make_result("pass", invocation="I1"))
+    from gate_builders import make_invocation  # noqa: PLC0415  # only here
 
-    held.add(invocation([result("pass", invocation="I1")], "vanished"), [result("pass", invocation="I1")])
-    assert "scheduled, but left no result" in (site(held).page(paths.GRID) or "")
-    assert "vanished" in text_of(site(held).page(paths.invocation_page("I1")))
+    held.add(make_invocation([make_result("pass", invocation="I1")], "vanished"), [make_result("pass", invocation="I1")])
+    assert "scheduled, but left no result" in (make_site(held).page(paths.GRID) or "")
+    assert "vanished" in extract_main_text(make_site(held).page(paths.invocation_page("I1")))
 
 
-def test_readiness_tells_a_regression_with_both_commits() -> None:
+def test_readiness_shows_regression_with_both_commits() -> None:
     """A scenario that passed in the previous release and fails now is shown as regressed, with a compare link."""
     old = {"version": "1.0", "commit": "aaaaaaa1"}
     new = {"version": "1.1", "commit": "bbbbbbb2"}
-    held = history(
-        result("fail", invocation="I2", hours=5, subject=new, modules=("leadership",)),
-        result("pass", invocation="I1", hours=50, subject=old, modules=("leadership",)),
+    held = make_history(
+        make_result("fail", invocation="I2", hours=5, subject=new, modules=("leadership",)),
+        make_result("pass", invocation="I1", hours=50, subject=old, modules=("leadership",)),
     )
-    page = site(held).page(paths.READINESS) or ""
-    assert "1.1 is not ready" in text_of(page)
-    assert "Regressed" in text_of(page)
+    page = make_site(held).page(paths.READINESS) or ""
+    assert "1.1 is not ready" in extract_main_text(page)
+    assert "Regressed" in extract_main_text(page)
     assert "https://forge/c/aaaaaaa1...bbbbbbb2" in page
 
 
@@ -112,27 +113,27 @@ def test_readiness_tells_a_regression_with_both_commits() -> None:
 )
 def test_only_a_fresh_pass_is_ready(verdict: str, hours: int, said: str) -> None:
     """Without a fresh pass, the release is not ready and the page shows the actual status."""
-    held = history(result(verdict, hours=hours, modules=("m",)))  # type: ignore[arg-type]  # one of the verdicts
-    shown = text_of(site(held).page(paths.READINESS))
+    held = make_history(make_result(verdict, hours=hours, modules=("m",)))  # type: ignore[arg-type]  # one of the verdicts
+    shown = extract_main_text(make_site(held).page(paths.READINESS))
     assert "is not ready" in shown
     assert said in shown
 
 
-def test_a_result_that_people_set_aside_makes_nothing_ready() -> None:
+def test_invalidated_pass_does_not_make_release_ready() -> None:
     """An invalidated pass does not count as a valid result."""
-    held = history(result("pass", runs=(one_run("pass", invalidated="wrong build"),), modules=("m",)))
-    assert "no valid result" in text_of(site(held).page(paths.READINESS))
+    held = make_history(make_result("pass", runs=(make_run("pass", invalidated="wrong build"),), modules=("m",)))
+    assert "no valid result" in extract_main_text(make_site(held).page(paths.READINESS))
 
 
 def test_an_empty_history_is_not_ready(golden) -> None:
     """No page treats the absence of results as a good sign."""
-    assert text_of(site(MemoryHistory()).page(paths.READINESS)) == golden
-    assert text_of(site(MemoryHistory()).page(paths.GRID)) == golden
+    assert extract_main_text(make_site(MemoryHistory()).page(paths.READINESS)) == golden
+    assert extract_main_text(make_site(MemoryHistory()).page(paths.GRID)) == golden
 
 
-def test_hostile_names_are_shown_and_nothing_more() -> None:
+def test_hostile_names_are_escaped_on_every_page() -> None:
     """No text from a scenario or a build becomes markup on any page."""
-    bad = result(
+    bad = make_result(
         "fail",
         scenario=HOSTILE,
         invocation="I1",
@@ -140,9 +141,9 @@ def test_hostile_names_are_shown_and_nothing_more() -> None:
         modules=(HOSTILE,),
         owner=HOSTILE,
         severity=HOSTILE,
-        runs=(one_run("fail", prefix=HOSTILE),),
+        runs=(make_run("fail", prefix=HOSTILE),),
     )
-    every = site(history(bad))
+    every = make_site(make_history(bad))
     for path, page in every.every():
         assert "<script>alert" not in page, path
         assert "<img" not in page, path
@@ -151,22 +152,22 @@ def test_hostile_names_are_shown_and_nothing_more() -> None:
 
 
 @pytest.mark.parametrize("name", ["leader-killed", "..", ".", "a/b", "a~2fb", "ü ", "", "a" * 50, "~", "x.html"])
-def test_names_come_back_from_their_files(name: str) -> None:
+def test_file_name_encoding_round_trips(name: str) -> None:
     """An encoded name decodes to the original and cannot leave its directory."""
-    told = encode_name(name)
-    assert decode_name(told) == name
-    assert "/" not in told
-    assert told not in {".", ".."}
+    encoded = encode_name(name)
+    assert decode_name(encoded) == name
+    assert "/" not in encoded
+    assert encoded not in {".", ".."}
 
 
 def test_every_link_leads_somewhere(tmp_path: Path) -> None:
     """In an export, each relative link points to a written file and to an anchor that exists."""
-    held = history(
-        result("pass", scenario="one", invocation="A", hours=2, modules=("m",)),
-        result("fail", scenario="two", invocation="A", hours=2, modules=("m",)),
-        result("pass", scenario="two", invocation="B", hours=30, modules=("m",)),
+    held = make_history(
+        make_result("pass", scenario="one", invocation="A", hours=2, modules=("m",)),
+        make_result("fail", scenario="two", invocation="A", hours=2, modules=("m",)),
+        make_result("pass", scenario="two", invocation="B", hours=30, modules=("m",)),
     )
-    export_site(site(held), tmp_path / "site", progress=lambda count: None)
+    export_site(make_site(held), tmp_path / "site", progress=lambda count: None)
     for file in (tmp_path / "site").rglob("*.html"):
         for href in re.findall(r'href="([^"]+)"', file.read_text(encoding="utf-8")):
             if href.startswith(("http", "#sign-", "#main", "data:,")):
@@ -178,30 +179,30 @@ def test_every_link_leads_somewhere(tmp_path: Path) -> None:
             assert not anchor or anchor.startswith("filter=") or f'id="{anchor}"' in text, (file, href)
 
 
-def test_an_export_refuses_a_folder_that_is_not_its_own(tmp_path: Path, golden) -> None:
+def test_export_rejects_directory_with_other_files(tmp_path: Path, golden) -> None:
     """A directory with unrelated files is rejected. An earlier export is replaced, and its obsolete pages are removed."""
     (tmp_path / "mine.txt").write_text("mine", encoding="utf-8")
     with pytest.raises(UsageError) as raised:
-        export_site(site(history(result("pass"))), tmp_path, progress=lambda count: None)
+        export_site(make_site(make_history(make_result("pass"))), tmp_path, progress=lambda count: None)
     assert str(raised.value) == golden
     out = tmp_path / "site"
-    export_site(site(history(result("pass", scenario="old"))), out, progress=lambda count: None)
-    export_site(site(history(result("pass", scenario="new"))), out, progress=lambda count: None)
+    export_site(make_site(make_history(make_result("pass", scenario="old"))), out, progress=lambda count: None)
+    export_site(make_site(make_history(make_result("pass", scenario="new"))), out, progress=lambda count: None)
     assert (out / MARKER_FILE).is_file()
     assert [file.name for file in (out / "scenario").iterdir()] == ["new.html"]
 
 
 def test_cells_are_the_same_from_a_database_and_from_memory(tmp_path: Path) -> None:
     """The single query for grid cells returns the same cells as summarising the full results."""
-    with opened(tmp_path / "history") as held:
+    with open_test_history(tmp_path / "history") as held:
         for number in range(3):
-            held.add(written(variant(evidence_of(TWO), number * 90_000), tmp_path / f"out{number}"))
+            held.add(write_results_dir(make_variant(evidence_of(TWO_SCENARIOS), number * 90_000), tmp_path / f"out{number}"))
         overview = DatabaseOverview(held.database)
         whole = held.results(ResultQuery(invalidated=True))
         names = [one.invocation for one in overview.newest(10)]
-        told = sorted(overview.cells(names), key=lambda cell: (cell.invocation, cell.scenario))
-        assert told == sorted(map(summarise_as_cell, whole), key=lambda cell: (cell.invocation, cell.scenario))
-        assert len(told) == 6
+        queried = sorted(overview.cells(names), key=lambda cell: (cell.invocation, cell.scenario))
+        assert queried == sorted(map(summarise_as_cell, whole), key=lambda cell: (cell.invocation, cell.scenario))
+        assert len(queried) == 6
         assert len(overview.newest(2)) == 2
 
 
@@ -214,77 +215,79 @@ def test_shares_have_exact_intervals(hits: int, trials: int, low: float, high: f
     assert confidence_interval(hits, trials) == pytest.approx((low, high), abs=1e-4)
 
 
-def test_how_long_ago_is_counted_from_now() -> None:
+def test_pass_becomes_stale_as_time_passes() -> None:
     """A release's pass becomes stale once it exceeds the maximum age."""
-    held = history(result("pass", hours=35, modules=("m",)))
-    fresh = site(held)
-    assert "is ready" in text_of(fresh.page(paths.READINESS))
+    held = make_history(make_result("pass", hours=35, modules=("m",)))
+    fresh = make_site(held)
+    assert "is ready" in extract_main_text(fresh.page(paths.READINESS))
     later = Site(
         DataSources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW + 2 * HOUR))
     )
-    assert "Stale" in text_of(later.page(paths.READINESS))
+    assert "Stale" in extract_main_text(later.page(paths.READINESS))
 
 
 @pytest.mark.parametrize("path", [paths.READINESS, paths.GRID, paths.COVERAGE, paths.COMPARE, paths.GATE, paths.BINARIES])
-def test_every_page_of_an_empty_history_says_so(path: str) -> None:
+def test_pages_of_empty_history_show_no_pass(path: str) -> None:
     """Every page renders for an empty history, and none shows a pass."""
-    shown = text_of(site(MemoryHistory()).page(path))
+    shown = extract_main_text(make_site(MemoryHistory()).page(path))
     assert "✓" not in shown
     assert "Passes" not in shown.partition("Regressed:")[0]
 
 
-def test_what_was_never_exercised_is_shown() -> None:
+def test_coverage_shows_tested_and_untested_faults() -> None:
     """The coverage page shows when a fault took effect, and lists the fault types that were never tested."""
-    held = history(result("fail", runs=(one_run("fail", faults=("kill",)),), modules=("leadership",)))
-    shown = text_of(site(held).page(paths.COVERAGE))
+    held = make_history(make_result("fail", runs=(make_run("fail", faults=("kill",)),), modules=("leadership",)))
+    shown = extract_main_text(make_site(held).page(paths.COVERAGE))
     assert "1 of " in shown
     assert "today" in shown
     assert "Fault types never tested" in shown
 
 
-def test_a_run_that_says_nothing_proves_nothing() -> None:
+def test_inconclusive_run_gives_no_coverage() -> None:
     """An inconclusive run does not count as coverage, even though its fault took effect."""
-    held = history(result("inconclusive", runs=(one_run("inconclusive", faults=("kill",)),), modules=("leadership",)))
-    assert "0 of " in text_of(site(held).page(paths.COVERAGE))
+    held = make_history(
+        make_result("inconclusive", runs=(make_run("inconclusive", faults=("kill",)),), modules=("leadership",))
+    )
+    assert "0 of " in extract_main_text(make_site(held).page(paths.COVERAGE))
 
 
 def test_the_gate_page_decides_as_the_gate_does() -> None:
     """With a policy, the page shows what blocks the newest build. Without one, it shows no decision."""
-    held = history(result("fail"))
-    shown = text_of(site(held, nightly=True).page(paths.GATE))
+    held = make_history(make_result("fail"))
+    shown = extract_main_text(make_site(held, nightly=True).page(paths.GATE))
     assert "BLOCKED" in shown
     assert "leader-killed" in shown
-    assert "no decision" in text_of(site(held).page(paths.GATE))
+    assert "no decision" in extract_main_text(make_site(held).page(paths.GATE))
 
 
-def test_a_changed_log_is_told() -> None:
+def test_altered_log_is_reported() -> None:
     """The gate page verifies the log that it shows."""
     broken = b'{"seq":0}\n'
     held = Site(
         DataSources(
-            reader=history(result("pass")),
+            reader=make_history(make_result("pass")),
             settings=DashboardSettings(project="mesh"),
             clock=ManualClock(wall_ns=NOW),
             gate_files=GateFiles(log=lambda: broken),
         )
     )
-    assert "The log was altered" in text_of(held.page(paths.GATE))
+    assert "The log was altered" in extract_main_text(held.page(paths.GATE))
 
 
 def test_two_builds_are_compared_where_their_times_differ() -> None:
     """The newest build is compared with the previous one, using the smallest difference between their intervals."""
-    slow = one_run("pass", time=(4_000_000_000, 4_200_000_000))
-    held = history(
-        result("pass", invocation="I2", hours=2, commit="bbb", runs=(slow,)),
-        result("pass", invocation="I1", hours=30, commit="aaa"),
+    slow = make_run("pass", time=(4_000_000_000, 4_200_000_000))
+    held = make_history(
+        make_result("pass", invocation="I2", hours=2, commit="bbb", runs=(slow,)),
+        make_result("pass", invocation="I1", hours=30, commit="aaa"),
     )
-    assert "slower by at least 2.8 s" in text_of(site(held).page(paths.COMPARE))
+    assert "slower by at least 2.8 s" in extract_main_text(make_site(held).page(paths.COMPARE))
 
 
 def test_a_run_is_shown_from_its_evidence(tmp_path: Path) -> None:
     """The run page draws the record. If the evidence is gone, it says so and still renders from the index."""
-    with opened(tmp_path / "history") as held:
-        held.add(written(variant(evidence_of(TWO), 0), tmp_path / "out"))
+    with open_test_history(tmp_path / "history") as held:
+        held.add(write_results_dir(make_variant(evidence_of(TWO_SCENARIOS), 0), tmp_path / "out"))
         run = held.results(ResultQuery())[0].runs[0].run
         overview = DatabaseOverview(held.database)
         bare = DataSources(reader=overview, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW))
@@ -301,12 +304,12 @@ def test_a_run_is_shown_from_its_evidence(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "path", ["nothing.html", "scenario/nobody.html", "run/.html", "../secret.html", "grid", "grid/x.html", ""]
 )
-def test_what_is_not_there_is_no_page(path: str) -> None:
+def test_unknown_path_has_no_page(path: str) -> None:
     """No page is rendered for an unknown path."""
-    assert site(history(result("pass"))).page(path) is None
+    assert make_site(make_history(make_result("pass"))).page(path) is None
 
 
-def test_what_was_sent_is_shown_with_what_needs_somebody_first() -> None:
+def test_deliveries_are_listed_with_problems_first() -> None:
     """Dead deliveries come first, only HTTP URLs become links, and a scenario's page lists only its own deliveries."""
 
     def one(key: str, state: DeliveryState, url: str, scenario: str) -> Delivery:
@@ -323,33 +326,33 @@ def test_what_was_sent_is_shown_with_what_needs_somebody_first() -> None:
         )
         return Delivery(action=action, state=state, receipt=Receipt(did="opened", url=url))
 
-    told = (one("a", "delivered", "https://forge/1", "leader-killed"), one("b", "dead", "javascript:alert(1)", "other"))
+    sent = (one("a", "delivered", "https://forge/1", "leader-killed"), one("b", "dead", "javascript:alert(1)", "other"))
     held = Site(
         DataSources(
-            reader=history(result("fail")),
+            reader=make_history(make_result("fail")),
             settings=DashboardSettings(project="mesh"),
             clock=ManualClock(wall_ns=NOW),
-            deliveries=lambda count: told[:count],
+            deliveries=lambda count: sent[:count],
         )
     )
     page = held.page(paths.DELIVERIES) or ""
     assert "javascript:" not in page
-    assert text_of(page).index("about other") < text_of(page).index("about leader-killed")
-    assert "1 delivery needs attention" in text_of(page)
-    assert "about leader-killed" in text_of(held.page(paths.scenario_page("leader-killed")))
-    assert "about other" not in text_of(held.page(paths.scenario_page("leader-killed")))
+    assert extract_main_text(page).index("about other") < extract_main_text(page).index("about leader-killed")
+    assert "1 delivery needs attention" in extract_main_text(page)
+    assert "about leader-killed" in extract_main_text(held.page(paths.scenario_page("leader-killed")))
+    assert "about other" not in extract_main_text(held.page(paths.scenario_page("leader-killed")))
 
 
 def test_a_cell_shows_the_time_that_decided() -> None:
     """The cell of a flaky pass shows the time of the passing runs, and a failed cell that of the failing run."""
-    runs = (one_run("fail", 1), one_run("pass", 2))
-    assert summarise_as_cell(result("pass", runs=runs, flaky=True)).hi == 1_200_000_000
-    assert summarise_as_cell(result("fail", runs=runs)).hi == 8_000_000_000
+    runs = (make_run("fail", 1), make_run("pass", 2))
+    assert summarise_as_cell(make_result("pass", runs=runs, flaky=True)).hi == 1_200_000_000
+    assert summarise_as_cell(make_result("fail", runs=runs)).hi == 8_000_000_000
 
 
-def test_an_export_says_what_it_cannot_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
+def test_export_reports_write_errors(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """A file in the way, a directory that cannot be created and a full disk are usage errors that name the path."""
-    made = site(history(result("pass")))
+    made = make_site(make_history(make_result("pass")))
     (tmp_path / "file").write_text("mine", encoding="utf-8")
     for place in (tmp_path / "file", tmp_path / "file" / "below"):
         with pytest.raises(UsageError) as raised:
@@ -366,9 +369,9 @@ def test_an_export_says_what_it_cannot_write(tmp_path: Path, monkeypatch: pytest
     assert str(raised.value) == golden
 
 
-def test_an_export_writes_through_no_link(tmp_path: Path) -> None:
+def test_export_does_not_follow_symlinks(tmp_path: Path) -> None:
     """A page that is a symlink is replaced without touching its target, and a symlinked page directory is rejected."""
-    made = site(history(result("pass")))
+    made = make_site(make_history(make_result("pass")))
     out, mine = tmp_path / "site", tmp_path / "mine.txt"
     mine.write_text("mine", encoding="utf-8")
     export_site(made, out, progress=lambda count: None)
@@ -390,18 +393,20 @@ def test_an_export_writes_through_no_link(tmp_path: Path) -> None:
     assert (elsewhere / "kept.tar.gz").read_bytes() == b"theirs"
 
 
-def test_a_scenario_that_the_policy_does_not_require_is_not_called_blocking() -> None:
+def test_unrequired_scenario_is_not_called_blocking() -> None:
     """The gate is open, and the page explains why it still lists the failure."""
-    held = history(result("pass"), result("fail", scenario="experiment", invocation="I2"))
-    settings = DashboardSettings(project="mesh", policy=policy())
-    shown = text_of(Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(paths.READINESS))
+    held = make_history(make_result("pass"), make_result("fail", scenario="experiment", invocation="I2"))
+    settings = DashboardSettings(project="mesh", policy=make_policy())
+    shown = extract_main_text(
+        Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(paths.READINESS)
+    )
     assert ("OPEN" in shown, "Blocking" in shown, "only the scenarios that its policy requires" in shown) == (True, False, True)
 
 
 def test_nothing_is_ready_while_the_gate_is_closed() -> None:
     """If all scenarios passed but a scheduled nightly run is missing, the gate is closed and the headline is not green."""
-    shown = site(history(result("pass", hours=20, modules=("m",))), nightly=True).page(paths.READINESS) or ""
-    assert "BLOCKED" in text_of(shown)
+    shown = make_site(make_history(make_result("pass", hours=20, modules=("m",))), nightly=True).page(paths.READINESS) or ""
+    assert "BLOCKED" in extract_main_text(shown)
     heading = shown.partition("<h1>")[2].partition("</h1>")[0]
     assert "sign-pass" not in heading
-    assert "No test result blocks 1.4.2, but the gate is closed." in text_of(shown)
+    assert "No test result blocks 1.4.2, but the gate is closed." in extract_main_text(shown)

@@ -7,7 +7,7 @@ import hashlib
 import re
 from pathlib import Path
 
-from history_builder import TWO, evidence_of, opened, written
+from history_builder import TWO_SCENARIOS, evidence_of, open_test_history, write_results_dir
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
@@ -22,8 +22,8 @@ def test_each_page_allows_its_own_script_by_its_digest(tmp_path: Path) -> None:
 
     Only the run page carries the larger script for its charts.
     """
-    with opened(tmp_path / "history") as held:
-        held.add(written(evidence_of(TWO), tmp_path / "out"))
+    with open_test_history(tmp_path / "history") as held:
+        held.add(write_results_dir(evidence_of(TWO_SCENARIOS), tmp_path / "out"))
         made = Site(
             DataSources(
                 reader=DatabaseOverview(held.database),
@@ -43,8 +43,8 @@ def test_each_page_allows_its_own_script_by_its_digest(tmp_path: Path) -> None:
             assert len(texts) == 1
             digest = base64.b64encode(hashlib.sha256(texts[0].encode()).digest()).decode()
             assert f"sha256-{digest}" in policy[1]
-    assert len(script_of(drawn)) > len(script_of(grid)) + 5_000
+    assert len(extract_script(drawn)) > len(extract_script(grid)) + 5_000
 
 
-def script_of(page: str) -> str:
+def extract_script(page: str) -> str:
     return page.partition("<script>")[2].partition("</script>")[0]

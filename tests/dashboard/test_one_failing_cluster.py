@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from gate_worlds import NOW, SECOND, decided, history, one_run, policy, result
+from gate_builders import NOW, SECOND, make_decision, make_history, make_policy, make_result, make_run
 
 from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures
 from meshkit_chaos.clock import ManualClock
@@ -22,7 +22,7 @@ COMMITS = ("900d", "bad", "c0ffee")
 POLICY = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [leader-killed], clusters: [eu-0, eu-1]}]"
 
 
-def nights(signs: str, *, clusters: int = 3, strikes: int = 1, name: str = "eu-{cluster}") -> MemoryHistory:
+def make_cluster_history(signs: str, *, clusters: int = 3, strikes: int = 1, name: str = "eu-{cluster}") -> MemoryHistory:
     """Return three nightly runs across several clusters.
 
     ``signs`` has one character per night for the first cluster, where x is a failure. That cluster has ``strikes`` injections
@@ -31,42 +31,44 @@ def nights(signs: str, *, clusters: int = 3, strikes: int = 1, name: str = "eu-{
 
     def one(night: int, cluster: int) -> PastScenario:
         verdict: VerdictName = "fail" if signs[night] == "x" and not cluster else "pass"
-        struck = {"prefix": f"N{night}C{cluster}x", "spread": 10 * SECOND}
-        runs = tuple(one_run(verdict, number, moment=SECOND + number, **struck) for number in range(1 if cluster else strikes))
+        injection = {"prefix": f"N{night}C{cluster}x", "spread": 10 * SECOND}
+        runs = tuple(
+            make_run(verdict, number, moment=SECOND + number, **injection) for number in range(1 if cluster else strikes)
+        )
         subject = {"commit": COMMITS[night], "branch": "main", "cluster": name.format(night=night, cluster=cluster)}
-        return result(verdict, hours=50 - 24 * night - cluster / 1000, runs=runs, subject=subject)
+        return make_result(verdict, hours=50 - 24 * night - cluster / 1000, runs=runs, subject=subject)
 
-    return history(*(one(night, cluster) for night in range(3) for cluster in range(clusters)))
+    return make_history(*(one(night, cluster) for night in range(3) for cluster in range(clusters)))
 
 
-def text_of(path: str, reader: MemoryHistory) -> str:
+def render_page_text(path: str, reader: MemoryHistory) -> str:
     site = Site(DataSources(reader=reader, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
     return " ".join(re.sub(r"<[^>]*>", " ", site.page(path) or "").split())
 
 
-def test_strikes_elsewhere_do_not_show_that_it_was_mended(golden) -> None:
+def test_passes_in_other_clusters_do_not_prove_a_fix(golden) -> None:
     """Otherwise one lucky night would be enough with a dozen clusters. The suggested command names the failing cluster."""
-    decision = decided(nights(".x.", clusters=REQUIRED_PASSES + 1), policy(POLICY))
+    decision = make_decision(make_cluster_history(".x.", clusters=REQUIRED_PASSES + 1), make_policy(POLICY))
     assert not decision.open
     assert decision.items[0].sentence == golden
     assert "--subject cluster=eu-0" in decision.items[0].remedy
-    assert decided(nights(".x.", strikes=REQUIRED_PASSES), policy(POLICY)).open
+    assert make_decision(make_cluster_history(".x.", strikes=REQUIRED_PASSES), make_policy(POLICY)).open
 
 
 @pytest.mark.parametrize(("clusters", "name"), [(3, "eu-{cluster}"), (100, "eu-{cluster}"), (1, "kind-{night}")])
-def test_gate_and_bisect_know_since_when(clusters: int, name: str) -> None:
+def test_gate_and_bisect_find_first_bad_commit(clusters: int, name: str) -> None:
     """Both find the last good and first bad commit, even behind a hundred passes or with a new cluster every night."""
-    reader = nights(".xx", clusters=clusters, name=name)
-    (item,) = decided(reader, policy(POLICY)).items
+    reader = make_cluster_history(".xx", clusters=clusters, name=name)
+    (item,) = make_decision(reader, make_policy(POLICY)).items
     assert [one and one.subject["commit"] for one in (item.last_good, item.first_bad)] == ["900d", "bad"]
     assert item.sentence.startswith(f"cluster {name.format(night=2, cluster=0)}: ")
     (red,) = find_recorded_failures(reader, scenarios=["leader-killed"], environment_class="lab-1", branch=None)
     assert (red.good, red.bad, red.current, red.first) == ("900d", "bad", True, False)
 
 
-def test_a_misspelt_cluster_is_shown_beside_those_that_reported(golden) -> None:
+def test_misspelt_cluster_is_listed_with_known_clusters(golden) -> None:
     """The remedy lists the clusters that reported, because otherwise it is unclear why the gate never opens."""
-    (item,) = decided(nights("..."), policy(POLICY.replace("eu-0", "EU-0"))).items
+    (item,) = make_decision(make_cluster_history("..."), make_policy(POLICY.replace("eu-0", "EU-0"))).items
     assert item.code == "missing"
     assert item.remedy == golden
 
@@ -74,10 +76,11 @@ def test_a_misspelt_cluster_is_shown_beside_those_that_reported(golden) -> None:
 @pytest.mark.parametrize("clusters", [3, 100])
 def test_the_pages_name_the_cluster_and_its_last_good_build(clusters: int) -> None:
     """Neither the pages nor the metrics use whichever cluster finished last."""
-    reader = nights(".xx", clusters=clusters)
+    reader = make_cluster_history(".xx", clusters=clusters)
     assert [one.verdict for one in load_latest_results(reader, ())] == ["fail"]
     assert re.search(
-        r"Fail About.*cluster eu-0: .*ast good 900d .{12}, first bad bad", text_of(paths.scenario_page("leader-killed"), reader)
+        r"Fail About.*cluster eu-0: .*ast good 900d .{12}, first bad bad",
+        render_page_text(paths.scenario_page("leader-killed"), reader),
     )
-    assert re.search(r"failed in eu-0 on .* 900d \S+ → bad ", text_of(paths.READINESS, reader))
-    assert f"c0ffee eu-{clusters - 1}" in text_of(paths.GRID, reader)
+    assert re.search(r"failed in eu-0 on .* 900d \S+ → bad ", render_page_text(paths.READINESS, reader))
+    assert f"c0ffee eu-{clusters - 1}" in render_page_text(paths.GRID, reader)

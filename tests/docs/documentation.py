@@ -12,7 +12,7 @@ from types import ModuleType
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-FRONT = ("README.md", "ARCHITECTURE.md", "CONTRIBUTING.md")
+TOP_LEVEL_PAGES = ("README.md", "ARCHITECTURE.md", "CONTRIBUTING.md")
 _FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```\s*$", re.MULTILINE | re.DOTALL)
 _LINK = re.compile(r"!?\[[^\]]*\]\(([^)\s]+)\)")
 
@@ -78,15 +78,15 @@ class Page:
         return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-def pages() -> tuple[Page, ...]:
+def list_doc_pages() -> tuple[Page, ...]:
     """Return all Markdown pages that are written for readers."""
     folders = [*sorted(DOCS.rglob("*.md")), *sorted((ROOT / "bench").glob("*.md"))]
     examples = sorted((ROOT / "examples").glob("*/README.md"))
     packs = sorted((ROOT / "src/meshkit_chaos/packs").glob("*/README.md"))
-    return tuple(Page(path) for path in (*(ROOT / name for name in FRONT), *folders, *examples, *packs))
+    return tuple(Page(path) for path in (*(ROOT / name for name in TOP_LEVEL_PAGES), *folders, *examples, *packs))
 
 
-def generator() -> ModuleType:
+def load_docs_generator() -> ModuleType:
     """Import ``docs/generate.py``, which is a script and not part of the package."""
     if "docs_generate" not in sys.modules:
         spec = importlib.util.spec_from_file_location("docs_generate", DOCS / "generate.py")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from documentation import DOCS, Page
-from test_docs_run import play
+from test_docs_run import run_page_commands
 
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.demo_history.simulated_nights import (
@@ -31,10 +31,10 @@ from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.notify.outbox import Outbox
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
-WALK = Page(DOCS / "dashboard.md")
+DASHBOARD_GUIDE = Page(DOCS / "dashboard.md")
 
 
-class Text(HTMLParser):
+class VisibleText(HTMLParser):
     """The visible text of a page, without markup or scripts and with whitespace collapsed."""
 
     def __init__(self, page: str) -> None:
@@ -61,7 +61,7 @@ class Text(HTMLParser):
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directory in which the guide's commands were run."""
     made = tmp_path_factory.mktemp("walk")
-    play(WALK, made, lab=False, slow=True)
+    run_page_commands(DASHBOARD_GUIDE, made, lab=False, slow=True)
     return made
 
 
@@ -76,25 +76,27 @@ def invocations(folder: Path) -> tuple[PastInvocation, ...]:
         return history.invocations()
 
 
-def said(site: Path, page: str) -> str:
-    return str(Text((site / page).read_text(encoding="utf-8")))
+def read_page_text(site: Path, page: str) -> str:
+    return str(VisibleText((site / page).read_text(encoding="utf-8")))
 
 
 def test_every_line_that_is_quoted_is_on_its_page(site: Path) -> None:
     """Quoted lines appear on their page in order, because an outdated quotation misleads the reader."""
-    quotations = [block for block in WALK.blocks() if block.quoted]
+    quotations = [block for block in DASHBOARD_GUIDE.blocks() if block.quoted]
     assert len(quotations) >= 5
     for block in quotations:
-        text, position = said(site, str(block.quoted)), 0
+        text, position = read_page_text(site, str(block.quoted)), 0
         for line in block.text.splitlines():
             found = text.find(line.strip(), position)
-            assert found >= 0, f"{WALK.name}:{block.line}: {block.quoted} does not say {line.strip()!r} (in this place)"
+            assert found >= 0, (
+                f"{DASHBOARD_GUIDE.name}:{block.line}: {block.quoted} does not say {line.strip()!r} (in this place)"
+            )
             position = found + len(line.strip())
 
 
-def test_the_nights_that_are_told_of_are_those_that_were_planted(site: Path) -> None:
+def test_guide_names_the_planted_nights(site: Path) -> None:
     """The guide identifies the planted nightly runs by their age, and their builds by commit."""
-    text = WALK.text
+    text = DASHBOARD_GUIDE.text
     for number in (STEP_CHANGE_BUILD, GRADUAL_CHANGE_BUILD, FLAKY_BUILD, OVERRIDE_NIGHT):
         assert f"{NIGHT_COUNT - 1 - number} nights before the newest" in text, number
         assert fake_commit_hash(number)[:7] in text, number
@@ -102,9 +104,7 @@ def test_the_nights_that_are_told_of_are_those_that_were_planted(site: Path) -> 
     del site
 
 
-def test_every_night_has_a_page_and_those_that_did_not_come_have_none(
-    site: Path, invocations: tuple[PastInvocation, ...]
-) -> None:
+def test_every_night_has_a_page_except_missed_ones(site: Path, invocations: tuple[PastInvocation, ...]) -> None:
     """Each nightly run of both branches has one page, and missed nights have none."""
     assert len(invocations) == len(list_nights())
     assert all((site / paths.invocation_page(one.invocation)).is_file() for one in invocations)
@@ -115,7 +115,7 @@ def test_every_night_has_a_page_and_those_that_did_not_come_have_none(
 
 def test_the_grid_marks_gaps_flakes_and_what_was_waived(site: Path) -> None:
     """The grid's newest columns show a missed nightly run, flaky passes and a waived failure."""
-    text = said(site, paths.GRID)
+    text = read_page_text(site, paths.GRID)
     assert "did not run" in text
     assert "flaky" in text
     assert text.count("waived") >= 1
@@ -123,29 +123,29 @@ def test_the_grid_marks_gaps_flakes_and_what_was_waived(site: Path) -> None:
 
 def test_the_override_is_in_the_log_and_on_the_gates_page(folder: Path, site: Path) -> None:
     """The gate page shows the decision that the override opened, its ticket, its author and its approver."""
-    text = said(site, paths.GATE)
+    text = read_page_text(site, paths.GATE)
     assert "slower-rebalancing" in (folder / "nights" / "chaos-overrides.yaml").read_text(encoding="utf-8")
     assert "5 required scenarios: 4 passed, 1 accepted by override" in text
     assert "MESH-214" in text
     assert re.search(r"\bann\b.*\bbo\b", text)
 
 
-def test_messages_are_in_honest_states(folder: Path) -> None:
+def test_demo_has_messages_in_each_delivery_state(folder: Path) -> None:
     """Messages are delivered, superseded or delivered after a retry, and one is rejected by its receiver."""
     with open_history(str(folder / "nights" / "chaos-history")) as history:
-        told = Outbox(history.database).newest(1000)
-        dead = [one for one in told if one.state == "dead"]
-        assert {"delivered", "superseded", "dead"} == {one.state for one in told if one.state != "pending"}
+        deliveries = Outbox(history.database).newest(1000)
+        dead = [one for one in deliveries if one.state == "dead"]
+        assert {"delivered", "superseded", "dead"} == {one.state for one in deliveries if one.state != "pending"}
     assert [(one.action.channel, one.action.occasion) for one in dead] == [("on-call", "nightly-missing")]
     assert "this on-call schedule is empty" in dead[0].error
     assert REJECTION_NIGHT in MISSING_NIGHTS
-    assert any(one.attempts > 1 and one.state == "delivered" for one in told)
+    assert any(one.attempts > 1 and one.state == "delivered" for one in deliveries)
 
 
-def test_the_night_that_began_out_of_order_is_invalid_and_no_pass(site: Path, invocations: tuple[PastInvocation, ...]) -> None:
+def test_night_with_split_brain_baseline_is_invalid(site: Path, invocations: tuple[PastInvocation, ...]) -> None:
     """With two leaders before the first fault, nothing is injected and the run is invalid."""
     ((number, scenario),) = SPLIT_BRAINS.items()
     (night,) = [one for one in invocations if one.subject["commit"] == fake_commit_hash(number)]
-    text = said(site, paths.invocation_page(night.invocation))
+    text = read_page_text(site, paths.invocation_page(night.invocation))
     assert "Invalid" in text
     assert scenario in text

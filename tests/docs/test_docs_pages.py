@@ -13,7 +13,7 @@ from typing import Any, get_args, get_type_hints
 
 import click
 import pytest
-from documentation import DOCS, ROOT, Page, generator, pages
+from documentation import DOCS, ROOT, Page, list_doc_pages, load_docs_generator
 
 from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.errors import ChaosError
@@ -29,13 +29,13 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
 from meshkit_chaos.scenario.test_file_loader import load_tests
 
-PAGES = {page.name: page for page in pages()}
+PAGES = {page.name: page for page in list_doc_pages()}
 REGISTRY_OR_MACHINE = re.compile(r"localhost|files\.pythonhosted|pypi\.org|simple/|index-url|artifactory", re.IGNORECASE)
-ABSOLUTE = re.compile(r"(?<![\w.$}/:])/(?:home|root|Users|work|tmp|opt|srv|mnt)/")
-FAR = re.compile(r"^[a-z]+:")
+ABSOLUTE_PATH = re.compile(r"(?<![\w.$}/:])/(?:home|root|Users|work|tmp|opt|srv|mnt)/")
+EXTERNAL_LINK = re.compile(r"^[a-z]+:")
 
 
-def reference(name: str) -> str:
+def read_reference_page(name: str) -> str:
     return (DOCS / "reference" / name).read_text(encoding="utf-8")
 
 
@@ -47,8 +47,8 @@ def test_generated_pages_are_current() -> None:
 
 def test_every_command_and_option_is_documented() -> None:
     """Each command has a section that lists all its options, and each command that is not a group has an example."""
-    page = reference("cli.md")
-    for path, command in generator().commands():
+    page = read_reference_page("cli.md")
+    for path, command in load_docs_generator().commands():
         section = page.partition(f"## {path}\n")[2].partition("\n## ")[0]
         assert section, path
         for parameter in command.params:
@@ -69,11 +69,11 @@ def test_every_event_kind_is_documented() -> None:
 def test_every_fault_and_function_is_documented() -> None:
     """The reference names every fault in the catalogue and every supported PromQL function."""
     assert set(CATALOGUE) <= Page(DOCS / "reference" / "faults.md").anchors()
-    page = reference("promql.md").partition("## Unsupported functions")[0]
+    page = read_reference_page("promql.md").partition("## Unsupported functions")[0]
     assert [name for name in AGGREGATIONS | FUNCTIONS if f"`{name}`" not in page] == []
 
 
-def test_the_glossary_has_words_that_readers_meet_and_each_once() -> None:
+def test_glossary_terms_are_unique_and_used() -> None:
     """Each glossary term has one row and appears on another page of the manual."""
     rows = re.findall(r"^\| ([^|]+) \| ", (DOCS / "glossary.md").read_text(encoding="utf-8"), re.MULTILINE)
     words = [word.lower() for row in rows if row != "Term" for word in row.split(", ")]
@@ -86,7 +86,9 @@ def test_the_glossary_has_words_that_readers_meet_and_each_once() -> None:
 def test_exit_codes_agree_with_the_program() -> None:
     """The reference lists exactly the exit codes that the program uses."""
     used = {PASS, FAIL, UNDECIDED, DIRTY, USAGE, ChaosError.exit_code}
-    assert [str(code) for code in sorted(used)] == re.findall(r"^\| (\d) \|", reference("exit-codes.md"), re.MULTILINE)
+    assert [str(code) for code in sorted(used)] == re.findall(
+        r"^\| (\d) \|", read_reference_page("exit-codes.md"), re.MULTILINE
+    )
 
 
 @pytest.mark.parametrize("name", sorted(PAGES))
@@ -94,7 +96,7 @@ def test_links_lead_somewhere(name: str) -> None:
     """Every link to a project file or heading has a target."""
     page = PAGES[name]
     for link in page.links():
-        if FAR.match(link):
+        if EXTERNAL_LINK.match(link):
             continue
         place, _, anchor = link.partition("#")
         target = (page.path.parent / place).resolve() if place else page.path
@@ -103,24 +105,24 @@ def test_links_lead_somewhere(name: str) -> None:
         assert not anchor or anchor in Page(target).anchors(), f"{name}: {link}"
 
 
-PLACE = re.compile(r"`((?:src|tests|docs|bench)/[\w./-]*|(?:[a-z]+/)+[a-z_]+\.py)`")
+PROJECT_PATH = re.compile(r"`((?:src|tests|docs|bench)/[\w./-]*|(?:[a-z]+/)+[a-z_]+\.py)`")
 
 
 @pytest.mark.parametrize("name", sorted(PAGES))
-def test_places_in_the_project_exist(name: str) -> None:
+def test_mentioned_project_paths_exist(name: str) -> None:
     """Every project path that a page mentions exists. A module path may be relative to the package."""
-    for place in PLACE.findall(PAGES[name].text):
+    for place in PROJECT_PATH.findall(PAGES[name].text):
         assert (ROOT / place).exists() or (ROOT / "src" / "meshkit_chaos" / place).exists(), f"{name}: {place}"
 
 
-def test_make_knows_what_the_pages_ask_of_it() -> None:
+def test_mentioned_make_targets_exist() -> None:
     """Every ``make`` target that a page mentions is in the Makefile."""
-    asked = {target for page in PAGES.values() for target in re.findall(r"(?:^|`)make ([a-z]+)", page.text, re.MULTILINE)}
+    mentioned = {target for page in PAGES.values() for target in re.findall(r"(?:^|`)make ([a-z]+)", page.text, re.MULTILINE)}
     known = set(re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
-    assert {"demo", "test", "docs"} <= asked <= known
+    assert {"demo", "test", "docs"} <= mentioned <= known
 
 
-def test_every_page_can_be_reached_from_the_front() -> None:
+def test_every_page_is_reachable_from_the_readme() -> None:
     """Every page can be reached from the README by following links."""
     seen: set[Path] = set()
     waiting = [ROOT / "README.md"]
@@ -129,7 +131,9 @@ def test_every_page_can_be_reached_from_the_front() -> None:
         if path in seen or path.suffix != ".md":
             continue
         seen.add(path)
-        waiting += [(path.parent / link.partition("#")[0]).resolve() for link in Page(path).links() if not FAR.match(link)]
+        waiting += [
+            (path.parent / link.partition("#")[0]).resolve() for link in Page(path).links() if not EXTERNAL_LINK.match(link)
+        ]
     assert {page.path for page in PAGES.values()} - seen == set()
 
 
@@ -137,38 +141,38 @@ def test_every_page_can_be_reached_from_the_front() -> None:
 def test_pages_name_no_machine_and_no_registry(name: str) -> None:
     """No page contains a machine-specific absolute path or the address of a package registry."""
     text = PAGES[name].text
-    found = ABSOLUTE.search(text)
+    found = ABSOLUTE_PATH.search(text)
     assert found is None, found
     if not name.endswith("rules.md"):  # its examples show addresses that a scenario must not use
         hosts = REGISTRY_OR_MACHINE.search(text)
         assert hosts is None, hosts
 
 
-def test_the_architecture_lists_each_package_in_the_order_of_the_layers() -> None:
+def test_architecture_lists_packages_in_layer_order() -> None:
     """The table of packages has the rows of the import contract, from the last layer to the first."""
     contract = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"]["contracts"]
     layers = next(one for one in contract if one["type"] == "layers")["layers"]
     wanted = [set(re.findall(r"\w+", layer)) for layer in reversed(layers)]
     table = PAGES["ARCHITECTURE.md"].text.partition("| Package |")[2].partition("\n\n")[0]
-    told = [set(re.findall(r"`(\w+)`", row.split("|")[1])) for row in table.splitlines() if row.startswith("| `")]
-    assert told == wanted
+    documented = [set(re.findall(r"`(\w+)`", row.split("|")[1])) for row in table.splitlines() if row.startswith("| `")]
+    assert documented == wanted
 
 
-def test_every_kind_of_environment_and_fault_has_its_place_in_the_manual() -> None:
+def test_every_environment_kind_and_fault_is_in_the_manual() -> None:
     """The environment, fault and network guides name every environment kind and every fault."""
-    told = "".join(PAGES[f"docs/{name}.md"].text for name in ("environments", "faults", "network"))
+    guides = "".join(PAGES[f"docs/{name}.md"].text for name in ("environments", "faults", "network"))
     kinds = get_args(get_type_hints(EnvironmentDescription)["kind"])
-    assert [name for name in (*kinds, *CATALOGUE) if f"`{name}`" not in told] == []
+    assert [name for name in (*kinds, *CATALOGUE) if f"`{name}`" not in guides] == []
 
 
-def loader(text: str) -> Callable[..., LoadResult[Any]]:
+def choose_loader(text: str) -> Callable[..., LoadResult[Any]]:
     """Return the loader for a YAML file, based on its top-level keys."""
     kinds = {"tests:": load_tests, "requirements:": load_policy, "routes:": load_routing, "scenarios:": load_scenarios}
     kinds["clusters:"] = load_matrix
     return next((load for key, load in kinds.items() if re.search(rf"^{key}", text, re.MULTILINE)), load_environment)
 
 
-def test_yaml_that_is_a_whole_document_lints_clean() -> None:
+def test_complete_yaml_examples_lint_clean() -> None:
     """Every YAML block that the manual tells readers to save loads without problems."""
     saved = [
         (page.name, block) for page in PAGES.values() for block in page.blocks() if block.language == "yaml" and block.file
@@ -178,11 +182,11 @@ def test_yaml_that_is_a_whole_document_lints_clean() -> None:
         if "\njobs:" in block.text:  # a deliberately flawed pipeline only has to parse
             read_definition(block.text.encode(), path=name)
             continue
-        load = loader(block.text)
+        load = choose_loader(block.text)
         assert load(block.text.encode(), path=f"{name}:{block.line}").problems == ()
 
 
-def test_the_described_mesh_is_an_environment() -> None:
+def test_environment_example_in_the_guide_is_valid() -> None:
     """The environment that the guide explains key by key loads without problems."""
     block = next(block for block in PAGES["docs/environments.md"].blocks() if block.language == "yaml")
     assert "my-mesh" in block.text
@@ -190,7 +194,7 @@ def test_the_described_mesh_is_an_environment() -> None:
 
 
 @pytest.mark.parametrize("path", sorted((DOCS / "pictures").glob("*.svg")), ids=lambda path: path.name)
-def test_drawings_can_be_read_in_light_and_dark_and_by_those_who_cannot_see(path: Path) -> None:
+def test_diagrams_support_dark_mode_and_screen_readers(path: Path) -> None:
     """Each diagram is well-formed and has a title, a description and colours for dark mode."""
     root = ET.fromstring(path.read_text(encoding="utf-8"))
     assert {"title", "desc"} <= {child.tag.rpartition("}")[2] for child in root}

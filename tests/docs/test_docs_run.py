@@ -18,53 +18,55 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from documentation import Block, Page, pages
+from documentation import Block, Page, list_doc_pages
 
 from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 
-RUNNABLE = [page for page in pages() if any(block.language == "console" and not block.slow for block in page.blocks())]
-REAL = [page for page in RUNNABLE if any(block.lab for block in page.blocks())]
-FIRST = {"docs/tutorial.md"}
+RUNNABLE_PAGES = [
+    page for page in list_doc_pages() if any(block.language == "console" and not block.slow for block in page.blocks())
+]
+LAB_PAGES = [page for page in RUNNABLE_PAGES if any(block.lab for block in page.blocks())]
+ALWAYS_RUN_PAGES = {"docs/tutorial.md"}
 """The introductory pages, which every test run checks. The others take a second per command and are marked as slow."""
 
-WHOLE = {"docs/tutorial.md"}
+EXACT_OUTPUT_PAGES = {"docs/tutorial.md"}
 """The pages whose output readers compare with their screen line by line."""
 
-SIGN = "@@next@@"
+OUTPUT_SEPARATOR = "@@next@@"
 
 
 @dataclass(frozen=True)
-class Typed:
+class ConsoleCommand:
     """A command and the output fragments that the page shows below it."""
 
     command: str
     expected: tuple[str, ...]
 
 
-def typed(block: Block) -> Iterator[Typed]:
+def parse_console_block(block: Block) -> Iterator[ConsoleCommand]:
     for part in re.split(r"^\$ ", block.text, flags=re.MULTILINE)[1:]:
         command, *expected = part.rstrip("\n").split("\n")
-        yield Typed(command, tuple(expected))
+        yield ConsoleCommand(command, tuple(expected))
 
 
-def play(page: Page, folder: Path, *, lab: bool, slow: bool = False) -> None:
+def run_page_commands(page: Page, folder: Path, *, lab: bool, slow: bool = False) -> None:
     """Save a page's files, run its commands in one shell, and check the output of each.
 
     For an example or a pack, the files next to the page are copied first, because its reader has them too.
     """
     if page.name.startswith(("examples/", "src/")):
         shutil.copytree(page.path.parent, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target"))
-    steps: list[Typed] = []
+    steps: list[ConsoleCommand] = []
     for block in page.blocks():
         if block.language == "yaml" and block.file:
             (folder / block.file).write_text(block.text, encoding="utf-8")
         if block.language == "console" and block.lab is lab and block.slow is slow:
-            steps += typed(block)
-    outputs = shell([step.command for step in steps], folder, timeout=900 if slow else 300)
+            steps += parse_console_block(block)
+    outputs = run_in_one_shell([step.command for step in steps], folder, timeout=900 if slow else 300)
     for step, output in zip(steps, outputs, strict=True):
-        if page.name in WHOLE:
+        if page.name in EXACT_OUTPUT_PAGES:
             shown = "\n".join(step.expected)
-            assert all_of(shown).fullmatch(output.strip("\n")), (
+            assert compile_output_pattern(shown).fullmatch(output.strip("\n")), (
                 f"{page.name}: `{step.command}` did not say\n{shown}\nbut\n{output}"
             )
             continue
@@ -75,17 +77,17 @@ def play(page: Page, folder: Path, *, lab: bool, slow: bool = False) -> None:
             position = found + len(fragment)
 
 
-def all_of(shown: str) -> re.Pattern[str]:
+def compile_output_pattern(shown: str) -> re.Pattern[str]:
     """Return a pattern for the exact output that a page shows, in which ``…`` matches anything."""
     return re.compile(".*".join(re.escape(part) for part in shown.split("…")), re.DOTALL)
 
 
-def shell(commands: list[str], folder: Path, *, timeout: int = 300) -> list[str]:
+def run_in_one_shell(commands: list[str], folder: Path, *, timeout: int = 300) -> list[str]:
     """Run commands in order in one shell, and return the combined stdout and stderr of each.
 
     ``$?`` is preserved between them.
     """
-    script = "".join(f"{command}\nstatus=$?; echo; echo '{SIGN}'; (exit $status)\n" for command in commands)
+    script = "".join(f"{command}\nstatus=$?; echo; echo '{OUTPUT_SEPARATOR}'; (exit $status)\n" for command in commands)
     environment = {
         **os.environ,
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
@@ -98,42 +100,45 @@ def shell(commands: list[str], folder: Path, *, timeout: int = 300) -> list[str]
         ["bash"], input=script, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
         encoding="utf-8", timeout=timeout, check=False,
     )  # fmt: skip
-    return done.stdout.split(SIGN)[: len(commands)]
+    return done.stdout.split(OUTPUT_SEPARATOR)[: len(commands)]
 
 
 @pytest.mark.parametrize(
     "page",
-    [pytest.param(page, id=page.name, marks=() if page.name in FIRST else pytest.mark.slow) for page in RUNNABLE],
+    [
+        pytest.param(page, id=page.name, marks=() if page.name in ALWAYS_RUN_PAGES else pytest.mark.slow)
+        for page in RUNNABLE_PAGES
+    ],
 )
-def test_what_a_reader_types_does_what_the_page_says(page: Page, tmp_path: Path) -> None:
+def test_documented_commands_print_documented_output(page: Page, tmp_path: Path) -> None:
     """Every console block that needs no real system prints what the page shows."""
-    play(page, tmp_path, lab=False)
+    run_page_commands(page, tmp_path, lab=False)
 
 
 @pytest.mark.lab
 @pytest.mark.slow
 @pytest.mark.skipif(lab_folder() is None, reason="no etcd binaries: the extra 'lab' is not installed")
-@pytest.mark.parametrize("page", REAL, ids=lambda page: page.name)
-def test_what_a_reader_types_on_a_real_mesh_does_what_the_page_says(page: Page, tmp_path: Path) -> None:
+@pytest.mark.parametrize("page", LAB_PAGES, ids=lambda page: page.name)
+def test_documented_lab_commands_print_documented_output(page: Page, tmp_path: Path) -> None:
     """Every console block marked ``lab`` prints what the page shows, on real etcd processes."""
-    play(page, tmp_path, lab=True)
+    run_page_commands(page, tmp_path, lab=True)
 
 
 def test_the_tutorial_is_run() -> None:
     """The runnable pages include the tutorial, because an empty list would prove nothing."""
-    assert {*FIRST, "docs/environments.md"} <= {page.name for page in RUNNABLE}
+    assert {*ALWAYS_RUN_PAGES, "docs/environments.md"} <= {page.name for page in RUNNABLE_PAGES}
 
 
 def test_a_wrong_page_is_noticed(tmp_path: Path) -> None:
     """The runner fails if a command's output differs from the page."""
     wrong = tmp_path / "wrong.md"
     wrong.write_text("```console\n$ echo one\ntwo\n```\n", encoding="utf-8")
-    page = Wrong(wrong)
+    page = ExternalPage(wrong)
     with pytest.raises(AssertionError, match="did not say 'two'"):
-        play(page, tmp_path, lab=False)
+        run_page_commands(page, tmp_path, lab=False)
 
 
-class Wrong(Page):
+class ExternalPage(Page):
     """A page that is not part of the project."""
 
     @property

@@ -10,7 +10,7 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 from documentation import ROOT
 
-from dashboard.browser import chromium
+from dashboard.browser import launch_chromium
 
 pytestmark = pytest.mark.slow
 
@@ -54,7 +54,7 @@ def test_the_site_includes_linked_pages_and_renders_marked_code_blocks(site):
 def test_common_search_terms_lead_to_the_right_page(address):
     """In a real browser, the page that explains a term is among the first three search results."""
     found = {}
-    with chromium() as browser:
+    with launch_chromium() as browser:
         page = browser.new_page()
         for term in SEARCHES:
             page.goto(f"{address}/search.html?{urlencode({'q': term})}")

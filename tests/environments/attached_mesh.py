@@ -33,7 +33,7 @@ class Answer(BaseHTTPRequestHandler):
 while os.path.exists(os.path.join(os.path.dirname(sys.argv[0]), "warming")): time.sleep(0.02)
 HTTPServer(("127.0.0.1", int(sys.argv[1])), Answer).serve_forever()
 """
-LEVER = """
+ACTION_SCRIPT = """
 import os, pathlib, signal, subprocess, sys, time
 act, name, port = sys.argv[1:4]
 here = pathlib.Path(__file__).parent
@@ -57,7 +57,7 @@ if act == "start":
 elif not alive: sys.exit(1)
 else: os.kill(int(pid), getattr(signal, {"kill": "SIGKILL", "stop": "SIGTERM", "pause": "SIGSTOP", "resume": "SIGCONT"}[act]))
 """
-LOOK = """
+OBSERVE_SCRIPT = """
 if [ -e blind ]; then echo "cannot reach the daemon" >&2; exit 7; fi
 pid=$(cat "$2.pid")
 line=$(cat "/proc/$pid/stat" 2>/dev/null) || line="0 () X"
@@ -117,8 +117,8 @@ class Mesh:
         self.ports = {f"node-{number}": free_port() for number in (1, 2, 3)}
         folder.mkdir(parents=True)
         (folder / "member.py").write_text(MEMBER)
-        (folder / "lever.py").write_text(LEVER)
-        (folder / "look.sh").write_text(LOOK)
+        (folder / "lever.py").write_text(ACTION_SCRIPT)
+        (folder / "look.sh").write_text(OBSERVE_SCRIPT)
         self.write_environment()
         self.write_scenario("pause", "700ms")
         for member, port in self.ports.items():
@@ -130,7 +130,7 @@ class Mesh:
             child.returncode = 0  # detach from the child: the mesh runs on its own
             (folder / f"{member}.pid").write_text(str(child.pid))
         for port in self.ports.values():
-            wait_for(lambda port=port: answers(port), what=f"port {port} answers")
+            wait_for(lambda port=port: accepts_connections(port), what=f"port {port} answers")
 
     def member_env(self) -> Mapping[str, str]:
         return {"PATH": os.defpath}
@@ -180,14 +180,14 @@ class Mesh:
 
     def end(self) -> None:
         """Kill the watchdogs and then the members. A live watchdog would keep trying to restore the members."""
-        for watchdog in watchdogs(self.folder.parent):
+        for watchdog in find_watchdogs(self.folder.parent):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(watchdog, signal.SIGKILL)
         for member in self.ports:
             self.end_member(member)
 
 
-def watchdogs(folder: Path) -> list[int]:
+def find_watchdogs(folder: Path) -> list[int]:
     """Return the pids of the watchdogs whose runs are under ``folder``."""
     found = []
     for place in Path("/proc").glob("[0-9]*/cmdline"):
@@ -198,7 +198,7 @@ def watchdogs(folder: Path) -> list[int]:
     return found
 
 
-def answers(port: int) -> bool:
+def accepts_connections(port: int) -> bool:
     with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=1):
         return True
     return False

@@ -1,8 +1,8 @@
-"""Whole runs are built by the tests of the run; a disk that can be filled belongs to the lab."""
+"""Put the run tests' helpers (complete runs) and the lab tests' helpers (a fillable disk) on the import path."""
 
 from __future__ import annotations
 
 import sys
 from pathlib import Path
 
-sys.path[:0] = [str(Path(__file__).parents[1] / room) for room in ("run", "lab")]
+sys.path[:0] = [str(Path(__file__).parents[1] / directory) for directory in ("run", "lab")]

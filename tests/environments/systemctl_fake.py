@@ -8,13 +8,13 @@ import marshal  # started fifty times in a test: json and pathlib would be three
 import sys
 
 FILE = f"{__file__}.units"
-BURST = 5
-USUAL = {"SubState": "running", "FreezerState": "running", "InvocationID": "1", "starts": 1}
+START_LIMIT_BURST = 5
+DEFAULT_UNIT = {"SubState": "running", "FreezerState": "running", "InvocationID": "1", "starts": 1}
 
 
-def started(unit: dict) -> None:
+def start_unit(unit: dict) -> None:
     unit["starts"] += 1
-    if unit["starts"] > BURST:
+    if unit["starts"] > START_LIMIT_BURST:
         sys.exit("Job failed. start request repeated too quickly.")
     unit.update(SubState="running", FreezerState="running", InvocationID=str(int(unit["InvocationID"]) + 1))
 
@@ -25,16 +25,16 @@ def main() -> None:
     with open(FILE, "a+b") as file:  # noqa: PTH123  # see the imports
         file.seek(0)
         units = marshal.load(file) if file.peek() else {}  # written below
-    unit = units.setdefault(name, dict(USUAL))
+    unit = units.setdefault(name, dict(DEFAULT_UNIT))
     if unit["SubState"] == "auto-restart" and verb != "stop":
-        started(unit)
+        start_unit(unit)
     match verb, options:
         case "kill", ["--signal=SIGKILL"]:
             unit["SubState"] = "auto-restart"
         case "stop", []:
             unit["SubState"] = "dead"
         case "start", []:
-            started(unit)
+            start_unit(unit)
         case "reset-failed", []:
             unit["starts"] = 0
         case "freeze" | "thaw", []:

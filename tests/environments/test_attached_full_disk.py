@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 from attached_mesh import Mesh, wait_for
 from lab_disk import SmallDisk, small_disk
-from test_attached import record_of, registered, run, start, using
+from test_attached_environment import attach_mesh, read_run_record, run, run_and_close, start
 
+from command_stopping import stop_command
 from meshkit_chaos.cli import app
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Resume, Start
 from meshkit_chaos.journal import events as ev
-from stopping import stop_command
 
 
 @pytest.fixture
@@ -42,9 +42,9 @@ def mesh(tmp_path: Path, disk: SmallDisk, monkeypatch: pytest.MonkeyPatch) -> It
 
 
 @pytest.mark.parametrize(("fault", "undo"), [(Pause("node-2"), Resume("node-2")), (Kill("node-2"), Start("node-2"))])
-def test_an_undo_needs_no_space_for_what_it_writes_down(mesh: Mesh, disk: SmallDisk, fault: LeverCall, undo: LeverCall) -> None:
+def test_undo_works_on_a_full_disk(mesh: Mesh, disk: SmallDisk, fault: LeverCall, undo: LeverCall) -> None:
     """An injected fault is reverted even though the undo command cannot be recorded first."""
-    environment = registered(mesh)
+    environment = attach_mesh(mesh)
 
     async def there_and_back(it: object) -> None:
         await environment.pull(fault)
@@ -52,26 +52,24 @@ def test_an_undo_needs_no_space_for_what_it_writes_down(mesh: Mesh, disk: SmallD
         disk.fill_with_files()
         await environment.pull(undo)
 
-    using(environment, there_and_back)
+    run_and_close(environment, there_and_back)
     assert mesh.states == dict.fromkeys(mesh.ports, "up")
 
 
 @pytest.mark.parametrize("fault", [Pause("node-2"), Kill("node-2")])
-def test_nothing_is_injected_that_cannot_be_written_down(mesh: Mesh, disk: SmallDisk, fault: LeverCall) -> None:
+def test_fault_is_not_injected_if_it_cannot_be_recorded(mesh: Mesh, disk: SmallDisk, fault: LeverCall) -> None:
     """An injection that would be unknown after a crash is not started, and the error names the full disk."""
-    environment = registered(mesh)
+    environment = attach_mesh(mesh)
     disk.fill_with_files()
     with pytest.raises(EnvironmentProblem, match=rf"action \w+ of node-2 .*{disk.seen}.*No space left"):
-        using(environment, lambda it: it.pull(fault))
+        run_and_close(environment, lambda it: it.pull(fault))
     assert mesh.acts == []
     assert mesh.states == dict.fromkeys(mesh.ports, "up")
 
 
-def test_a_full_temporary_folder_keeps_nothing_from_being_undone(
-    mesh: Mesh, disk: SmallDisk, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_undo_works_with_a_full_temp_directory(mesh: Mesh, disk: SmallDisk, monkeypatch: pytest.MonkeyPatch) -> None:
     """If a command's output cannot go to a file, it is kept in memory and still reported when the command fails."""
-    environment = registered(mesh)
+    environment = attach_mesh(mesh)
     (disk.seen / "tmp").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(disk.seen / "tmp"))
 
@@ -84,16 +82,16 @@ def test_a_full_temporary_folder_keeps_nothing_from_being_undone(
         mesh.cure("breaks-resume")
         await environment.pull(Resume("node-2"))
 
-    using(environment, there_and_back)
+    run_and_close(environment, there_and_back)
     assert mesh.states == dict.fromkeys(mesh.ports, "up")
 
 
-def test_the_watchdog_undoes_on_a_full_disk(mesh: Mesh, disk: SmallDisk, tmp_path: Path) -> None:
+def test_watchdog_reverts_on_a_full_disk(mesh: Mesh, disk: SmallDisk, tmp_path: Path) -> None:
     """If the runner gets SIGKILL while the state disk is full, the member is resumed and the environment is released."""
     mesh.write_scenario("pause", "60s")
     process = start(mesh, tmp_path / "out")
     wait_for(lambda: mesh.state("node-2") == "paused", what="node-2 is paused")
-    wait_for(lambda: record_of(tmp_path / "out").first(ev.EffectObserved), what="the lever has come to its end")
+    wait_for(lambda: read_run_record(tmp_path / "out").first(ev.EffectObserved), what="the lever has come to its end")
     disk.fill_with_files()
     process.kill()
     process.wait()
@@ -101,14 +99,12 @@ def test_the_watchdog_undoes_on_a_full_disk(mesh: Mesh, disk: SmallDisk, tmp_pat
     wait_for(lambda: app.run(["env", "status"]) == 0, what="nothing is open any more", within=60)
 
 
-def test_recover_undoes_on_a_full_disk_and_says_what_it_could_not_note(
-    mesh: Mesh, disk: SmallDisk, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_recover_works_on_a_full_disk(mesh: Mesh, disk: SmallDisk, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """With runner and watchdog dead, ``recover`` needs no disk space, and runs are rejected until it succeeds."""
     mesh.write_scenario("pause", "60s")
     process = start(mesh, tmp_path / "out")
     wait_for(lambda: mesh.state("node-2") == "paused", what="node-2 is paused")
-    watchdog = record_of(tmp_path / "out").first(ev.WatchdogStarted)
+    watchdog = read_run_record(tmp_path / "out").first(ev.WatchdogStarted)
     assert watchdog is not None
     stop_command(process.pid)  # so that it cannot roll back when it sees its watchdog die
     os.kill(watchdog[1].pid, signal.SIGKILL)
@@ -124,15 +120,15 @@ def test_recover_undoes_on_a_full_disk_and_says_what_it_could_not_note(
     assert mesh.states == dict.fromkeys(mesh.ports, "up")
 
 
-def test_a_run_on_a_full_state_disk_is_not_begun(
+def test_run_does_not_start_on_a_full_state_disk(
     mesh: Mesh, disk: SmallDisk, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A run must be recorded before it starts, so it exits with code 2, names the full disk and runs no action."""
-    registered(mesh)
+    attach_mesh(mesh)
     disk.fill_with_files()
     assert run(mesh, tmp_path / "out", "--env", mesh.name) == 2
-    said = capsys.readouterr().err
-    assert "No space left" in said
-    assert str(disk.seen) in said
-    assert "Traceback" not in said
+    stderr = capsys.readouterr().err
+    assert "No space left" in stderr
+    assert str(disk.seen) in stderr
+    assert "Traceback" not in stderr
     assert mesh.acts == []

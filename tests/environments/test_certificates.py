@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from virtual_runs import described
+from virtual_runs import parse_test_environment
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
@@ -23,7 +23,7 @@ KINDS = ("certificate-expired", "certificate-rotated", "wrong-name", "authority-
 SERVER = Path(__file__).with_name("tls_member.py")
 
 
-def document(reads: str, more: str = "") -> str:
+def tls_environment_yaml(reads: str, more: str = "") -> str:
     command = f"[{sys.executable}, -I, -S, {SERVER}, '${{member.host}}', '${{member.port.tls}}', "
     return (
         'version: 1\nname: spoken\nkind: process\nmembers: {count: 2, name: "node-${index}"}\nports: [tls]\n'
@@ -34,12 +34,12 @@ def document(reads: str, more: str = "") -> str:
 
 
 @asynccontextmanager
-async def nothing() -> AsyncIterator[Environment]:
+async def open_nothing() -> AsyncIterator[Environment]:
     raise NotImplementedError
     yield
 
 
-ANY = kit.Case(open=nothing, fault=CATALOGUE["kill"], elsewhere=lambda _, __: asyncio.sleep(0))
+PLACEHOLDER_CASE = kit.Case(open=open_nothing, fault=CATALOGUE["kill"], elsewhere=lambda _, __: asyncio.sleep(0))
 
 
 @pytest.fixture
@@ -52,7 +52,11 @@ def spoken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., kit
         @asynccontextmanager
         async def opened() -> AsyncIterator[Environment]:
             environment = ProcessEnvironment.prepare(
-                folder, described(document(reads, more)), environment_id="spoken", marker=ulid(SystemClock()), overrides={}
+                folder,
+                parse_test_environment(tls_environment_yaml(reads, more)),
+                environment_id="spoken",
+                marker=ulid(SystemClock()),
+                overrides={},
             )
             try:
                 await environment.deploy()
@@ -70,7 +74,7 @@ def spoken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., kit
     return case
 
 
-def within(case: kit.Case, work: Callable[[Environment, Aim], Awaitable[None]]) -> None:
+def run_with_case(case: kit.Case, work: Callable[[Environment, Aim], Awaitable[None]]) -> None:
     """Deploy the case's environment and call ``work`` with the environment and the fault's aim."""
 
     async def whole() -> None:
@@ -89,17 +93,17 @@ async def inject(environment: Environment, case: kit.Case, aim: Aim) -> str | No
     return case.fault.effect(aim, aim.targets[0], before, await environment.observe())
 
 
-def rule(name: str) -> kit.Check:
-    return next(check for check in kit.checks(ANY) if str(check) == name)
+def find_check(name: str) -> kit.Check:
+    return next(check for check in kit.checks(PLACEHOLDER_CASE) if str(check) == name)
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_new_handshake_tells_that_it_bit_and_that_it_is_undone(spoken: Callable[..., kit.Case], kind: str) -> None:
+def test_handshake_confirms_injection_and_revert(spoken: Callable[..., kit.Case], kind: str) -> None:
     """The effect is verified from the certificate that a member serves, not from the files in its directory."""
-    kit.hold(rule("it is seen to bite"), spoken(kind=kind))
+    kit.hold(find_check("it is seen to bite"), spoken(kind=kind))
 
 
-def test_keys_are_for_their_member_alone(spoken: Callable[..., kit.Case], tmp_path: Path) -> None:
+def test_private_keys_are_readable_only_by_their_owner(spoken: Callable[..., kit.Case], tmp_path: Path) -> None:
     """Certificate and key files have mode 0600, and no state file contains a private key."""
 
     async def look(environment: Environment, aim: Aim) -> None:
@@ -114,10 +118,10 @@ def test_keys_are_for_their_member_alone(spoken: Callable[..., kit.Case], tmp_pa
         assert outside
         assert not [file for file in outside if b"PRIVATE KEY" in file.read_bytes()]
 
-    within(spoken(kind="kill"), look)
+    run_with_case(spoken(kind="kill"), look)
 
 
-def test_a_member_that_reads_it_only_at_its_start_is_told(spoken: Callable[..., kit.Case]) -> None:
+def test_member_that_does_not_reload_certificate_is_reported(spoken: Callable[..., kit.Case]) -> None:
     """If a member reads its certificate only at startup, the fault has no effect and the message suggests a restart."""
     case = spoken("once", kind="certificate-expired")
 
@@ -127,17 +131,19 @@ def test_a_member_that_reads_it_only_at_its_start_is_told(spoken: Callable[..., 
         assert "still return the old certificate" in missing
         assert "restart: true" in missing
 
-    within(case, look)
+    run_with_case(case, look)
 
 
 @pytest.mark.parametrize(("more", "parameters"), [("", {"restart": True}), (", reload: hup", {})], ids=["restart", "reload"])
-def test_it_is_made_to_read_it(spoken: Callable[..., kit.Case], more: str, parameters: dict[str, ParameterValue]) -> None:
+def test_restart_or_reload_signal_applies_the_certificate(
+    spoken: Callable[..., kit.Case], more: str, parameters: dict[str, ParameterValue]
+) -> None:
     """A restart or the configured signal makes the member read its certificate, on injection and on revert."""
-    kit.hold(rule("it is seen to bite"), spoken("once", more, kind="certificate-expired", **parameters))
+    kit.hold(find_check("it is seen to bite"), spoken("once", more, kind="certificate-expired", **parameters))
 
 
 @pytest.mark.parametrize("reconnect", [False, True])
-def test_open_connections_last_unless_they_are_ended(spoken: Callable[..., kit.Case], reconnect: bool) -> None:
+def test_open_connections_are_closed_only_with_reconnect(spoken: Callable[..., kit.Case], reconnect: bool) -> None:
     """Open connections survive the fault and hide the new certificate, unless ``reconnect`` is set."""
     case = spoken(kind="certificate-expired", reconnect=reconnect)
 
@@ -159,9 +165,9 @@ def test_open_connections_last_unless_they_are_ended(spoken: Callable[..., kit.C
         with pytest.raises(ssl.SSLCertVerificationError, match="expired"):
             await asyncio.open_connection(host, port, ssl=context)
 
-    within(case, look)
+    run_with_case(case, look)
 
 
-def test_another_process_puts_the_old_one_back(spoken: Callable[..., kit.Case]) -> None:
+def test_another_process_can_restore_the_certificate(spoken: Callable[..., kit.Case]) -> None:
     """Reverting a certificate fault does not need the runner that injected it."""
-    kit.hold(rule("others can undo it"), spoken("once", kind="authority-replaced", restart=True))
+    kit.hold(find_check("others can undo it"), spoken("once", kind="authority-replaced", restart=True))

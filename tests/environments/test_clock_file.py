@@ -13,7 +13,7 @@ from meshkit_chaos.faults import MovedClock
 SECOND = 10**9
 
 
-def test_what_was_gained_stays_until_nothing_is_asked_for() -> None:
+def test_accumulated_drift_stays_until_all_shifts_are_removed() -> None:
     """A clock that ran fast stays ahead by what it gained, whereas a jump is removed together with its fault."""
     fast = ClockShift().with_conditions([MovedClock(gains=0.5)], 10 * SECOND)
     assert fast.at(14 * SECOND) == 2 * SECOND
@@ -26,7 +26,7 @@ def test_what_was_gained_stays_until_nothing_is_asked_for() -> None:
 
 
 @pytest.mark.parametrize("fill", ["fill", "fill_with_files"])
-def test_a_clock_is_set_right_on_a_full_disk(tmp_path: Path, fill: str) -> None:
+def test_clock_is_reset_on_a_full_disk(tmp_path: Path, fill: str) -> None:
     """Resetting the clock needs neither a free block nor a free inode."""
     disk = small_disk(tmp_path / "disk")
     try:

@@ -45,18 +45,18 @@ while killed:
 """
 
 
-def test_a_removal_that_was_killed_at_any_step_is_finished_by_the_next(tmp_path: Path) -> None:
+def test_interrupted_removal_is_finished_by_the_next(tmp_path: Path) -> None:
     """At whichever step a removal is killed, the next removal still recognises the directory and deletes it."""
     words = [sys.executable, "-P", "-c", KILLED_WHILE_REMOVING, str(tmp_path)]
     done = subprocess.run(words, capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == 0, done.stderr
-    told = done.stdout.splitlines()
-    assert len(told) == 7, "two files, their two folders, the mark, the folder itself; and once unharmed"
-    assert told == [f"{number} () False" for number in range(len(told))]
+    lines = done.stdout.splitlines()
+    assert len(lines) == 7, "two files, their two folders, the mark, the folder itself; and once unharmed"
+    assert lines == [f"{number} () False" for number in range(len(lines))]
 
 
 @pytest.mark.parametrize("marked", [False, True], ids=["before its mark", "before the mark was written"])
-def test_a_folder_whose_making_was_killed_is_removed(tmp_path: Path, marked: bool) -> None:
+def test_partly_created_folder_is_removed(tmp_path: Path, marked: bool) -> None:
     """A directory whose creation was interrupted holds no data, so it is removed even without a valid marker."""
     data = tmp_path / "data"
     data.mkdir()
@@ -67,7 +67,7 @@ def test_a_folder_whose_making_was_killed_is_removed(tmp_path: Path, marked: boo
 
 
 @pytest.mark.parametrize("text", [None, "", "n", "mm"])
-def test_a_folder_of_another_is_left_as_it_is(tmp_path: Path, text: str | None, golden) -> None:
+def test_foreign_folder_is_left_untouched(tmp_path: Path, text: str | None, golden) -> None:
     """Only the marker proves ownership, not the directory's name. Creating a directory that already exists fails."""
     data = tmp_path / "data"
     data.mkdir()
@@ -82,7 +82,7 @@ def test_a_folder_of_another_is_left_as_it_is(tmp_path: Path, text: str | None, 
     assert str(raised.value) == golden
 
 
-def test_links_are_removed_and_not_followed(tmp_path: Path) -> None:
+def test_symlinks_are_removed_but_not_followed(tmp_path: Path) -> None:
     """A symlink in the directory is removed and its target stays. A symlink in place of the directory is rejected."""
     data, other = tmp_path / "data", tmp_path / "other"
     create_data_folder(other, "m")
@@ -94,6 +94,6 @@ def test_links_are_removed_and_not_followed(tmp_path: Path) -> None:
     assert [entry.name for entry in other.iterdir()] == [".meshkit-chaos-marker"]
 
 
-def test_a_folder_that_is_not_there_is_removed(tmp_path: Path) -> None:
+def test_removing_a_missing_folder_succeeds(tmp_path: Path) -> None:
     """Removal is idempotent."""
     assert remove_data_folder(tmp_path / "data", "m") == ()

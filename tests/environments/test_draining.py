@@ -59,25 +59,25 @@ drain:
 """
 
 
-def words_of(environment: ProcessEnvironment, member: str) -> str:
+def read_member_log(environment: ProcessEnvironment, member: str) -> str:
     return (Path(environment.data_folder) / member / f"{member}.log").read_text("utf-8")
 
 
-def test_a_member_is_drained_before_it_ends_where_that_is_asked_for(run: Run) -> None:  # noqa: F811  # the fixture
+def test_member_is_drained_before_stop_when_requested(run: Run) -> None:  # noqa: F811  # the fixture
     """With ``drain``, the member is stopped only after it reports that it has drained. Otherwise it is just stopped."""
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Stop("node-1", drain=True))
         await environment.pull(Stop("node-1", drain=True))  # already down, so no drain request is sent
         await environment.pull(Stop("node-2"))
-        assert words_of(environment, "node-1") == "ended drained\n"
-        assert words_of(environment, "node-2") == "ended as it was\n"
+        assert read_member_log(environment, "node-1") == "ended drained\n"
+        assert read_member_log(environment, "node-2") == "ended as it was\n"
         await environment.pull(Start("node-1"))
 
     run(work, MESH.replace("ANSWER", "200"))
 
 
-def test_a_member_that_refuses_to_drain_is_not_ended(run: Run) -> None:  # noqa: F811  # the fixture
+def test_member_that_rejects_drain_is_not_stopped(run: Run) -> None:  # noqa: F811  # the fixture
     """The action fails with the member's response and leaves the member running."""
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -88,7 +88,7 @@ def test_a_member_that_refuses_to_drain_is_not_ended(run: Run) -> None:  # noqa:
     run(work, MESH.replace("ANSWER", "409"))
 
 
-def test_a_member_that_is_never_drained_is_told_with_what_it_says(golden) -> None:
+def test_drain_timeout_reports_the_last_response(golden) -> None:
     """If the member has not drained within the configured time, the error quotes its last response."""
     checks = (HttpCheck(url="drain"), HttpCheck(url="state"))
 

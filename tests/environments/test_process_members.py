@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import pytest
-from virtual_runs import described
+from virtual_runs import parse_test_environment
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import marked_processes
@@ -33,9 +33,13 @@ command: [sleep, "300"]
 """
 
 
-def planned(tmp_path: Path, text: str = SLEEPERS) -> ProcessEnvironment:
+def prepare_environment(tmp_path: Path, text: str = SLEEPERS) -> ProcessEnvironment:
     return ProcessEnvironment.prepare(
-        tmp_path / "environment", described(text), environment_id="sleepers", marker=ulid(SystemClock()), overrides={}
+        tmp_path / "environment",
+        parse_test_environment(text),
+        environment_id="sleepers",
+        marker=ulid(SystemClock()),
+        overrides={},
     )
 
 
@@ -45,7 +49,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., object
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def execute(work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SLEEPERS) -> T:
-        environment = planned(tmp_path, text)
+        environment = prepare_environment(tmp_path, text)
 
         async def whole() -> T:
             try:
@@ -65,7 +69,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., object
 Run = Callable[..., object]
 
 
-def test_levers_do_what_they_say(run: Run) -> None:
+def test_actions_take_effect_and_are_idempotent(run: Run) -> None:
     """Kill, start, pause and resume are observable, change nothing when repeated, and affect only their member."""
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -104,7 +108,7 @@ def test_a_paused_member_can_be_killed(run: Run) -> None:
     run(work)
 
 
-def test_starting_twice_at_once_gives_one_process(run: Run) -> None:
+def test_starting_a_running_member_adds_no_process(run: Run) -> None:
     """Starting a member that is already running does nothing."""
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -115,7 +119,7 @@ def test_starting_twice_at_once_gives_one_process(run: Run) -> None:
     run(work)
 
 
-def test_children_of_a_member_are_found_and_ended(run: Run) -> None:
+def test_child_processes_are_paused_and_killed_with_member(run: Run) -> None:
     """A member's child processes inherit its marker, so they are paused and killed with it."""
     text = SLEEPERS.replace('[sleep, "300"]', '[sh, -c, "sleep 300 & sleep 300 & wait"]')
 
@@ -132,7 +136,7 @@ def test_children_of_a_member_are_found_and_ended(run: Run) -> None:
     run(work, text)
 
 
-def test_another_process_finds_the_members(run: Run, tmp_path: Path) -> None:
+def test_loaded_environment_controls_the_same_members(run: Run, tmp_path: Path) -> None:
     """An environment loaded from the state directory observes and controls members that it did not start."""
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -147,7 +151,7 @@ def test_another_process_finds_the_members(run: Run, tmp_path: Path) -> None:
     run(work)
 
 
-def test_a_reused_pid_is_never_hit() -> None:
+def test_reused_pid_is_never_signalled() -> None:
     """A process with the expected pid but a different start time gets no signal."""
     with subprocess.Popen(["sleep", "60"]) as bystander:
         stat = marked_processes.read_process_stat(bystander.pid)
@@ -158,7 +162,7 @@ def test_a_reused_pid_is_never_hit() -> None:
         bystander.kill()
 
 
-def test_a_pid_that_is_gone_is_no_error() -> None:
+def test_signalling_an_exited_process_is_not_an_error() -> None:
     """Signalling a process that has exited does nothing and returns False."""
     with subprocess.Popen(["true"]) as ended:
         ended.wait()
@@ -166,7 +170,7 @@ def test_a_pid_that_is_gone_is_no_error() -> None:
     assert marked_processes.signal_process(gone, signal.SIGKILL) is False
 
 
-def test_another_marker_is_another_environment() -> None:
+def test_similar_markers_do_not_match() -> None:
     """A process is not matched if its marker is longer or shorter than ours, or appears in another variable."""
     marker = ulid(SystemClock())
     environments = (
@@ -186,7 +190,7 @@ def test_another_marker_is_another_environment() -> None:
             other.wait()
 
 
-def test_strange_command_names_are_read() -> None:
+def test_process_stat_gives_state_and_start_time() -> None:
     """The state and start time of a running process are read from /proc, and a missing pid gives None."""
     stat = marked_processes.read_process_stat(os.getpid())
     assert stat is not None
@@ -195,7 +199,7 @@ def test_strange_command_names_are_read() -> None:
     assert marked_processes.read_process_stat(2**22 + 1) is None
 
 
-def test_a_server_is_found_by_who_has_no_folder_of_servers_on_the_path(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_binary_in_sbin_is_found_without_path(monkeypatch: pytest.MonkeyPatch) -> None:
     """Debian installs servers in /usr/sbin, which is not on an ordinary user's PATH. ``chroot`` is always there."""
     monkeypatch.setenv("PATH", "/nowhere")
     assert find_binary("chroot") == "/usr/sbin/chroot"
@@ -211,9 +215,11 @@ def test_a_server_is_found_by_who_has_no_folder_of_servers_on_the_path(monkeypat
         ('["${var.sleeper}"]', "give its full path with --var sleeper=PATH"),
     ],
 )
-def test_a_program_that_is_not_there_is_said(tmp_path: Path, command: str, said: str) -> None:
+def test_missing_program_is_reported_with_a_hint(tmp_path: Path, command: str, said: str) -> None:
     """If a member's program does not exist, deployment fails and names the program or the package that provides it."""
-    environment = planned(tmp_path, SLEEPERS.replace('[sleep, "300"]', command) + "vars: {sleeper: no-such-sleeper}\n")
+    environment = prepare_environment(
+        tmp_path, SLEEPERS.replace('[sleep, "300"]', command) + "vars: {sleeper: no-such-sleeper}\n"
+    )
 
     async def work() -> None:
         with pytest.raises(EnvironmentProblem) as refused:
@@ -225,16 +231,16 @@ def test_a_program_that_is_not_there_is_said(tmp_path: Path, command: str, said:
     asyncio.run(work())
 
 
-def test_a_member_that_ends_at_once_is_told_with_its_last_words(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_member_that_exits_before_ready_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The error names the member that exited before it was ready and quotes its last line of output."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     text = SLEEPERS.replace('[sleep, "300"]', '[sh, -c, "echo the port is taken >&2; exit 3"]')
-    environment = planned(tmp_path, text + "ready: {tcp: {address: '127.0.0.1:1'}, within: 5s}\n")
+    environment = prepare_environment(tmp_path, text + "ready: {tcp: {address: '127.0.0.1:1'}, within: 5s}\n")
 
     async def work() -> None:
-        with pytest.raises(EnvironmentProblem, match=r"node-. exited before it was ready") as told:
+        with pytest.raises(EnvironmentProblem, match=r"node-. exited before it was ready") as raised:
             await environment.deploy()
-        assert "the port is taken" in told.value.hint
+        assert "the port is taken" in raised.value.hint
         assert await environment.teardown() == ()
         await environment.close()
 
@@ -244,7 +250,7 @@ def test_a_member_that_ends_at_once_is_told_with_its_last_words(tmp_path: Path, 
 def test_a_foreign_data_folder_is_never_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Teardown removes only a directory that it created, and reports one that lacks its marker."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    environment = planned(tmp_path)
+    environment = prepare_environment(tmp_path)
     data = Path(environment.data_folder)
     data.mkdir()
     (data / "precious").write_text("mine")
@@ -261,24 +267,24 @@ def test_a_foreign_data_folder_is_never_removed(tmp_path: Path, monkeypatch: pyt
     assert (data / "precious").read_text() == "mine"
 
 
-def variables_of(pid: int) -> bytes:
+def read_environ(pid: int) -> bytes:
     return Path(f"/proc/{pid}/environ").read_bytes()
 
 
-def test_members_see_only_what_they_need(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_members_inherit_only_essential_variables(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     """The user's environment variables do not reach the members, except for the few that programs need."""
     monkeypatch.setenv("SOMEBODYS_TOKEN", "s3cret")
 
     async def work(environment: ProcessEnvironment) -> None:
         member = marked_processes.find_marked(environment.marker)[0]
-        variables = variables_of(member.pid)
+        variables = read_environ(member.pid)
         assert b"SOMEBODYS_TOKEN" not in variables
         assert b"PATH=" in variables
 
     run(work)
 
 
-def test_one_binary_of_many_processes_is_read_once(tmp_path: Path) -> None:
+def test_shared_binary_is_hashed_once(tmp_path: Path) -> None:
     """The digest is that of the running file, and it is cached for other processes of the same file."""
     copied = tmp_path / "sleeper"
     shutil.copy2("/bin/sleep", copied)
@@ -295,12 +301,12 @@ def test_one_binary_of_many_processes_is_read_once(tmp_path: Path) -> None:
             process.wait()
 
 
-ERASES = (
+ERASE_ENVIRON_PROGRAM = (
     "import os, sys, time; fields = open('/proc/self/stat').read().rpartition(')')[2].split(); "
     "begin, end = int(fields[47]), int(fields[48]); memory = open('/proc/self/mem', 'r+b', 0); "
     "memory.seek(begin); memory.write(bytes(end - begin)); {more}; print('erased', flush=True); time.sleep(300)"
 )
-TITLED = """
+ERASING_ENVIRONMENT = """
 version: 1
 name: titled
 kind: process
@@ -309,12 +315,12 @@ command: [python3, -I, -S, -c, "{code}"]
 """
 
 
-def titled(more: str = "pass") -> str:
+def erasing_environment_yaml(more: str = "pass") -> str:
     """Return an environment whose member overwrites its environment variables and then runs the code ``more``."""
-    return TITLED.format(code=ERASES.format(more=more))
+    return ERASING_ENVIRONMENT.format(code=ERASE_ENVIRON_PROGRAM.format(more=more))
 
 
-def until_erased(environment: ProcessEnvironment) -> int:
+def wait_until_erased(environment: ProcessEnvironment) -> int:
     """Wait until the member has overwritten its environment variables, and return its pid."""
     log = Path(environment.data_folder) / "node-1" / "node-1.log"
     for _ in range(400):
@@ -326,49 +332,54 @@ def until_erased(environment: ProcessEnvironment) -> int:
     raise AssertionError(log.read_text(encoding="utf-8"))
 
 
-def test_a_member_that_writes_its_own_title_over_its_environment_is_found(run: Callable[..., object]) -> None:
+def test_member_that_overwrites_its_environ_is_found(run: Callable[..., object]) -> None:
     """A member that sets its process title, as Redis, PostgreSQL and nginx do, can be observed, killed and restarted."""
 
     async def work(environment: ProcessEnvironment) -> None:
-        first = until_erased(environment)
+        first = wait_until_erased(environment)
         assert (await environment.observe())["node-1"].up
         await environment.pull(Kill("node-1"))
         assert not (await environment.observe())["node-1"].up
         await environment.pull(Start("node-1"))
         assert (await environment.observe())["node-1"].identity.partition("@")[0] != str(first)
 
-    run(work, titled())
+    run(work, erasing_environment_yaml())
 
 
-def test_whoever_comes_later_finds_it_too(run: Callable[..., object]) -> None:
+def test_member_without_environ_is_found_by_its_log(run: Callable[..., object]) -> None:
     """A process that did not start the member, such as the watchdog, finds it by its log file and can kill it."""
 
     async def work(environment: ProcessEnvironment) -> None:
-        pid = until_erased(environment)
+        pid = wait_until_erased(environment)
         (found,) = marked_processes.find_marked(environment.marker)
         assert (found.pid, found.member) == (pid, "node-1")
         assert marked_processes.find_marked(ulid(SystemClock())) == ()
         assert marked_processes.kill_all(environment.marker, within_s=2) == ()
         assert marked_processes.read_process_stat(pid) is None or marked_processes.read_process_stat(pid)[0] == "Z"  # type: ignore[index]  # checked for None on this line
 
-    run(work, titled())
+    run(work, erasing_environment_yaml())
 
 
-def test_a_member_that_hides_its_marker_and_leaves_its_log_is_refused(run: Callable[..., object]) -> None:
+def test_member_without_marker_or_log_is_an_error(run: Callable[..., object]) -> None:
     """A watchdog could not find such a member, so it is an error rather than down. Teardown still kills it."""
 
     async def work(environment: ProcessEnvironment) -> None:
-        until_erased_and_silent(environment)
+        wait_until_erased_and_log_closed(environment)
         await environment.observe()
 
     with pytest.raises(
         EnvironmentProblem, match=r"member node-1 is running \(pid \d+\)"
     ):  # may already be raised by the deployment
-        run(work, titled("print('erased', flush=True); null = os.open('/dev/null', 2); os.dup2(null, 1); os.dup2(null, 2)"))
+        run(
+            work,
+            erasing_environment_yaml(
+                "print('erased', flush=True); null = os.open('/dev/null', 2); os.dup2(null, 1); os.dup2(null, 2)"
+            ),
+        )
 
 
-def until_erased_and_silent(environment: ProcessEnvironment) -> int:
-    pid = until_erased(environment)
+def wait_until_erased_and_log_closed(environment: ProcessEnvironment) -> int:
+    pid = wait_until_erased(environment)
     for _ in range(400):
         if Path(f"/proc/{pid}/fd/2").readlink() == Path("/dev/null"):
             return pid
@@ -376,7 +387,7 @@ def until_erased_and_silent(environment: ProcessEnvironment) -> int:
     raise AssertionError("it goes on writing to its log")
 
 
-FILED = """
+ENVIRONMENT_WITH_FILES = """
 version: 1
 name: filed
 kind: process
@@ -388,7 +399,7 @@ joined: {seed: {item: "${member.host}:${member.port.main}", of: [first]}}
 """
 
 
-def test_files_are_written_once_and_are_then_the_members_own(run: Callable[..., object]) -> None:
+def test_member_files_are_written_only_once(run: Callable[..., object]) -> None:
     """Files are rendered into the member's directory once, so the member's own changes survive a restart."""
 
     def lines(environment: ProcessEnvironment, member: str) -> list[str]:
@@ -407,7 +418,7 @@ def test_files_are_written_once_and_are_then_the_members_own(run: Callable[..., 
             await asyncio.sleep(0.01)
         assert lines(environment, "first") == [f"first of 127.0.0.1:{port}", "learned", "learned"]
 
-    run(work, FILED)
+    run(work, ENVIRONMENT_WITH_FILES)
 
 
 MAIN_AND_WORKER = """
@@ -436,19 +447,19 @@ stop_within: 10s
 """
 
 
-async def until_said(log: Path, words: str) -> None:
+async def wait_for_log_text(log: Path, words: str) -> None:
     async with asyncio.timeout(10):
         while words not in log.read_text():  # noqa: ASYNC110, ASYNC240  # another process writes a few bytes there
             await asyncio.sleep(0.005)
 
 
 @pytest.mark.parametrize("how", ["stop", "teardown"])
-def test_the_main_process_alone_is_asked_to_end(run: Run, how: str) -> None:
+def test_sigterm_goes_only_to_the_main_process(run: Run, how: str) -> None:
     """As under a service manager, only the main process gets SIGTERM, and the stop waits for its worker to exit."""
 
     async def work(environment: ProcessEnvironment) -> None:
         log = Path(environment.state.members[0].log)
-        await until_said(log, "main: ready")
+        await wait_for_log_text(log, "main: ready")
         kept = log.parent.parent.parent / "kept.log"
         kept.hardlink_to(log)
         await (environment.pull(Stop("node-1")) if how == "stop" else environment.teardown())
@@ -458,7 +469,7 @@ def test_the_main_process_alone_is_asked_to_end(run: Run, how: str) -> None:
     run(work, MAIN_AND_WORKER)
 
 
-def test_what_the_main_process_leaves_behind_is_asked_too(run: Run) -> None:
+def test_orphaned_children_get_sigterm_too(run: Run) -> None:
     """If a shell exits without forwarding the signal, the program that it started gets SIGTERM next."""
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -468,14 +479,14 @@ def test_what_the_main_process_leaves_behind_is_asked_too(run: Run) -> None:
     run(work, SLEEPERS.replace('[sleep, "300"]', '[sh, -c, "sleep 300; true"]'))
 
 
-def test_a_member_that_does_not_end_when_asked_is_not_killed(run: Run) -> None:
+def test_member_that_ignores_sigterm_is_not_killed(run: Run) -> None:
     """The stop fails with an error that names the timeout, and the member keeps running."""
     text = (
         SLEEPERS.replace('[sleep, "300"]', """[sh, -c, "trap '' TERM; echo deaf; exec sleep 300"]""") + "stop_within: 200ms\n"
     )
 
     async def work(environment: ProcessEnvironment) -> None:
-        await until_said(Path(environment.state.members[0].log), "deaf")
+        await wait_for_log_text(Path(environment.state.members[0].log), "deaf")
         with pytest.raises(EnvironmentProblem, match="did not exit within 200ms of SIGTERM"):
             await environment.pull(Stop("node-1"))
         assert (await environment.observe())["node-1"].up
@@ -483,10 +494,10 @@ def test_a_member_that_does_not_end_when_asked_is_not_killed(run: Run) -> None:
     run(work, text)
 
 
-def test_a_member_that_dies_at_once_is_not_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_deploy_fails_if_member_exits_immediately(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Even without a readiness check, deployment fails with the member's last output if the member exits."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    environment = planned(tmp_path, SLEEPERS.replace('[sleep, "300"]', '[sh, -c, "echo broken; exit 1"]'))
+    environment = prepare_environment(tmp_path, SLEEPERS.replace('[sleep, "300"]', '[sh, -c, "echo broken; exit 1"]'))
 
     async def work() -> None:
         try:

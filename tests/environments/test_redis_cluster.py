@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from command_lines import command
+from in_process_cli import command
 
 pytestmark = [
     pytest.mark.slow,
@@ -43,7 +43,7 @@ clients:
 """
 
 
-def test_a_client_that_ends_forms_the_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_one_shot_client_forms_the_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The client makes the nodes ready and exits, and is not reported as a missing member afterwards."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     file = tmp_path / "redis.yaml"

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
-from virtual_runs import ENVIRONMENT, described
+from virtual_runs import ENVIRONMENT, parse_test_environment
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
@@ -19,7 +19,7 @@ from meshkit_chaos.slo import Duration, Ratio
 from thoroughness import examples
 
 MEMBERS = ["node-1", "node-2", "node-3", "node-4", "node-5"]
-BEHAVIOURS = st.builds(
+PROCESS_ACTIONS = st.builds(
     lambda lever, member: lever(member), st.sampled_from([Kill, Start, Pause, Resume]), st.sampled_from(MEMBERS)
 )
 CUTS = st.builds(
@@ -33,11 +33,11 @@ CUTS = st.builds(
 HEALS = st.builds(
     lambda member, layer: Unshape(member=member, layer=layer), st.sampled_from(MEMBERS), st.sampled_from(["split", "other"])
 )
-CALLS = st.one_of(BEHAVIOURS, CUTS, HEALS)
+CALLS = st.one_of(PROCESS_ACTIONS, CUTS, HEALS)
 ELECTION_S, REJOIN_S = 1.5, 0.2
 
 
-async def _follow(
+async def _apply_and_record_leaders(
     environment: SimulatedEnvironment, changes: list[tuple[LeverCall, float]], seen: list[tuple[float, frozenset[str]]]
 ) -> None:
     loop = asyncio.get_running_loop()
@@ -52,19 +52,19 @@ async def _follow(
     await environment.close()
 
 
-def mesh() -> tuple[VirtualTimeLoop, SimulatedEnvironment]:
+def make_simulated_environment() -> tuple[VirtualTimeLoop, SimulatedEnvironment]:
     loop = VirtualTimeLoop()
     text = ENVIRONMENT.replace("count: 3", "count: 5")
-    return loop, SimulatedEnvironment(described(text), VirtualClock(loop), marker="m")
+    return loop, SimulatedEnvironment(parse_test_environment(text), VirtualClock(loop), marker="m")
 
 
 @settings(max_examples=examples(40), deadline=None)
 @given(st.lists(st.tuples(CALLS, st.sampled_from([0.05, 0.7, 2.5])), max_size=8))
 def test_at_most_one_member_holds_the_role(changes: list[tuple[LeverCall, float]]) -> None:
     """Under any sequence of actions, there are never two leaders and a dead member is never the leader."""
-    loop, environment = mesh()
+    loop, environment = make_simulated_environment()
     seen: list[tuple[float, frozenset[str]]] = []
-    run_in_virtual_time(loop, _follow(environment, changes, seen))
+    run_in_virtual_time(loop, _apply_and_record_leaders(environment, changes, seen))
     assert all(len(holders) <= 1 for _, holders in seen)
     state = environment.mesh
     if seen and seen[-1][1]:
@@ -73,12 +73,14 @@ def test_at_most_one_member_holds_the_role(changes: list[tuple[LeverCall, float]
 
 
 @settings(max_examples=examples(40), deadline=None)
-@given(st.lists(BEHAVIOURS, max_size=8))
+@given(st.lists(PROCESS_ACTIONS, max_size=8))
 def test_a_majority_has_a_leader_after_the_election_time(changes: list[LeverCall]) -> None:
     """Given enough time, a mesh with a majority has an available leader, and one without a majority has none."""
-    loop, environment = mesh()
+    loop, environment = make_simulated_environment()
     seen: list[tuple[float, frozenset[str]]] = []
-    run_in_virtual_time(loop, _follow(environment, [*((call, 0.0) for call in changes), (Kill("node-5"), 6.0)], seen))
+    run_in_virtual_time(
+        loop, _apply_and_record_leaders(environment, [*((call, 0.0) for call in changes), (Kill("node-5"), 6.0)], seen)
+    )
     able = {name for name, member in environment.mesh.members.items() if member.available}
     holders = seen[-1][1]
     assert bool(holders) is (2 * len(able) > len(MEMBERS))
@@ -87,7 +89,7 @@ def test_a_majority_has_a_leader_after_the_election_time(changes: list[LeverCall
 
 @settings(max_examples=examples(40), deadline=None)
 @given(CALLS, st.lists(CALLS, max_size=4))
-def test_levers_are_idempotent(call: LeverCall, before: list[LeverCall]) -> None:
+def test_actions_are_idempotent(call: LeverCall, before: list[LeverCall]) -> None:
     """Running an action twice leaves every member in the same state as running it once."""
 
     async def work(environment: SimulatedEnvironment) -> tuple[Any, Any]:
@@ -101,7 +103,7 @@ def test_levers_are_idempotent(call: LeverCall, before: list[LeverCall]) -> None
         await environment.close()
         return once, twice
 
-    loop, environment = mesh()
+    loop, environment = make_simulated_environment()
     once, twice = run_in_virtual_time(loop, work(environment))
     assert {name: structs.replace(state, counts={}) for name, state in once.items()} == {
         name: structs.replace(state, counts={}) for name, state in twice.items()
@@ -118,9 +120,9 @@ async def _leader(environment: SimulatedEnvironment) -> str:
 
 
 @pytest.mark.parametrize("outwards", [True, False], ids=["from the leader", "to the leader"])
-def test_a_leader_cut_off_from_the_majority_is_a_lost_leader(outwards: bool) -> None:
+def test_leader_cut_off_from_the_majority_is_replaced(outwards: bool) -> None:
     """If the leader's links to or from a majority are cut, another member leads after the election time."""
-    loop, environment = mesh()
+    loop, environment = make_simulated_environment()
 
     async def work() -> tuple[str, str]:
         await environment.deploy()
@@ -138,9 +140,9 @@ def test_a_leader_cut_off_from_the_majority_is_a_lost_leader(outwards: bool) -> 
     assert first != second
 
 
-def test_a_cut_that_leaves_the_leader_its_majority_changes_nothing() -> None:
+def test_cutting_off_a_minority_keeps_the_leader() -> None:
     """Partitioning a minority away from the leader does not change the leader."""
-    loop, environment = mesh()
+    loop, environment = make_simulated_environment()
 
     async def work() -> tuple[str, str]:
         await environment.deploy()
@@ -158,9 +160,9 @@ def test_a_cut_that_leaves_the_leader_its_majority_changes_nothing() -> None:
     assert first == second
 
 
-def test_layers_add_up_are_counted_and_end_by_themselves() -> None:
+def test_network_layers_are_counted_separately_and_expire() -> None:
     """Each layer is reported under its own name with its packet counts, until it is removed or expires."""
-    loop, environment = mesh()
+    loop, environment = make_simulated_environment()
 
     async def work() -> list[Any]:
         await environment.deploy()
@@ -185,7 +187,7 @@ def test_layers_add_up_are_counted_and_end_by_themselves() -> None:
 
 def test_an_unknown_member_or_role_is_an_error() -> None:
     """An action on an unknown member, or a query for an unknown role, raises an error."""
-    loop, environment = mesh()
+    loop, environment = make_simulated_environment()
 
     async def work() -> None:
         await environment.deploy()
@@ -198,9 +200,9 @@ def test_an_unknown_member_or_role_is_an_error() -> None:
     run_in_virtual_time(loop, work())
 
 
-def test_a_restarted_member_is_another_one() -> None:
+def test_restarted_member_has_a_new_identity() -> None:
     """A restart changes the member's identity, so that effect and revert checks can detect it."""
-    loop, environment = mesh()
+    loop, environment = make_simulated_environment()
 
     async def work() -> tuple[str, str]:
         await environment.deploy()
@@ -215,7 +217,7 @@ def test_a_restarted_member_is_another_one() -> None:
     assert first != second
 
 
-def test_virtual_time_says_when_nothing_can_ever_happen() -> None:
+def test_virtual_time_detects_deadlock() -> None:
     """A task that waits for an event that can never happen raises an error instead of hanging."""
     loop = VirtualTimeLoop()
 

@@ -11,7 +11,7 @@ import pytest
 from meshkit_chaos.environments.syscalls import memfd_create, pidfd_open, pidfd_send_signal
 
 
-def test_a_signal_reaches_a_process_until_it_is_gone() -> None:
+def test_pidfd_signals_a_process_until_it_exits() -> None:
     """Once the process has exited, using either its pidfd or its pid raises ``ProcessLookupError``."""
     with subprocess.Popen(["sleep", "60"]) as process:
         descriptor = pidfd_open(process.pid)
@@ -24,7 +24,7 @@ def test_a_signal_reaches_a_process_until_it_is_gone() -> None:
         pidfd_open(process.pid)
 
 
-def test_a_file_in_memory_is_not_handed_to_children() -> None:
+def test_memfd_is_not_inherited_by_children() -> None:
     """An in-memory file may hold a private key, so child processes must not inherit it."""
     with os.fdopen(memfd_create("key"), "w+b", buffering=0) as file:
         file.write(b"secret")

@@ -18,7 +18,7 @@ from meshkit_chaos.errors import EnvironmentProblem
         ("the token has expired\n\nlog in again\n", "the token has expired; log in again"),
     ],
 )
-def test_its_complaint_is_told_once_and_its_output_never(said: str, quoted: str, golden) -> None:
+def test_error_quotes_stderr_once_and_never_stdout(said: str, quoted: str, golden) -> None:
     """Compose repeats its error between progress lines, and a plugin's stdout may be a credential."""
     with pytest.raises(EnvironmentProblem) as raised:
         asyncio.run(capture_output(("sh", "-c", "echo token; cat >&2; exit 3"), what="it", env=os.environ, stdin=said.encode()))

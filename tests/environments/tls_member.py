@@ -9,21 +9,21 @@ import threading
 host, port, cert, key, reads = sys.argv[1:]
 
 
-def context() -> ssl.SSLContext:
+def load_tls_context() -> ssl.SSLContext:
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     made.load_cert_chain(cert, key)
     return made
 
 
-now = [context()]
-signal.signal(signal.SIGHUP, lambda *_: now.insert(0, context()))
+now = [load_tls_context()]
+signal.signal(signal.SIGHUP, lambda *_: now.insert(0, load_tls_context()))
 
 
 def serve(connection: socket.socket) -> None:
     try:
-        with (context() if reads == "always" else now[0]).wrap_socket(connection, server_side=True) as channel:
-            while said := channel.recv(100):
-                channel.sendall(said)
+        with (load_tls_context() if reads == "always" else now[0]).wrap_socket(connection, server_side=True) as channel:
+            while chunk := channel.recv(100):
+                channel.sendall(chunk)
     except OSError:
         connection.close()
 

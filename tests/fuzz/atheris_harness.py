@@ -25,37 +25,37 @@ with atheris.instrument_imports(include=["meshkit_chaos"]):
     from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 
-def documents(data: bytes) -> None:
+def fuzz_yaml_files(data: bytes) -> None:
     load_scenarios(data, path="d.yaml")
     load_environment(data, path="d.yaml")
 
 
-def journal(data: bytes) -> None:
+def fuzz_journal(data: bytes) -> None:
     entries, _, damage = parse_lines(data)
     judge(Record(entries=tuple(entries), damage=damage))
 
 
-def block(data: bytes) -> None:
+def fuzz_sample_block(data: bytes) -> None:
     for packed in (data, zlib.compress(data)):
         with contextlib.suppress(JournalDamaged):
             decode_block(packed)
 
 
-def page(data: bytes) -> None:
+def fuzz_metrics_page(data: bytes) -> None:
     parse_page(data, MetricFilter(None))
 
 
-def query(data: bytes) -> None:
+def fuzz_query(data: bytes) -> None:
     with contextlib.suppress(PromQLError):
         parse_query(data.decode("utf-8", errors="replace"))
 
 
 READERS: dict[str, Callable[[bytes], None]] = {
-    "documents": documents,
-    "journal": journal,
-    "block": block,
-    "page": page,
-    "query": query,
+    "documents": fuzz_yaml_files,
+    "journal": fuzz_journal,
+    "block": fuzz_sample_block,
+    "page": fuzz_metrics_page,
+    "query": fuzz_query,
 }
 
 if __name__ == "__main__":

@@ -12,9 +12,9 @@ from importlib.resources import files
 from pathlib import Path
 
 import pytest
+from fuzz_mutations import MAX_MEMORY_GROWTH_MB, limit_cpu_time, mutate_bytes, mutated_examples, peak_mb
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from mangled import MOST_MB, bounded, mangle, mangled, peak_mb
 
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.journal import events as ev
@@ -34,16 +34,16 @@ from meshkit_chaos.run.watchdog_main import earliest_deadline
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from thoroughness import examples
 
-KEPT = sorted((Path(__file__).parents[1] / "journals").glob(f"*/{JOURNAL}"))
-RECORDS = {path.parent.name: read_record(path.parent) for path in KEPT}
-PASSING = [path for path in KEPT if judge(RECORDS[path.parent.name]).verdict == "pass"]
+STORED_JOURNALS = sorted((Path(__file__).parents[1] / "journals").glob(f"*/{JOURNAL}"))
+RECORDS = {path.parent.name: read_record(path.parent) for path in STORED_JOURNALS}
+PASSING_JOURNALS = [path for path in STORED_JOURNALS if judge(RECORDS[path.parent.name]).verdict == "pass"]
 LAB = load_environment((files("meshkit_chaos") / "demo" / "etcd-lab.yaml").read_bytes(), path="etcd-lab.yaml").value
 
 EXAMPLES = int(os.environ.get("MESHKIT_CHAOS_FUZZ", examples(150)))
 """The number of examples per test. Set MESHKIT_CHAOS_FUZZ to several thousand for a long run."""
 
-often = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck))
-seldom = settings(max_examples=examples(40), deadline=None, suppress_health_check=list(HealthCheck))
+with_many_examples = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck))
+with_few_examples = settings(max_examples=examples(40), deadline=None, suppress_health_check=list(HealthCheck))
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -51,11 +51,11 @@ def _memory() -> Iterator[None]:
     """Assert that the process's memory stays bounded over all tests of this module."""
     before = peak_mb()
     yield
-    assert peak_mb() < before + MOST_MB
+    assert peak_mb() < before + MAX_MEMORY_GROWTH_MB
 
 
 DOCUMENTS = [(files("meshkit_chaos") / "demo" / name).read_bytes() for name in ("chaos-scenarios.yaml", "etcd-lab.yaml")]
-YAML = [
+YAML_TOKENS = [
     b"&a ",
     b"*a",
     b"!!python/object:os.system ",
@@ -72,18 +72,18 @@ YAML = [
 ]
 
 
-@often
-@given(mangled(DOCUMENTS, YAML))
-def test_documents(data: bytes) -> None:
+@with_many_examples
+@given(mutated_examples(DOCUMENTS, YAML_TOKENS))
+def test_mutated_yaml_loads_or_reports_errors(data: bytes) -> None:
     """A mutated YAML file gives either a value or errors."""
-    with bounded():
+    with limit_cpu_time():
         scenarios = load_scenarios(data, path="d.yaml", environment=LAB)
         environment = load_environment(data, path="d.yaml")
     for loaded in (scenarios, environment):
         assert loaded.value is not None or loaded.errors
 
 
-EVENTS = [
+JOURNAL_TOKENS = [
     b'"kind":"',
     b"null",
     b"-1",
@@ -99,12 +99,12 @@ EVENTS = [
 ]
 
 
-@often
-@given(st.sampled_from(KEPT), st.integers(0, 2**32))
-def test_journals(path: Path, seed: int) -> None:
+@with_many_examples
+@given(st.sampled_from(STORED_JOURNALS), st.integers(0, 2**32))
+def test_mutated_journal_never_crashes_evaluation(path: Path, seed: int) -> None:
     """A mutated journal is parsed and evaluated, and no part of the evaluator crashes."""
-    data = mangle(path.read_bytes(), tuple(EVENTS), seed, 1 + seed % 5)
-    with bounded():
+    data = mutate_bytes(path.read_bytes(), tuple(JOURNAL_TOKENS), seed, 1 + seed % 5)
+    with limit_cpu_time():
         entries, _, damage = parse_lines(data)
         record = Record(entries=tuple(entries), samples=RECORDS[path.parent.name].samples, damage=damage)
         verdict = judge(record)
@@ -118,9 +118,9 @@ def test_journals(path: Path, seed: int) -> None:
     ]
 
 
-@often
-@given(st.sampled_from(PASSING), st.data())
-def test_lines_that_are_missing_doubled_or_swapped(path: Path, data: st.DataObject) -> None:
+@with_many_examples
+@given(st.sampled_from(PASSING_JOURNALS), st.data())
+def test_dropped_doubled_or_swapped_line_is_never_a_pass(path: Path, data: st.DataObject) -> None:
     """A passing journal with a missing, duplicated or reordered line no longer passes."""
     lines = path.read_bytes().splitlines(keepends=True)
     at = data.draw(st.integers(0, len(lines) - 1))
@@ -138,9 +138,9 @@ def test_lines_that_are_missing_doubled_or_swapped(path: Path, data: st.DataObje
     assert judge(record).verdict != "pass"
 
 
-@often
-@given(st.sampled_from(PASSING), st.data())
-def test_an_event_that_is_taken_out_cleanly(path: Path, data: st.DataObject) -> None:
+@with_many_examples
+@given(st.sampled_from(PASSING_JOURNALS), st.data())
+def test_journal_without_an_essential_event_is_never_a_pass(path: Path, data: st.DataObject) -> None:
     """Removing an event that a pass depends on prevents the pass, even if the sequence numbers are repaired."""
     entries = RECORDS[path.parent.name].entries
     rests_on = (ev.FaultIntended, ev.FaultInjected, ev.EffectObserved, ev.RevertDone, ev.RunFinished, ev.RunStarted)
@@ -151,9 +151,11 @@ def test_an_event_that_is_taken_out_cleanly(path: Path, data: st.DataObject) -> 
     assert judge(Record(entries=again, samples=RECORDS[path.parent.name].samples)).verdict != "pass"
 
 
-BLOCKS = [block.read_bytes() for path in KEPT for block in sorted((path.parent / SAMPLES).iterdir())[:2]]
-PLAIN = [zlib.decompress(block.read_bytes()) for path in PASSING for block in sorted((path.parent / SAMPLES).iterdir())[:2]]
-NUMBERS = [
+BLOCKS = [block.read_bytes() for path in STORED_JOURNALS for block in sorted((path.parent / SAMPLES).iterdir())[:2]]
+DECOMPRESSED_BLOCKS = [
+    zlib.decompress(block.read_bytes()) for path in PASSING_JOURNALS for block in sorted((path.parent / SAMPLES).iterdir())[:2]
+]
+BLOCK_TOKENS = [
     b"-1",
     b"1e400",
     b"null",
@@ -170,19 +172,19 @@ NUMBERS = [
 ]
 
 
-@often
-@given(mangled(BLOCKS, [b"\x00" * 9, b"x\x9c"]))
-def test_blocks_as_they_are_stored(data: bytes) -> None:
+@with_many_examples
+@given(mutated_examples(BLOCKS, [b"\x00" * 9, b"x\x9c"]))
+def test_mutated_compressed_block_decodes_or_is_damaged(data: bytes) -> None:
     """A mutated sample block either decodes or raises JournalDamaged."""
-    with bounded(), suppress(JournalDamaged):
+    with limit_cpu_time(), suppress(JournalDamaged):
         assert isinstance(decode_block(data), Block)
 
 
-@often
-@given(mangled(PLAIN, NUMBERS))
-def test_blocks_that_were_packed_again(data: bytes) -> None:
+@with_many_examples
+@given(mutated_examples(DECOMPRESSED_BLOCKS, BLOCK_TOKENS))
+def test_mutated_block_content_decodes_or_is_damaged(data: bytes) -> None:
     """A validly compressed block with arbitrary content either decodes or raises JournalDamaged."""
-    with bounded(), suppress(JournalDamaged):
+    with limit_cpu_time(), suppress(JournalDamaged):
         assert isinstance(decode_block(zlib.compress(data)), Block)
 
 
@@ -190,7 +192,7 @@ PAGES = [
     b'# TYPE is_leader gauge\nis_leader 1\nis_leader{shard="a"} 0\nok{a="b",c="d\\"e"} 1.5e3 1700000000\nother 3\n',
     b'http_request_duration_seconds_bucket{le="+Inf"} 3 # {trace_id="x"} 0.1 1.2\n# EOF\n',
 ]
-METRICS = [
+METRICS_TOKENS = [
     b'{le="',
     b'"}',
     b"NaN",
@@ -208,12 +210,12 @@ METRICS = [
 ]
 
 
-@often
-@given(mangled(PAGES, METRICS), st.booleans(), st.booleans())
-def test_expositions(data: bytes, openmetrics: bool, everything: bool) -> None:
+@with_many_examples
+@given(mutated_examples(PAGES, METRICS_TOKENS), st.booleans(), st.booleans())
+def test_mutated_metrics_page_never_raises(data: bytes, openmetrics: bool, everything: bool) -> None:
     """A mutated metrics page gives samples and problems, never an exception."""
     wanted = MetricFilter(None if everything else frozenset({"is_leader", "ok", "http_request_duration_seconds_bucket"}))
-    with bounded():
+    with limit_cpu_time():
         assert isinstance(parse_page(data, wanted, openmetrics=openmetrics), ParsedPage)
 
 
@@ -221,7 +223,7 @@ QUERIES = [
     b'sum by (a) (rate(x_total{b=~"c.*"}[5m] offset 1m)) / on (a) group_left () y > bool 1',
     b"topk(3, max_over_time(z[1h:1m]))",
 ]
-PROMQL = [
+PROMQL_TOKENS = [
     b"(",
     b")" * 40,
     b"(" * 300,
@@ -239,15 +241,15 @@ PROMQL = [
 ]
 
 
-@often
-@given(mangled(QUERIES, PROMQL))
-def test_queries(data: bytes) -> None:
+@with_many_examples
+@given(mutated_examples(QUERIES, PROMQL_TOKENS))
+def test_mutated_query_parses_or_is_rejected(data: bytes) -> None:
     """A mutated query either parses or raises PromQLError."""
-    with bounded(), suppress(PromQLError):
+    with limit_cpu_time(), suppress(PromQLError):
         parse_query(data.decode("utf-8", errors="replace"))
 
 
-class Says:
+class FixedResponseClient:
     """A fake HTTP client that returns the same bytes for every request."""
 
     def __init__(self, answer: bytes) -> None:
@@ -267,7 +269,7 @@ FRAME = {
     "schema": {"fields": [{"name": "Time", "type": "time"}, {"name": "Value", "type": "number", "labels": {"__name__": "up"}}]},
     "data": {"values": [[1767225600123], [1]]},
 }
-ANSWERS = [
+API_RESPONSES = [
     *(
         json.dumps({"status": "success", "data": data, "warnings": ["w"]}).encode()
         for data in (
@@ -284,7 +286,7 @@ ANSWERS = [
     b'{"status":"error","errorType":"bad_data","error":"no"}',
     json.dumps({"results": {"A": {"status": 200, "frames": [FRAME]}}}).encode(),
 ]
-JSON = [
+JSON_TOKENS = [
     b"null",
     b"[]",
     b"{}",
@@ -301,12 +303,12 @@ JSON = [
 WINDOW = SourceWindow(start=1767225590 * 10**9, end=1767225610 * 10**9)
 
 
-@often
-@given(mangled(ANSWERS, JSON))
-def test_answers_of_metric_sources(data: bytes) -> None:
+@with_many_examples
+@given(mutated_examples(API_RESPONSES, JSON_TOKENS))
+def test_mutated_api_response_never_raises(data: bytes) -> None:
     """A mutated API response gives a result or a described failure, never an unexpected exception."""
-    with bounded():
-        api = PrometheusApi(Says(data), flavour="prometheus")  # type: ignore[arg-type]  # the fake has the methods that are used
+    with limit_cpu_time():
+        api = PrometheusApi(FixedResponseClient(data), flavour="prometheus")  # type: ignore[arg-type]  # the fake has the methods that are used
         assert isinstance(asyncio.run(api.raw("up", WINDOW)), FetchResult | RequestFailure)
         assert isinstance(asyncio.run(api.now()), int | RequestFailure)
         assert isinstance(asyncio.run(api.fetch_info()), ServerInfo | RequestFailure)
@@ -315,23 +317,23 @@ def test_answers_of_metric_sources(data: bytes) -> None:
             parse_frames(data, expression="up[20s]", window=WINDOW)
 
 
-@seldom
-@given(mangled([b"a" * 64], [b"\n", b"[" * 100_000, b"- " * 50_000, b"{a: " * 20_000, b'"' * 99_999]))
-def test_depth_and_size(data: bytes) -> None:
+@with_few_examples
+@given(mutated_examples([b"a" * 64], [b"\n", b"[" * 100_000, b"- " * 50_000, b"{a: " * 20_000, b'"' * 99_999]))
+def test_deep_or_large_input_does_not_hang(data: bytes) -> None:
     """Deeply nested or very long input hangs none of the YAML, journal, metrics or query parsers."""
-    with bounded():
+    with limit_cpu_time():
         load_scenarios(data, path="d.yaml")
-    with bounded():
+    with limit_cpu_time():
         parse_lines(data)
         parse_page(data, MetricFilter(None))
-    with bounded(), suppress(PromQLError):
+    with limit_cpu_time(), suppress(PromQLError):
         parse_query(data[:20_000].decode("utf-8", errors="replace"))
 
 
-def test_fault_windows_of_every_kept_journal() -> None:
+def test_stored_journals_are_useful_fuzz_seeds() -> None:
     """The stored journals contain enough faults, and at least one pass, to be worth mutating."""
     assert sum(len(fault_windows(record)) for record in RECORDS.values()) > 10
-    assert PASSING
+    assert PASSING_JOURNALS
 
 
 @pytest.mark.parametrize(
@@ -343,9 +345,9 @@ def test_fault_windows_of_every_kept_journal() -> None:
     ],
     ids=["nested without end", "not UTF-8", "infinite time"],
 )
-def test_answers_that_were_raised_once(data: bytes) -> None:
+def test_unreadable_responses_found_by_fuzzing_do_not_raise(data: bytes) -> None:
     """These inputs once raised exceptions. A response with any unreadable part must give a request failure instead."""
-    api = PrometheusApi(Says(data), flavour="prometheus")  # type: ignore[arg-type]  # the fake has the methods that are used
+    api = PrometheusApi(FixedResponseClient(data), flavour="prometheus")  # type: ignore[arg-type]  # the fake has the methods that are used
     assert isinstance(asyncio.run(api.raw("up", WINDOW)), RequestFailure)
     assert isinstance(asyncio.run(api.now()), RequestFailure)
     asyncio.run(api.fetch_info())

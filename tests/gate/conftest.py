@@ -1,4 +1,4 @@
-"""Whole runs and command lines are built by the tests of the run."""
+"""Make the helpers in ``tests/run``, which build runs and command lines, importable from the gate tests."""
 
 from __future__ import annotations
 

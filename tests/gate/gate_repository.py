@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from command_lines import Ended, command, write_documents
-from virtual_runs import document, scenario_text
+from in_process_cli import CommandOutcome, command, write_scenario_files
+from virtual_runs import scenario_file_text, scenario_text
 
 from meshkit_chaos.cli.dashboard import metrics_command
 from meshkit_chaos.dashboard.source_factory import build_sources
@@ -21,12 +21,12 @@ from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.report.gate_wording import format_headline
 
-TOO_STRICT: Final = document(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))
+TOO_STRICT: Final = scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))
 POLICY: Final = (
     "version: 1\nmatch: commit\nsimulated: accepted\nrequirements:\n  - {id: leadership, scenarios: [leader-killed]}\n"
 )
-AT: Final = ("--subject", "commit=c1")
-OF_PAGES: Final = {
+SUBJECT_OPTIONS: Final = ("--subject", "commit=c1")
+DASHBOARD_OPTIONS: Final = {
     "--policy",
     "--policy-ref",
     "--overrides",
@@ -38,7 +38,7 @@ OF_PAGES: Final = {
 }
 
 
-def begun(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def init_repository(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Create a repository with a committed policy in an empty directory, and change into it."""
     monkeypatch.chdir(folder)
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(folder / "state"))
@@ -46,7 +46,7 @@ def begun(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         monkeypatch.delenv(name, raising=False)
     git("init", "-q", "-b", "main")
     (folder / "chaos-gate.yaml").write_text(POLICY, encoding="utf-8")
-    committed("a policy")
+    commit_all("a policy")
     (folder / ".gitignore").write_text("results/\nchaos-history/\ndocs/\nstate/\n", encoding="utf-8")
     return folder
 
@@ -63,7 +63,7 @@ def git(*arguments: str) -> str:
     return done.stdout.strip()
 
 
-def committed(message: str) -> str:
+def commit_all(message: str) -> str:
     git("add", "-A")
     git("commit", "-q", "-m", message)
     # Tests name their builds c1, c2 and so on. Avoid hashes that the gate would match to such a name by prefix.
@@ -72,37 +72,38 @@ def committed(message: str) -> str:
     return commit
 
 
-def put(name: str, text: str | None = None, commit: str = "c1") -> None:
+def run_and_import(name: str, text: str | None = None, commit: str = "c1") -> None:
     """Run one invocation on a simulated system and import it into the history."""
-    file, out = write_documents(Path("docs"), text), Path("results") / name
+    file, out = write_scenario_files(Path("docs"), text), Path("results") / name
     command("run", "--file", file, "--out", out, "--subject", f"commit={commit}", "--subject", "branch=main")
     assert command("history", "import", out).code == 0
 
 
-def accepted(*more: object, within: str = "9s") -> Ended:
+def create_override(*more: object, within: str = "9s") -> CommandOutcome:
     return command(
-        "gate", "override", "leader-killed", "converge-one-leader", "--within", within, *AT, "--reason", "slow: fixed in 2",
+        "gate", "override", "leader-killed", "converge-one-leader", "--within", within, *SUBJECT_OPTIONS,
+        "--reason", "slow: fixed in 2",
         "--ticket", "M-1", "--author", "ann", "--approver", "bo", *more,
     )  # fmt: skip
 
 
-def check(*more: object, subject: str = "c1") -> Ended:
+def run_gate_check(*more: object, subject: str = "c1") -> CommandOutcome:
     """Run ``gate check`` for a build, and assert that the dashboard agrees."""
-    pages = on_pages(*more)
+    dashboard = dashboard_decision(*more)
     ended = command("gate", "check", "--subject", f"commit={subject}", *more)
-    assert pages is not None or ended.code != 0, "what the pages cannot look at is not open"
-    if pages is not None and pages.subject["commit"] == subject:
-        assert ended.code == pages.exit_code, (ended, pages)
+    assert dashboard is not None or ended.code != 0, "what the pages cannot look at is not open"
+    if dashboard is not None and dashboard.subject["commit"] == subject:
+        assert ended.code == dashboard.exit_code, (ended, dashboard)
         if not ended.err.startswith("error"):
-            assert format_headline(pages) in ended.out + ended.err
-            assert "--format" in more or all(use.sentence in ended.out for use in pages.overrides)
+            assert format_headline(dashboard) in ended.out + ended.err
+            assert "--format" in more or all(use.sentence in ended.out for use in dashboard.overrides)
     return ended
 
 
-def on_pages(*more: object) -> Decision | None:
+def dashboard_decision(*more: object) -> Decision | None:
     """Return the dashboard's decision on the newest build with the same options, or None if it has none."""
     given = [str(one) for one in more]
-    options = [word for pair in zip(given[::2], given[1::2], strict=True) if pair[0] in OF_PAGES for word in pair]
+    options = [word for pair in zip(given[::2], given[1::2], strict=True) if pair[0] in DASHBOARD_OPTIONS for word in pair]
     usual = [] if "--policy" in options else ["--policy", "chaos-gate.yaml"]
     shown = metrics_command.make_context("metrics", ["-", *usual, *options]).params
     del shown["file"]

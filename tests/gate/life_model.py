@@ -23,12 +23,12 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from life_oracle import Commit, Layout, Life, Measured, Scenario
+from life_oracle import Commit, Layout, Measurement, RepositoryModel, Scenario
 
 from meshkit_chaos.cli import app
 
 FAST, SLOW, STRICT, LAX = 1, 3, 2, 5
-MOST_ADVICE = 8
+MAX_ADVICE_STEPS = 8
 POLICY = 'version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ["*"]}]\n'
 ROUTES = """version: 1
 project: %s
@@ -102,7 +102,7 @@ class Repository:
     def __init__(self, seed: int, findings: Findings, *, echo: bool, advice: bool) -> None:
         self.seed, self.findings, self.echo, self.advice = seed, findings, echo, advice
         self.rng = Random(f"life/{seed}")
-        self.life, self.branch = Life(listed=self.rng.random() < 0.4), "main"
+        self.life, self.branch = RepositoryModel(listed=self.rng.random() < 0.4), "main"
         self.lineages: dict[str, int] = {}
         self.tagged = ""
         self.labels: list[str] = []
@@ -289,7 +289,7 @@ class Repository:
         text = Path(dict(pairwise(words)).get("--file", "chaos-scenarios.yaml")).read_text()
         for folder in Path(out).glob("runs/*"):
             limit, hold = (int(re.search(rf"(?s)id: {folder.name}\n.*?{key}: (\d+)", text)[1]) for key in ("within", "hold"))
-            self.life.measured.append(Measured(commit, self.lineages[folder.name], took, limit, hold))
+            self.life.measured.append(Measurement(commit, self.lineages[folder.name], took, limit, hold))
         return code, out
 
     def ask(self, commit: str, name: str = "", *more: str) -> dict:
@@ -306,7 +306,7 @@ class Repository:
         """Follow the gate's advice until it opens, and record a finding if it never does."""
         home, stated = self.branch, ()
         self.findings.counts["followed"] += 1
-        for _ in range(MOST_ADVICE):
+        for _ in range(MAX_ADVICE_STEPS):
             item = next(one for one in decision["items"] if one["code"] not in {"passed", "waived"})
             if item["remedy"].startswith("release commit "):
                 commit = item["remedy"].split()[2]

@@ -39,7 +39,7 @@ class Commit:
 
 
 @dataclass(frozen=True)
-class Measured:
+class Measurement:
     """A run of this project that really tested ``commit``, with the limit that it was evaluated against."""
 
     commit: str
@@ -50,7 +50,7 @@ class Measured:
 
 
 @dataclass
-class Life:
+class RepositoryModel:
     """The true state of a repository.
 
     ``listed`` is whether the policy lists ``release/*``. ``accepted`` holds the commit and lineage of each merged override.
@@ -59,7 +59,7 @@ class Life:
     listed: bool
     commits: dict[str, Commit] = field(default_factory=dict)
     branches: dict[str, str] = field(default_factory=dict)
-    measured: list[Measured] = field(default_factory=list)
+    measured: list[Measurement] = field(default_factory=list)
     accepted: set[tuple[str, int]] = field(default_factory=set)
 
     def ancestors(self, commit: str) -> set[str]:

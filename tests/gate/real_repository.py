@@ -5,32 +5,32 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from command_lines import command
-from gate_repository import begun, git
+from gate_repository import git, init_repository
+from in_process_cli import command
 from life_model import FAST, MESH, POLICY, SCENARIO, SCENARIOS, STRICT
 from life_oracle import Scenario
 
 REFS = ("--policy-ref", "origin/main", "--overrides-ref", "origin/main")
-PEOPLE = ("--reason", "r", "--ticket", "t", "--author", "ann", "--approver", "bo")
+APPROVAL_OPTIONS = ("--reason", "r", "--ticket", "t", "--author", "ann", "--approver", "bo")
 
 
-def start(folder, monkeypatch, policy=""):
+def start_repository(folder, monkeypatch, policy=""):
     """Create the repository and return its first pushed commit, which has the scenario ``a``."""
-    begun(folder, monkeypatch)
+    init_repository(folder, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY + policy)
     Path("mesh.yaml").write_text(MESH % FAST)
-    write("a")
-    return pushed()
+    write_scenarios("a")
+    return commit_and_push()
 
 
-def write(*ids, limit=STRICT, file="chaos-scenarios.yaml", more=""):
+def write_scenarios(*ids, limit=STRICT, file="chaos-scenarios.yaml", more=""):
     """Write a scenario file with the given ids. ``more`` is YAML that is appended to the last scenario."""
     Path(file).parent.mkdir(exist_ok=True)
     head = SCENARIOS.replace("mesh.yaml", "../" * file.count("/") + "mesh.yaml")
     Path(file).write_text(head + "".join(SCENARIO.format(one=Scenario(0, name, limit)) for name in ids) + more)
 
 
-def pushed():
+def commit_and_push():
     """Commit all changes, update the branch's ``origin`` ref and return the commit hash."""
     git("add", "-A")
     git("commit", "-q", "--allow-empty", "-m", f"after {git('rev-parse', 'HEAD')}")
@@ -47,13 +47,13 @@ def imported_run(*words, commit="HEAD", branch="main"):
     return out
 
 
-def decision(commit="HEAD", refs=REFS):
+def gate_decision(commit="HEAD", refs=REFS):
     """Run ``gate check`` for a commit and return its JSON output."""
     ended = command("gate", "check", *refs, "--subject", f"commit={commit}", "--format", "json")
     assert ended.out, ended.err
     return json.loads(ended.out)
 
 
-def blocking(commit="HEAD"):
+def blocking_codes(commit="HEAD"):
     """Return the code of each scenario that blocks the gate, by scenario id."""
-    return {one["scenario"]: one["code"] for one in decision(commit)["items"] if one["code"] not in {"passed", "waived"}}
+    return {one["scenario"]: one["code"] for one in gate_decision(commit)["items"] if one["code"] not in {"passed", "waived"}}

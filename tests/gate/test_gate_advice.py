@@ -8,54 +8,62 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from command_lines import command
 from gate_repository import git
+from in_process_cli import command
 from life_model import FAST, LAX, MESH, POLICY, SLOW
-from real_repository import PEOPLE, blocking, decision, imported_run, pushed, start, write
+from real_repository import (
+    APPROVAL_OPTIONS,
+    blocking_codes,
+    commit_and_push,
+    gate_decision,
+    imported_run,
+    start_repository,
+    write_scenarios,
+)
 
 NO_FAILED_NIGHT = "failures: {at_most: 0, nights: 10}\n"
 
 
-def accept(build):
+def merge_suggested_override(build):
     """Write and merge the override that the gate suggests."""
-    line = next(one for one in decision(build)["items"][0]["commands"] if " gate override " in one)
-    assert command(*shlex.split(line.partition(" --reason")[0])[1:], *PEOPLE, "--second-approver", "cy").code == 0
-    pushed()
+    line = next(one for one in gate_decision(build)["items"][0]["commands"] if " gate override " in one)
+    assert command(*shlex.split(line.partition(" --reason")[0])[1:], *APPROVAL_OPTIONS, "--second-approver", "cy").code == 0
+    commit_and_push()
 
 
 @pytest.mark.parametrize(("policy", "options"), [(NO_FAILED_NIGHT, ()), ("", ("--spread", "3s"))])
-def test_an_override_for_a_failed_night_does_not_accept_a_later_failure(tmp_path, monkeypatch, policy, options):
+def test_override_for_a_failed_night_excludes_later_failures(tmp_path, monkeypatch, policy, options):
     """An override for a failed nightly run does not cover a later failure, which needs a new override."""
-    start(tmp_path, monkeypatch, policy)
+    start_repository(tmp_path, monkeypatch, policy)
     Path("slow.yaml").write_text(MESH % SLOW)
     imported_run("--env", "slow.yaml", *options)
-    build = pushed()
+    build = commit_and_push()
     imported_run(*options)
     time.sleep(1)  # override timestamps have a resolution of one second
-    accept(build)
-    assert decision(build)["open"]
+    merge_suggested_override(build)
+    assert gate_decision(build)["open"]
     imported_run("--env", "slow.yaml", *options, commit=build)
-    assert blocking(build) == {"a": "failed"}
+    assert blocking_codes(build) == {"a": "failed"}
     for _ in range(2):
-        if blocking(build):
-            accept(build)
-    assert decision(build)["open"]
+        if blocking_codes(build):
+            merge_suggested_override(build)
+    assert gate_decision(build)["open"]
 
 
 def test_a_failure_that_is_also_a_failed_night_can_be_accepted(tmp_path, monkeypatch):
     """A failure that also exceeds the limit of failed nights needs two overrides: one for the time and one for the night."""
-    start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
+    start_repository(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     Path("mesh.yaml").write_text(MESH % SLOW)
-    build = pushed()
+    build = commit_and_push()
     imported_run()
     for _ in range(2):
-        accept(build)
-    assert decision(build)["open"]
+        merge_suggested_override(build)
+    assert gate_decision(build)["open"]
 
 
 def follow_and_import(build):
     """Run each suggested command in a checkout of the build."""
-    for item in decision(build)["items"]:
+    for item in gate_decision(build)["items"]:
         *restores, run = (shlex.split(words)[1:] for words in item["commands"][0].split(" && "))
         for restore in restores:
             git(*restore)
@@ -79,214 +87,214 @@ def test_the_advice_tests_a_build_with_its_own_settings(
     """The suggested commands use the build's own environment, although main has since moved or copied the
     file and changed it.
     """
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     imported_run()
     Path("mesh.yaml").write_text(MESH % own)
-    build = pushed()
+    build = commit_and_push()
     if not old_file_stays:
         Path("mesh.yaml").unlink()
     Path(moved_to).parent.mkdir(exist_ok=True)
     Path(moved_to).write_text(MESH % later + more)
-    write(*scenarios)
+    write_scenarios(*scenarios)
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text().replace("mesh.yaml", moved_to))
-    pushed()
+    commit_and_push()
     git("checkout", "-q", build)
     follow_and_import(build)
-    assert decision(build)["exit_code"] == exit_code
+    assert gate_decision(build)["exit_code"] == exit_code
 
 
 @pytest.mark.parametrize("folder", ["", "leader/"])
 @pytest.mark.parametrize(("own", "later", "code"), [(SLOW, FAST, "failed"), (FAST, SLOW, "passed")])
-def test_a_new_scenario_file_with_its_own_environment_tests_the_builds_settings(
-    tmp_path, monkeypatch, folder, own, later, code
-):
+def test_new_scenario_file_is_run_with_the_builds_settings(tmp_path, monkeypatch, folder, own, later, code):
     """If main adds a scenario file with a second environment of the same system, the advice still tests the
     build's settings.
     """
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     imported_run()
     Path("mesh.yaml").write_text(MESH % own)
-    build = pushed()
-    write("new", file=f"{folder}more.yaml")
+    build = commit_and_push()
+    write_scenarios("new", file=f"{folder}more.yaml")
     file = Path(f"{folder}more.yaml")
     file.write_text(file.read_text().replace("../", "").replace("mesh.yaml", "second.yaml"))
     Path(f"{folder}second.yaml").write_text(MESH % later)
-    pushed()
+    commit_and_push()
     git("checkout", "-q", build)
     follow_and_import(build)
-    assert {item["scenario"]: item["code"] for item in decision(build)["items"]} == {"a": code, "new": code}
+    assert {item["scenario"]: item["code"] for item in gate_decision(build)["items"]} == {"a": code, "new": code}
 
 
 @pytest.mark.parametrize(("own", "later", "exit_code"), [(SLOW, FAST, 1), (FAST, SLOW, 0)])
-def test_a_stricter_environment_with_other_settings_is_copied_by_hand(tmp_path, monkeypatch, own, later, exit_code):
+def test_advice_copies_only_the_stricter_environment_settings(tmp_path, monkeypatch, own, later, exit_code):
     """If main has added members and changed the election time, the advice is to copy only the members."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     imported_run()
     Path("mesh.yaml").write_text(MESH % own)
-    build = pushed()
+    build = commit_and_push()
     Path("mesh.yaml").write_text((MESH % later).replace("count: 3", "count: 5"))
-    pushed()
+    commit_and_push()
     git("checkout", "-q", build)
-    assert "members" in decision(build)["items"][0]["remedy"]
+    assert "members" in gate_decision(build)["items"][0]["remedy"]
     Path("mesh.yaml").write_text((MESH % own).replace("count: 3", "count: 5"))
     follow_and_import(build)
-    assert decision(build)["exit_code"] == exit_code
+    assert gate_decision(build)["exit_code"] == exit_code
 
 
 def test_the_advice_covers_each_required_cluster(tmp_path, monkeypatch):
     """Each required cluster gets a command, except one that never ran, because its environment is unknown."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
     for cluster in ("eu", "us"):
         Path(f"{cluster}.yaml").write_text(MESH % FAST)
-    pushed()
+    commit_and_push()
     imported_run("--env", "eu.yaml", "--subject", "cluster=eu")
-    assert decision()["items"][0]["commands"] == []
+    assert gate_decision()["items"][0]["commands"] == []
     imported_run("--env", "us.yaml", "--subject", "cluster=us")
-    pushed()
+    commit_and_push()
     for left in (["eu", "us"], ["us"]):
-        lines = [shlex.split(line) for line in decision()["items"][0]["commands"]]
+        lines = [shlex.split(line) for line in gate_decision()["items"][0]["commands"]]
         assert [words[words.index("--env") + 1] for words in lines] == [f"{one}.yaml" for one in left]
         assert command(*lines[0][1:], "--out", f"results/{left[0]}").code == 0
         command("history", "import", f"results/{left[0]}")
-    assert decision()["open"]
+    assert gate_decision()["open"]
 
 
 @pytest.mark.parametrize("label", ["feature", "release/1.0", "refs/tags/v1"])
 @pytest.mark.parametrize("fetched", [True, False])
 def test_a_scenario_file_of_another_branch_does_not_block_main(tmp_path, monkeypatch, label, fetched):
     """A scenario file that exists only on another branch is not required of main, even if the history has a result for it."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     imported_run()
     git("checkout", "-qb", "other")
-    write("c", file="more.yaml")
-    imported_run("--file", "more.yaml", commit=pushed() if fetched else "0123456789abcdef", branch=label)
-    assert decision(git("rev-parse", "main"))["open"]
+    write_scenarios("c", file="more.yaml")
+    imported_run("--file", "more.yaml", commit=commit_and_push() if fetched else "0123456789abcdef", branch=label)
+    assert gate_decision(git("rev-parse", "main"))["open"]
 
 
 @pytest.mark.parametrize("change", ["move", "split", "rename"])
 def test_a_repeated_run_uses_a_file_that_the_build_has(tmp_path, monkeypatch, change):
     """The suggested rerun uses the build's own scenario file, although main has since reorganised its scenarios."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], runs: 2'))
-    write("a", "b")
-    build = pushed()
+    write_scenarios("a", "b")
+    build = commit_and_push()
     imported_run()
     Path("chaos-scenarios.yaml").unlink()
-    write(*{"move": "ba", "split": "a", "rename": "bc"}[change], file="new.yaml", more="    was: a\n" * (change == "rename"))
+    write_scenarios(
+        *{"move": "ba", "split": "a", "rename": "bc"}[change], file="new.yaml", more="    was: a\n" * (change == "rename")
+    )
     if change == "split":
-        write("b")
-    pushed()
+        write_scenarios("b")
+    commit_and_push()
     git("checkout", "-q", build)
-    for number, item in enumerate(decision()["items"]):
+    for number, item in enumerate(gate_decision()["items"]):
         assert command(*shlex.split(item["commands"][0])[1:], "--out", f"results/again-{number}").code == 0
         command("history", "import", f"results/again-{number}")
-    assert decision()["open"]
+    assert gate_decision()["open"]
 
 
-def test_failed_nights_can_be_accepted_after_the_objective_got_another_id(tmp_path, monkeypatch):
+def test_failed_night_can_be_accepted_after_an_objective_rename(tmp_path, monkeypatch):
     """The suggested override uses the id that the objective had in the failed nightly run."""
-    start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
+    start_repository(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     Path("slow.yaml").write_text(MESH % SLOW)
     imported_run("--env", "slow.yaml")
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text().replace("converge: one-leader", "id: elect, converge: one-leader"))
-    build = pushed()
+    build = commit_and_push()
     imported_run()
-    accept(build)
-    assert decision(build)["open"]
+    merge_suggested_override(build)
+    assert gate_decision(build)["open"]
 
 
 @pytest.mark.slow
-def test_a_regression_stays_one_after_a_rename_and_can_be_accepted(tmp_path, monkeypatch):
+def test_regression_survives_a_rename_and_can_be_accepted(tmp_path, monkeypatch):
     """The baseline includes runs under the scenario's old id, so a regression is still detected and can be overridden."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     rules = "regression: {baseline: {subject: {branch: main}, lag: 0s}, until_baseline: absolute-only}\n"
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], regression: on, runs: 5') + rules)
-    write("a", limit=LAX)
-    pushed()
+    write_scenarios("a", limit=LAX)
+    commit_and_push()
     imported_run("--repeat", "12")
-    write("b", limit=LAX, more="    was: a\n")
+    write_scenarios("b", limit=LAX, more="    was: a\n")
     Path("mesh.yaml").write_text(MESH % SLOW)
-    build = pushed()
+    build = commit_and_push()
     imported_run("--repeat", "5")
-    assert blocking() == {"b": "regression"}
-    accept(build)
-    assert decision(build)["open"]
+    assert blocking_codes() == {"b": "regression"}
+    merge_suggested_override(build)
+    assert gate_decision(build)["open"]
 
 
 @pytest.mark.parametrize("then", ["nothing", "prune", "a second requirement"])
 @pytest.mark.parametrize("subject", [(), ("--subject", "branch=main")], ids=["no branch", "main"])
 def test_a_failed_night_of_main_counts(tmp_path, monkeypatch, subject, then):
     """A failed nightly run of main blocks the gate, even if it named no branch or has been pruned."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     second = ", {id: other, scenarios: [a]}" * (then == "a second requirement")
     Path("chaos-gate.yaml").write_text(POLICY.replace("]}]", f"], {NO_FAILED_NIGHT.strip()}}}{second}]"))
     Path("slow.yaml").write_text(MESH % SLOW)
     command("run", "--env", "slow.yaml", "--out", "results/bad", "--subject", "commit=HEAD", *subject)
     command("history", "import", "results/bad")
-    pushed()
-    assert decision()["items"][0]["commands"][0].endswith("--subject branch=main")
+    commit_and_push()
+    assert gate_decision()["items"][0]["commands"][0].endswith("--subject branch=main")
     imported_run()
     if then == "prune":
         command("history", "prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", "1", "--yes")
         assert "fail" not in command("history", "list").out
-    assert blocking() == {"a": "failed"}
+    assert blocking_codes() == {"a": "failed"}
 
 
 def test_a_shard_that_one_cluster_lost_gets_a_command(tmp_path, monkeypatch):
     """The gate suggests a command for a cluster's missing shard, using the environment of that cluster's other shard."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
     Path("eu.yaml").write_text(MESH % FAST)
-    write("a", "b")
-    pushed()
+    write_scenarios("a", "b")
+    commit_and_push()
     imported_run("a", "--env", "eu.yaml", "--subject", "cluster=eu")
     imported_run("--subject", "cluster=us")
-    (line,) = decision()["items"][1]["commands"]
+    (line,) = gate_decision()["items"][1]["commands"]
     assert "--env eu.yaml" in line
     command(*shlex.split(line)[1:], "--out", "results/again")
     command("history", "import", "results/again")
-    assert decision()["open"]
+    assert gate_decision()["open"]
 
 
 @pytest.mark.parametrize("lacks", ["runs", "a longer hold", "a shorter limit"])
 def test_each_file_of_one_id_needs_its_own_evidence(tmp_path, monkeypatch, lacks):
     """If two files define the same scenario id, a later run of one file does not supply evidence that the other lacks."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', f'["*"], runs: {1 + (lacks == "runs")}'))
     Path("big.yaml").write_text(MESH % SLOW)
-    write("a", limit=LAX)
+    write_scenarios("a", limit=LAX)
     other = Path("other.yaml")
     other.write_text(Path("chaos-scenarios.yaml").read_text().replace("mesh.yaml", "big.yaml"))
-    build = pushed()
+    build = commit_and_push()
     imported_run("--file", "other.yaml")
     imported_run("--repeat", "2")
     change = {"runs": ("", ""), "a longer hold": ("hold: 5s", "hold: 9s"), "a shorter limit": ("within: 5s", "within: 2s")}
     other.write_text(other.read_text().replace(*change[lacks]))
-    pushed()
-    (item,) = decision(build)["items"]
+    commit_and_push()
+    (item,) = gate_decision(build)["items"]
     assert item["code"] == ("too-few-runs" if lacks == "runs" else "no-objective")
     if lacks != "a shorter limit":
         assert "--file other.yaml" in item["commands"][0]
         imported_run("--file", "other.yaml", commit=build)
-        assert decision(build)["open"]
+        assert gate_decision(build)["open"]
 
 
-def test_a_file_of_another_environment_class_is_not_asked_for_again(tmp_path, monkeypatch):
+def test_file_of_another_environment_class_is_not_required(tmp_path, monkeypatch):
     """Once a file has run in an environment class that the requirement excludes, the gate does not require it again."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], environment_class: "big*"'))
     Path("big.yaml").write_text(MESH % FAST + "class: big\n")
     Path("other.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("mesh.yaml", "big.yaml"))
-    pushed()
+    commit_and_push()
     imported_run("--file", "other.yaml")
     imported_run()
-    assert decision()["open"]
+    assert gate_decision()["open"]
 
 
-def failed_night(*subject):
+def import_failed_nightly(*subject):
     Path("slow.yaml").write_text(MESH % SLOW)
     command(
         "run",
@@ -304,13 +312,13 @@ def failed_night(*subject):
 @pytest.mark.parametrize("renames", [("b", "c"), ("b", "c", "d"), ("b", "b")], ids=["twice", "three times", "was is removed"])
 def test_a_failed_night_follows_renames_without_a_run(tmp_path, monkeypatch, renames):
     """A failed nightly run still blocks after several renames, although only git knows the intermediate ids."""
-    start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
-    failed_night("branch=main")
+    start_repository(tmp_path, monkeypatch, NO_FAILED_NIGHT)
+    import_failed_nightly("branch=main")
     for old, new in pairwise(("a", *renames)):
-        write(new, more=f"    was: {old}\n" * (old != new))
-        pushed()
+        write_scenarios(new, more=f"    was: {old}\n" * (old != new))
+        commit_and_push()
     imported_run()
-    assert blocking() == {renames[-1]: "failed"}
+    assert blocking_codes() == {renames[-1]: "failed"}
 
 
 @pytest.mark.parametrize(
@@ -326,188 +334,188 @@ def test_a_failed_night_follows_renames_without_a_run(tmp_path, monkeypatch, ren
 )
 def test_a_failed_night_of_an_ancestor_counts(tmp_path, monkeypatch, label, branch, golden):
     """A failed nightly run of an ancestor commit blocks the gate, whatever branch or tag it was labelled with."""
-    start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
-    failed_night(label)
+    start_repository(tmp_path, monkeypatch, NO_FAILED_NIGHT)
+    import_failed_nightly(label)
     git("checkout", "-qB", branch)
-    pushed()
+    commit_and_push()
     imported_run(branch=branch)
-    assert blocking() == {"a": "failed"}
-    assert decision()["sentence"] == golden
+    assert blocking_codes() == {"a": "failed"}
+    assert gate_decision()["sentence"] == golden
 
 
-def test_a_spread_that_main_shortened_can_show_that_a_defect_is_gone(tmp_path, monkeypatch):
+def test_advice_opens_the_gate_after_main_shortened_the_spread(tmp_path, monkeypatch):
     """The advice works after main has shortened the injection window, although no option can widen the file's window."""
-    start(tmp_path, monkeypatch)
-    write("a", more="    spread: 10s\n")
-    pushed()
-    failed_night("branch=main")
-    write("a", more="    spread: 8s\n")
-    pushed()
+    start_repository(tmp_path, monkeypatch)
+    write_scenarios("a", more="    spread: 10s\n")
+    commit_and_push()
+    import_failed_nightly("branch=main")
+    write_scenarios("a", more="    spread: 8s\n")
+    commit_and_push()
     imported_run()
-    command(*shlex.split(decision()["items"][0]["commands"][0])[1:], "--out", "results/again")
+    command(*shlex.split(gate_decision()["items"][0]["commands"][0])[1:], "--out", "results/again")
     command("history", "import", "results/again")
-    assert decision()["open"]
+    assert gate_decision()["open"]
 
 
 def test_each_cluster_must_pass_each_file_of_one_id(tmp_path, monkeypatch):
     """If the stricter of two files with the same id ran in only one cluster, the gate requires it in the other as well."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
-    write("a", limit=LAX)
-    write("a", file="strict.yaml")
-    pushed()
+    write_scenarios("a", limit=LAX)
+    write_scenarios("a", file="strict.yaml")
+    commit_and_push()
     imported_run("--file", "strict.yaml", "--subject", "cluster=eu")
     imported_run("--subject", "cluster=us")
-    (line,) = decision()["items"][0]["commands"]
+    (line,) = gate_decision()["items"][0]["commands"]
     assert "--file strict.yaml" in line
     assert "cluster=us" in line
     command(*shlex.split(line)[1:], "--out", "results/again")
     command("history", "import", "results/again")
-    assert decision()["open"]
+    assert gate_decision()["open"]
 
 
-def test_the_advice_has_an_env_option_if_the_scenario_file_names_no_environment(tmp_path, monkeypatch):
+def test_advice_has_env_option_if_the_file_names_no_environment(tmp_path, monkeypatch):
     """The suggested command has a placeholder for ``--env`` until any scenario of the build has run."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     imported_run()
-    write("a", "b")
+    write_scenarios("a", "b")
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text().replace("environment: mesh.yaml\n", ""))
-    pushed()
-    assert "--env '…'" in decision()["items"][1]["commands"][0]
+    commit_and_push()
+    assert "--env '…'" in gate_decision()["items"][1]["commands"][0]
     imported_run("a", "--env", "mesh.yaml")
-    (line,) = decision()["items"][1]["commands"]
+    (line,) = gate_decision()["items"][1]["commands"]
     assert (line.count("--env"), "--env mesh.yaml" in line) == (1, True)
 
 
 @pytest.mark.parametrize("passed", ["the build", "an earlier build"])
-def test_the_advice_does_not_repeat_a_stray_run_that_gives_no_verdict(tmp_path, monkeypatch, passed):
+def test_advice_does_not_repeat_an_inconclusive_stray_run(tmp_path, monkeypatch, passed):
     """The advice does not reuse a laptop environment whose election is too quick to be observed."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     imported_run()
     if passed != "the build":
-        pushed()
+        commit_and_push()
     Path("laptop.yaml").write_text((MESH % FAST).replace(f"election: {FAST}s", "election: 1ms"))
     assert command("run", "--env", "laptop.yaml", "--out", "results/stray", "--subject", "commit=HEAD").code == 2
     command("history", "import", "results/stray")
-    (line,) = decision()["items"][0]["commands"]
+    (line,) = gate_decision()["items"][0]["commands"]
     assert "--env" not in line
 
 
 @pytest.mark.parametrize("digits", [4, 6, 7, 12])
-def test_a_failure_under_a_short_hash_stays(tmp_path, monkeypatch, digits):
+def test_failure_under_a_short_hash_still_blocks(tmp_path, monkeypatch, digits):
     """A failure that was recorded under an abbreviated hash is not hidden by a passing retry under the full hash."""
-    build = start(tmp_path, monkeypatch)
+    build = start_repository(tmp_path, monkeypatch)
     Path("slow.yaml").write_text(MESH % SLOW)
     imported_run("--env", "slow.yaml", commit=build[:digits])
     imported_run()
-    assert blocking() == {"a": "failed"}
+    assert blocking_codes() == {"a": "failed"}
 
 
 @pytest.mark.parametrize("file", ["more.YAML", "chaos/More.Yml"])
 def test_the_suffix_of_a_scenario_file_may_have_capitals(tmp_path, monkeypatch, file):
     """Scenarios in a file with an upper-case or mixed-case suffix are required like any others."""
-    start(tmp_path, monkeypatch)
-    write("b", file=file)
-    pushed()
+    start_repository(tmp_path, monkeypatch)
+    write_scenarios("b", file=file)
+    commit_and_push()
     imported_run()
-    assert blocking() == {"b": "missing"}
+    assert blocking_codes() == {"b": "missing"}
 
 
 @pytest.mark.parametrize("change", ["renamed", "added"])
 @pytest.mark.parametrize("mesh", [FAST, SLOW])
-def test_main_changes_an_objective_that_the_policy_names(tmp_path, monkeypatch, change, mesh):
+def test_build_must_rerun_if_main_changes_a_required_objective(tmp_path, monkeypatch, change, mesh):
     """After the change, a build that passed must run again, and a build that failed stays blocked until an override."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     policy, scenarios = Path("chaos-gate.yaml"), Path("chaos-scenarios.yaml")
     policy.write_text(POLICY.replace('["*"]', '["*"], objectives: [converge-one-leader]'))
     Path("first.yaml").write_text(MESH % mesh)
-    build = pushed()
+    build = commit_and_push()
     imported_run("--env", "first.yaml")
     new = "{id: elect, converge:" if change == "renamed" else "{id: elect, converge: one-leader, within: 3s}, {converge:"
     scenarios.write_text(scenarios.read_text().replace("{converge:", new))
     policy.write_text(
         policy.read_text().replace("[converge-one-leader", "[elect" + ", converge-one-leader" * (change == "added"))
     )
-    pushed()
+    commit_and_push()
     if mesh == FAST:
-        assert decision(build)["items"][0]["commands"][0].startswith("git restore")
+        assert gate_decision(build)["items"][0]["commands"][0].startswith("git restore")
     imported_run(commit=build)
     if mesh == SLOW:
-        assert blocking(build) == {"a": "failed"}
-        accept(build)
-    assert decision(build)["open"]
+        assert blocking_codes(build) == {"a": "failed"}
+        merge_suggested_override(build)
+    assert gate_decision(build)["open"]
 
 
 @pytest.mark.parametrize("moved_to", ["chaos/all.yaml", "other.yml"])
-def test_a_failed_night_follows_a_renamed_scenario_into_another_file(tmp_path, monkeypatch, moved_to):
+def test_failed_night_follows_a_renamed_scenario_to_another_file(tmp_path, monkeypatch, moved_to):
     """A failed nightly run still blocks if ``was`` is removed and the scenario then moves to another file."""
-    start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
+    start_repository(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     Path("slow.yaml").write_text(MESH % SLOW)
-    pushed()
+    commit_and_push()
     imported_run("--env", "slow.yaml")
     for more in ("    was: a\n", ""):
-        write("z", more=more)
-        pushed()
+        write_scenarios("z", more=more)
+        commit_and_push()
     Path("chaos-scenarios.yaml").unlink()
-    write("z", file=moved_to)
-    pushed()
+    write_scenarios("z", file=moved_to)
+    commit_and_push()
     imported_run("--file", moved_to)
-    assert blocking() == {"z": "failed"}
+    assert blocking_codes() == {"z": "failed"}
 
 
 def test_a_scenario_of_two_requirements_is_counted_once(tmp_path, monkeypatch, golden):
     """A scenario in two requirements is counted once, and as passed only when both are met."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     head = POLICY.partition("requirements:")[0]
     Path("chaos-gate.yaml").write_text(
         head + "requirements: [{id: twice, scenarios: [a], runs: 2}, {id: once, scenarios: [a]}]\n"
     )
-    pushed()
+    commit_and_push()
     imported_run()
-    assert blocking() == {"a": "too-few-runs"}
-    assert decision()["sentence"] == golden
+    assert blocking_codes() == {"a": "too-few-runs"}
+    assert gate_decision()["sentence"] == golden
     imported_run()
-    assert blocking() == {}
-    assert decision()["sentence"] == golden
+    assert blocking_codes() == {}
+    assert gate_decision()["sentence"] == golden
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
-def test_the_scenarios_of_a_file_in_another_encoding_are_required(tmp_path, monkeypatch, encoding):
+def test_scenarios_in_utf16_or_utf32_files_are_required(tmp_path, monkeypatch, encoding):
     """Scenario files in other encodings are also read from git, because Windows PowerShell 5 writes UTF-16."""
-    start(tmp_path, monkeypatch)
-    write("b", file="more.yaml")
+    start_repository(tmp_path, monkeypatch)
+    write_scenarios("b", file="more.yaml")
     Path("more.yaml").write_text(Path("more.yaml").read_text(), encoding=encoding)
-    pushed()
+    commit_and_push()
     imported_run()
-    assert blocking() == {"b": "missing"}
+    assert blocking_codes() == {"b": "missing"}
 
 
-def test_the_advice_does_not_repeat_a_run_of_another_class_in_a_cluster(tmp_path, monkeypatch):
+def test_advice_does_not_repeat_a_run_of_the_wrong_class(tmp_path, monkeypatch):
     """If a cluster ran in the wrong environment class, the remedy names the required class and suggests no command."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us], environment_class: "sim-*"'))
     Path("tiny.yaml").write_text((MESH % FAST).replace("name: sim", "name: tiny"))
-    pushed()
+    commit_and_push()
     imported_run("--subject", "cluster=us")
     imported_run("--env", "tiny.yaml", "--subject", "cluster=eu")
-    (item,) = decision()["items"]
+    (item,) = gate_decision()["items"]
     assert (item["commands"], "matches sim-*" in item["remedy"]) == ([], True)
 
 
-def test_the_suggested_override_covers_an_earlier_slower_pass_of_the_build(tmp_path, monkeypatch):
+def test_suggested_override_covers_an_earlier_slower_pass(tmp_path, monkeypatch):
     """The override must also cover a 4 s pass under a lax limit, although the later failure under a strict limit took 3 s."""
-    start(tmp_path, monkeypatch)
-    write("a", limit=LAX)
-    build = pushed()
+    start_repository(tmp_path, monkeypatch)
+    write_scenarios("a", limit=LAX)
+    build = commit_and_push()
     Path("mesh.yaml").write_text(MESH % 4)
     imported_run()
     Path("mesh.yaml").write_text(MESH % FAST)
-    write("a")
-    pushed()
+    write_scenarios("a")
+    commit_and_push()
     Path("mesh.yaml").write_text(MESH % SLOW)
     imported_run(commit=build)
     Path("mesh.yaml").write_text(MESH % FAST)
-    assert blocking(build) == {"a": "failed"}
-    accept(build)
-    assert decision(build)["open"]
+    assert blocking_codes(build) == {"a": "failed"}
+    merge_suggested_override(build)
+    assert gate_decision(build)["open"]

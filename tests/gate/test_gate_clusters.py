@@ -28,34 +28,34 @@ def policy(request: pytest.FixtureRequest) -> Policy:
     return loaded.value
 
 
-def decided(policy: Policy, world: SyntheticHistory) -> Decision:
+def decide_on_history(policy: Policy, world: SyntheticHistory) -> Decision:
     return decide(
         policy, gather_evidence(world.history(), policy, SYNTHETIC_SUBJECT, now=NOW), subject=SYNTHETIC_SUBJECT, now=NOW
     )
 
 
-def test_it_opens_with_the_last_cluster(policy: Policy, golden) -> None:
+def test_gate_opens_when_the_last_cluster_passes(policy: Policy, golden) -> None:
     """The gate stays closed and names the missing clusters until all of them have passed."""
     world = build_passing_history(policy, now=NOW)
-    early = decided(policy, world.with_clusters(CLUSTERS[2:]))
+    early = decide_on_history(policy, world.with_clusters(CLUSTERS[2:]))
     assert not early.open
     assert early.items[0].sentence == golden
-    assert decided(policy, world.with_clusters(CLUSTERS)).open
+    assert decide_on_history(policy, world.with_clusters(CLUSTERS)).open
 
 
 @pytest.mark.parametrize(
     ("verdict", "hours", "code"), [("invalid", 1, "invalid"), ("pass", 48, "stale"), ("fail", 1, "failed")]
 )
-def test_newer_passes_elsewhere_make_up_for_nothing(policy: Policy, verdict: VerdictName, hours: int, code: str) -> None:
+def test_newer_passes_in_other_clusters_do_not_compensate(policy: Policy, verdict: VerdictName, hours: int, code: str) -> None:
     """One cluster's invalid, stale or failed result blocks the gate, although all other clusters passed later."""
     world = build_passing_history(policy, now=NOW).with_clusters(CLUSTERS)
     *others, (invocation, (result,)) = world.before
     older = structs.replace(with_verdict(result, verdict), at=result.at - hours * 3600 * SECOND)
-    decision = decided(policy, replace(world, before=(*others, (invocation, (older,)))))
+    decision = decide_on_history(policy, replace(world, before=(*others, (invocation, (older,)))))
     assert (decision.open, decision.items[0].code) == (False, code)
 
 
-def test_the_self_test_leaves_a_cluster_out(policy: Policy, golden) -> None:
+def test_self_test_includes_a_missing_cluster(policy: Policy, golden) -> None:
     """The gate's self-test also checks that the gate stays closed when one cluster is missing."""
     tried = run_self_test(policy, now=NOW)
     assert (tried.control.open, tried.opened) == (True, ())

@@ -25,7 +25,7 @@ def rates() -> ModuleType:
     return module
 
 
-def test_the_page_claims_what_was_simulated(rates: ModuleType, golden) -> None:
+def test_documented_error_rates_are_within_their_bounds(rates: ModuleType, golden) -> None:
     """Exchangeable histories keep the stated rate, drifting ones are marked as not guaranteed, and power is
     within two points.
     """
@@ -38,17 +38,17 @@ def test_the_page_claims_what_was_simulated(rates: ModuleType, golden) -> None:
             assert word.startswith("not guaranteed")
             continue
         assert word == golden
-        assert number(blamed) <= number(bound) <= number(stated), name
+        assert parse_percent(blamed) <= parse_percent(bound) <= parse_percent(stated), name
     pairs = re.findall(r"\| ([\d.]+) % \| ([\d.]+) % \|$", power, re.MULTILINE)
     assert len(pairs) == 8
     assert all(abs(float(printed) - float(seen)) <= 2 for printed, seen in pairs)
 
 
-def number(text: str) -> float:
+def parse_percent(text: str) -> float:
     return float(text.removesuffix("%"))
 
 
-def test_a_few_histories_say_the_same(rates: ModuleType) -> None:
+def test_small_simulation_confirms_the_error_rates(rates: ModuleType) -> None:
     """In a small simulation, an unchanged build is rarely flagged as a regression, but one with drift often is."""
     alike = next(world for world in rates.WORLDS if world.name == "times, the worst of three releases")
     drifting = next(world for world in rates.WORLDS if "day" in world.name)
@@ -58,6 +58,6 @@ def test_a_few_histories_say_the_same(rates: ModuleType) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_the_page_is_what_was_generated(rates: ModuleType) -> None:
+def test_documented_tables_match_the_simulation(rates: ModuleType) -> None:
     """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
     assert rates.written() == rates.made(), "run: python bench/gate_error_rates.py --write"

@@ -3,7 +3,18 @@
 from __future__ import annotations
 
 import pytest
-from gate_worlds import COMMIT_POLICY, NOW, SUBJECT, decided, history, invocation, one_run, overrides, policy, result
+from gate_builders import (
+    COMMIT_POLICY,
+    NOW,
+    SUBJECT,
+    make_decision,
+    make_history,
+    make_invocation,
+    make_overrides,
+    make_policy,
+    make_result,
+    make_run,
+)
 from msgspec import structs
 
 from meshkit_chaos.gate.evidence_collection import gather_evidence
@@ -35,186 +46,208 @@ ENTRY = """
 """
 
 
-def entry(**changes: str) -> str:
+def override_entry(**changes: str) -> str:
     usual = {
         "id": "slow", "commit": "c0ffee", "author": "ann", "approver": "bo", "created": "2026-11-24", "expires": "2026-12-01",
     }  # fmt: skip
     return ENTRY.format(**{**usual, **changes})
 
 
-def file(*entries: str) -> str:
+def overrides_yaml(*entries: str) -> str:
     return "version: 1\noverrides:" + "".join(entries)
 
 
 @pytest.mark.parametrize("stated", ["c0ffee0", COMMIT, COMMIT.upper()])
-def test_a_commit_brings_no_exception_however_it_is_spelt(stated: str) -> None:
+def test_commit_cannot_carry_its_own_override_in_any_spelling(stated: str) -> None:
     """The commit under test is recognised even if the release gives its hash abbreviated or in upper case."""
-    bad = history(result("fail", commit=stated))
+    bad = make_history(make_result("fail", commit=stated))
     subject = Subject(pairs={"commit": stated}, digests=("aaa",))
-    decision = decided(bad, file=overrides(file(entry(commit=stated)), commit=COMMIT), subject=subject)
+    decision = make_decision(
+        bad, file=make_overrides(overrides_yaml(override_entry(commit=stated)), commit=COMMIT), subject=subject
+    )
     assert (decision.open, decision.overrides[0].refusal) == (False, "tested-commit")
 
 
 @pytest.mark.parametrize("approver", ["Ann", "\uff41nn", "a\u200bnn", " ann", "ann\u00ad"])
-def test_nobody_approves_in_a_disguise(approver: str) -> None:
+def test_disguised_self_approval_is_rejected(approver: str) -> None:
     """The author's name with different case, Unicode variants or invisible characters still counts as the author."""
-    decision = decided(history(result("fail")), file=overrides(file(entry(approver=f'"{approver}"'))))
+    decision = make_decision(
+        make_history(make_result("fail")), file=make_overrides(overrides_yaml(override_entry(approver=f'"{approver}"')))
+    )
     assert (decision.open, decision.overrides[0].refusal) == (False, "self-approved")
 
 
-def test_a_renewal_cannot_be_put_before_what_it_renews() -> None:
+def test_renewals_are_ordered_by_date_not_by_position() -> None:
     """Renewals are counted by when the overrides were created, not by their order in the file."""
-    old = [entry(id=f"old-{day}", created=f"2026-11-0{day}", expires="2026-11-10") for day in (1, 2)]
-    for entries in ((*old, entry()), (entry(), *old)):
-        decision = decided(history(result("fail")), file=overrides(file(*entries)))
+    old = [override_entry(id=f"old-{day}", created=f"2026-11-0{day}", expires="2026-11-10") for day in (1, 2)]
+    for entries in ((*old, override_entry()), (override_entry(), *old)):
+        decision = make_decision(make_history(make_result("fail")), file=make_overrides(overrides_yaml(*entries)))
         assert not decision.open
         assert {one.id: one.refusal for one in decision.overrides}["slow"] == "second-renewal"
 
 
-def renewals(*entries: str) -> list[int]:
-    return [one.renewal for one in overrides(file(*entries)).entries]
+def renewal_numbers(*entries: str) -> list[int]:
+    return [one.renewal for one in make_overrides(overrides_yaml(*entries)).entries]
 
 
-def of_branch(name: str, branch: str, **changes: str) -> str:
-    return entry(id=f"n{name}", commit=f"c{name}, branch: {branch}", **changes)
+def branch_override_entry(name: str, branch: str, **changes: str) -> str:
+    return override_entry(id=f"n{name}", commit=f"c{name}, branch: {branch}", **changes)
 
 
-def test_a_renewal_is_of_the_same_branch() -> None:
+def test_renewals_are_counted_per_branch() -> None:
     """One regression on three branches is three separate overrides. An override without a branch counts for all branches."""
     branches = ("main", "release/1.1", "release/1.0")
-    assert renewals(*(of_branch(str(number), name) for number, name in enumerate(branches))) == [0, 0, 0]
-    assert renewals(*(of_branch(str(number), "main") for number in range(3))) == [0, 1, 2]
-    assert renewals(entry(), of_branch("1", "main"), of_branch("2", "release/1.1"), entry(id="any")) == [0, 1, 1, 3]
+    assert renewal_numbers(*(branch_override_entry(str(number), name) for number, name in enumerate(branches))) == [0, 0, 0]
+    assert renewal_numbers(*(branch_override_entry(str(number), "main") for number in range(3))) == [0, 1, 2]
+    assert renewal_numbers(
+        override_entry(),
+        branch_override_entry("1", "main"),
+        branch_override_entry("2", "release/1.1"),
+        override_entry(id="any"),
+    ) == [0, 1, 1, 3]
 
 
-def test_a_row_of_renewals_ends_90_days_after_the_last_one() -> None:
+def test_renewal_count_resets_after_a_gap_of_90_days() -> None:
     """Overrides a year apart are not renewals, but a series with shorter gaps counts on, however long it gets."""
-    years = [entry(id=f"y{year}", created=f"{year}-11-01", expires=f"{year}-11-08") for year in (2024, 2025, 2026)]
-    assert renewals(*years) == [0, 0, 0]
+    years = [override_entry(id=f"y{year}", created=f"{year}-11-01", expires=f"{year}-11-08") for year in (2024, 2025, 2026)]
+    assert renewal_numbers(*years) == [0, 0, 0]
     spans = {"2026-01-01": "2026-03-30", "2026-06-28": "2026-07-05", "2026-10-01": "2026-10-02", "2027-01-01": "2027-01-02"}
-    row = [entry(id=f"r{begin}", created=begin, expires=end) for begin, end in spans.items()]
-    assert renewals(*row) == [0, 1, 2, 0]
+    row = [override_entry(id=f"r{begin}", created=begin, expires=end) for begin, end in spans.items()]
+    assert renewal_numbers(*row) == [0, 1, 2, 0]
 
 
-def test_no_new_branch_is_a_new_line_of_releases() -> None:
+def test_unprotected_branch_does_not_reset_the_renewal_count() -> None:
     """Creating a new unprotected branch does not start a separate series of renewals."""
-    held = overrides(file(*(of_branch(f"{number}", f"fix-{number}") for number in range(3))))
-    assert [one.renewal for one in with_renewals(held, protects=policy().protects).entries] == [0, 1, 2]
+    held = make_overrides(overrides_yaml(*(branch_override_entry(f"{number}", f"fix-{number}") for number in range(3))))
+    assert [one.renewal for one in with_renewals(held, protects=make_policy().protects).entries] == [0, 1, 2]
 
 
-def test_an_override_of_a_branch_is_for_a_build_that_was_tested_there() -> None:
+def test_branch_override_needs_a_build_tested_on_that_branch() -> None:
     """An override that names another branch, for example to avoid a second approver, does not apply."""
-    bad = history(result("fail"))
-    assert decided(bad, file=overrides(file(entry(commit="c0ffee, branch: main")))).open
-    refused = decided(bad, file=overrides(file(entry(commit="c0ffee, branch: release/9"))))
-    assert refused.overrides[0].refusal == "other-subject"
+    bad = make_history(make_result("fail"))
+    assert make_decision(bad, file=make_overrides(overrides_yaml(override_entry(commit="c0ffee, branch: main")))).open
+    rejected = make_decision(bad, file=make_overrides(overrides_yaml(override_entry(commit="c0ffee, branch: release/9"))))
+    assert rejected.overrides[0].refusal == "other-subject"
 
 
-def test_two_overrides_of_one_name_are_no_file_of_overrides() -> None:
+def test_duplicate_override_ids_are_rejected() -> None:
     """A file with two overrides of the same id is invalid, because one signature would cover both."""
-    loaded = parse_overrides(file(entry(), entry(commit="c1")).encode(), path="chaos-overrides.yaml")
+    loaded = parse_overrides(
+        overrides_yaml(override_entry(), override_entry(commit="c1")).encode(), path="chaos-overrides.yaml"
+    )
     assert loaded.value is None or [problem.rule for problem in loaded.errors] == ["MC110"]
 
 
 def test_a_failure_is_not_buried_under_newer_results() -> None:
     """With ``match: digest``, every failure of the build counts, however many other results came after it."""
-    rules = policy(COMMIT_POLICY.replace(b"match: commit", b"match: digest"))
+    rules = make_policy(COMMIT_POLICY.replace(b"match: commit", b"match: digest"))
     other = [
-        result("pass", hours=1 + n / 100, commit=f"d{n}", runs=(one_run("pass", binaries={"node-1": "bbb"}),))
+        make_result("pass", hours=1 + n / 100, commit=f"d{n}", runs=(make_run("pass", binaries={"node-1": "bbb"}),))
         for n in range(60)
     ]
-    own = [result("fail", hours=9, commit="x", invocation="IF"), result("pass", hours=0.5, commit="x")]
+    own = [make_result("fail", hours=9, commit="x", invocation="IF"), make_result("pass", hours=0.5, commit="x")]
     subject = Subject(pairs={}, digests=("aaa",))
-    decision = decided(history(*own, *other), rules, subject=subject)
+    decision = make_decision(make_history(*own, *other), rules, subject=subject)
     assert decision.items[0].code == "failed"
 
 
-def test_a_clock_that_is_ahead_exercises_nothing() -> None:
+def test_future_result_does_not_count_as_exercising_a_module() -> None:
     """A result that is dated in the future does not satisfy ``exercised_within``."""
-    rules = policy(COMMIT_POLICY + b"exercised_within: {leadership: 40d}\n")
-    ahead = result("pass", hours=-24 * 400, commit="c9", modules=("leadership",))
-    decision = decided(history(ahead, result("pass", modules=("leadership",), hours=2)), rules)
+    rules = make_policy(COMMIT_POLICY + b"exercised_within: {leadership: 40d}\n")
+    ahead = make_result("pass", hours=-24 * 400, commit="c9", modules=("leadership",))
+    decision = make_decision(make_history(ahead, make_result("pass", modules=("leadership",), hours=2)), rules)
     assert decision.open
-    stale = decided(history(ahead, result("pass", modules=("leadership",), hours=24 * 50)), rules)
+    stale = make_decision(make_history(ahead, make_result("pass", modules=("leadership",), hours=24 * 50)), rules)
     assert "not-exercised" in {item.code for item in stale.items}
 
 
-def test_a_waived_failure_that_grew_old_never_becomes_a_pass(golden) -> None:
+def test_stale_overridden_failure_is_not_described_as_a_pass(golden) -> None:
     """An old overridden failure blocks only because of its age, and the reason says that it was accepted, not
     that it passed.
     """
-    accepted = overrides(file(entry()))
-    assert decided(history(result("fail", hours=1)), file=accepted).open
-    old = decided(history(result("fail", hours=72)), file=accepted)
+    accepted = make_overrides(overrides_yaml(override_entry()))
+    assert make_decision(make_history(make_result("fail", hours=1)), file=accepted).open
+    old = make_decision(make_history(make_result("fail", hours=72)), file=accepted)
     assert (old.exit_code, old.items[0].code, old.items[0].verdict) == (2, "stale", "fail")
     assert old.items[0].sentence == golden
-    passed = decided(history(result("pass", hours=72)), file=accepted)
+    passed = make_decision(make_history(make_result("pass", hours=72)), file=accepted)
     assert passed.items[0].sentence == golden
 
 
-def test_a_clock_that_was_ahead_is_told_with_what_helps(golden) -> None:
+def test_future_result_blocks_until_it_is_invalidated(golden) -> None:
     """A result from a clock that was ahead is reported with the ``history invalidate`` command that lets the gate open."""
-    ahead, later = result("pass", hours=-48, runs=(one_run("pass", prefix="AHEAD"),)), result("pass", hours=1)
-    item = decided(history(ahead, later)).items[0]
+    ahead, later = make_result("pass", hours=-48, runs=(make_run("pass", prefix="AHEAD"),)), make_result("pass", hours=1)
+    item = make_decision(make_history(ahead, later)).items[0]
     assert item.code == "stale"
     assert item.sentence == golden
     assert item.remedy == golden
     assert item.remedy.endswith("meshkit-chaos history invalidate AHEAD1 --reason 'the clock was ahead'")
-    aside = result("pass", hours=-48, runs=(one_run("pass", prefix="AHEAD", invalidated="the clock was ahead"),))
-    assert decided(history(aside, later)).open
+    invalidated = make_result("pass", hours=-48, runs=(make_run("pass", prefix="AHEAD", invalidated="the clock was ahead"),))
+    assert make_decision(make_history(invalidated, later)).open
 
 
-def test_nobody_sets_a_failure_aside_alone(golden) -> None:
+def test_invalidated_failure_still_needs_an_override(golden) -> None:
     """One person cannot clear a failure by invalidating it. The decision mentions this and suggests the override command."""
-    spoilt = result("fail", hours=2, runs=(one_run("fail", invalidated="the lab lost a disk"),))
-    decision = decided(history(spoilt, result("pass", hours=1)))
+    invalidated = make_result("fail", hours=2, runs=(make_run("fail", invalidated="the lab lost a disk"),))
+    decision = make_decision(make_history(invalidated, make_result("pass", hours=1)))
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
     assert decision.items[0].sentence == golden
     command = "gate override leader-killed converge-one-leader --within 8s --subject commit=c0ffee"
     assert command in decision.items[0].remedy
 
 
-def test_what_proved_nothing_is_set_aside_by_anybody_and_told() -> None:
+def test_invalidated_invalid_result_is_noted_but_does_not_block() -> None:
     """An open gate lists the build's results that were marked as invalid, with the reasons."""
-    spoilt = result("invalid", hours=2, runs=(one_run("invalid", invalidated="the lab lost a disk"),))
-    decision = decided(history(spoilt, result("pass", hours=1)))
+    invalidated = make_result("invalid", hours=2, runs=(make_run("invalid", invalidated="the lab lost a disk"),))
+    decision = make_decision(make_history(invalidated, make_result("pass", hours=1)))
     assert decision.open
     assert any("the lab lost a disk" in note for note in decision.items[0].notes)
 
 
 def test_a_failure_that_was_pruned_still_counts(golden) -> None:
     """A pruned failure still blocks, because the history keeps a summary of when and what failed."""
-    gone = result("fail", hours=900)
-    past = MemoryHistory([invocation([result("pass")])], [result("pass")], pruned=[gone, result("fail", commit="0ther")])
-    decision = decided(past)
+    gone = make_result("fail", hours=900)
+    past = MemoryHistory(
+        [make_invocation([make_result("pass")])], [make_result("pass")], pruned=[gone, make_result("fail", commit="0ther")]
+    )
+    decision = make_decision(past)
     assert (decision.exit_code, len(decision.items)) == (1, 1)
     assert decision.items[0].sentence == golden
     assert decision.untested == (), "it was seen to fail"
 
 
-def built(commit: str, verdict: VerdictName, digest: str, *, hours: float, invalidated: str = "") -> PastScenario:
+def result_with_binary(commit: str, verdict: VerdictName, digest: str, *, hours: float, invalidated: str = "") -> PastScenario:
     """Build a result whose environment declares a binary with the given digest."""
     facts = BinaryFacts(path="meshd", digest=digest, size=1, format="elf", binary_class="native", name="meshd")
-    run = one_run(verdict, executables=(facts,), invalidated=invalidated)
-    return result(verdict, commit=commit, hours=hours, runs=(run,))
+    run = make_run(verdict, executables=(facts,), invalidated=invalidated)
+    return make_result(verdict, commit=commit, hours=hours, runs=(run,))
 
 
-def test_the_same_bytes_are_the_same_build(golden) -> None:
+def test_failure_of_identical_binaries_blocks_a_new_commit(golden) -> None:
     """A new commit is blocked if its binaries are identical to those that failed under another commit."""
-    past = history(built("002471e", "fail", "aaa", hours=30), built("c0ffee", "pass", "aaa", hours=1))
-    decision = decided(past)
+    past = make_history(
+        result_with_binary("002471e", "fail", "aaa", hours=30), result_with_binary("c0ffee", "pass", "aaa", hours=1)
+    )
+    decision = make_decision(past)
     assert decision.exit_code == 1
     assert decision.items[0].sentence == golden
-    assert decided(history(built("002471e", "fail", "bbb", hours=30), built("c0ffee", "pass", "aaa", hours=1))).open
+    assert make_decision(
+        make_history(
+            result_with_binary("002471e", "fail", "bbb", hours=30), result_with_binary("c0ffee", "pass", "aaa", hours=1)
+        )
+    ).open
 
 
-def test_a_new_commit_does_not_help_a_failure_that_one_person_set_aside(golden) -> None:
+def test_invalidation_plus_a_new_commit_does_not_clear_a_failure(golden) -> None:
     """Invalidating a failure and retesting the same binaries under a new commit still needs an override."""
-    past = history(built("002471e", "fail", "aaa", hours=30, invalidated="typo"), built("c0ffee", "pass", "aaa", hours=1))
-    decision = decided(past)
+    past = make_history(
+        result_with_binary("002471e", "fail", "aaa", hours=30, invalidated="typo"),
+        result_with_binary("c0ffee", "pass", "aaa", hours=1),
+    )
+    decision = make_decision(past)
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
     assert decision.items[0].sentence == golden
-    assert decided(past, file=overrides(file(entry()))).open
+    assert make_decision(past, file=make_overrides(overrides_yaml(override_entry()))).open
 
 
 @pytest.mark.parametrize("invalidated", ["", "typo"])
@@ -222,7 +255,7 @@ def test_a_new_commit_does_not_help_a_failure_that_one_person_set_aside(golden) 
     ("program", "lease", "same"),
     [("/opt/meshd", "8", True), ("/opt/meshd", "9", False), ("/usr/bin/python3.11", "8", False), ("/bin/sh", "8", False)],
 )
-def test_a_program_that_nobody_declared_is_the_same_with_the_same_settings(
+def test_undeclared_program_with_equal_settings_is_the_same_build(
     program: str, lease: str, same: bool, invalidated: str
 ) -> None:
     """An undeclared program is the same build, even if its failure was invalidated, unless it is an interpreter or a setting
@@ -233,22 +266,22 @@ def test_a_program_that_nobody_declared_is_the_same_with_the_same_settings(
     places = {"old": load_environment((text % (program, "8")).encode(), path="lab.yaml").value}
     places["new"] = load_environment((text % (program, lease)).encode(), path="lab.yaml").value
     assert None not in places.values()
-    reader = history(
-        result(
-            "fail", commit="002471e", hours=30, invocation="old", runs=(one_run("fail", prefix="O", invalidated=invalidated),)
+    reader = make_history(
+        make_result(
+            "fail", commit="002471e", hours=30, invocation="old", runs=(make_run("fail", prefix="O", invalidated=invalidated),)
         ),
-        result("pass", commit="c0ffee", hours=1, invocation="new"),
+        make_result("pass", commit="c0ffee", hours=1, invocation="new"),
     )
     found = add_identical_build_failures(
-        gather_evidence(reader, policy(), SUBJECT, now=NOW),
+        gather_evidence(reader, make_policy(), SUBJECT, now=NOW),
         reader,
-        policy(),
+        make_policy(),
         SUBJECT,
         ScenarioSources(
             lambda name: RecordedScenarios(file="s.yaml", scenarios={}, environments={"leader-killed": places[name]})
         ),
     )
-    decision = decide(policy(), found, subject=SUBJECT, now=NOW)
+    decision = decide(make_policy(), found, subject=SUBJECT, now=NOW)
     assert (decision.exit_code, "the same binaries failed as 002471e" in decision.items[0].sentence) == (
         (1, True) if same else (0, False)
     )
@@ -277,74 +310,83 @@ def test_a_changed_configuration_file_makes_a_new_build(argument, changed, is_op
     recorded = RecordedScenarios(
         file="s.yaml", scenarios={}, environments={"leader-killed": load_environment(text.encode(), path="lab.yaml").value}
     )
-    reader = history(result("fail", commit="002471e", hours=30), result("pass", commit="c0ffee", hours=1))
-    forms = ScenarioSources(lambda _: recorded, changed_files=lambda _one, _other: changed)
-    found = add_identical_build_failures(gather_evidence(reader, policy(), SUBJECT, now=NOW), reader, policy(), SUBJECT, forms)
-    assert decide(policy(), found, subject=SUBJECT, now=NOW).open == is_open
+    reader = make_history(make_result("fail", commit="002471e", hours=30), make_result("pass", commit="c0ffee", hours=1))
+    sources = ScenarioSources(lambda _: recorded, changed_files=lambda _one, _other: changed)
+    found = add_identical_build_failures(
+        gather_evidence(reader, make_policy(), SUBJECT, now=NOW), reader, make_policy(), SUBJECT, sources
+    )
+    assert decide(make_policy(), found, subject=SUBJECT, now=NOW).open == is_open
 
 
-RENAMED = COMMIT_POLICY.replace(b"leader-killed", b"leader-lost")
+RENAMED_POLICY = COMMIT_POLICY.replace(b"leader-killed", b"leader-lost")
 
 
 @pytest.mark.parametrize(
     ("failed", "why"),
     [
-        (result("fail", hours=30), "under the id leader-killed, it failed at "),
+        (make_result("fail", hours=30), "under the id leader-killed, it failed at "),
         (
-            result("fail", hours=30, runs=(one_run("fail", invalidated="typo"),)),
+            make_result("fail", hours=30, runs=(make_run("fail", invalidated="typo"),)),
             "under the id leader-killed, marked invalid without",
         ),
-        (built("002471e", "fail", "aaa", hours=30), "under the id leader-killed, the same binaries failed as 002471e at "),
+        (
+            result_with_binary("002471e", "fail", "aaa", hours=30),
+            "under the id leader-killed, the same binaries failed as 002471e at ",
+        ),
     ],
 )
-def test_a_new_name_makes_no_failure_undone(failed: PastScenario, why: str) -> None:
+def test_renaming_a_scenario_does_not_clear_its_failure(failed: PastScenario, why: str) -> None:
     """A failure under the old id counts for the new id and vice versa, also across two renames."""
-    good = built("c0ffee", "pass", "aaa", hours=1)
+    good = result_with_binary("c0ffee", "pass", "aaa", hours=1)
     once = structs.replace(good, scenario="leader-lost", was="leader-killed")
-    decision = decided(history(failed, once), policy(RENAMED))
+    decision = make_decision(make_history(failed, once), make_policy(RENAMED_POLICY))
     assert (decision.exit_code, decision.items[0].code, decision.untested) == (1, "failed", ())
     assert decision.items[0].sentence.startswith(why)
     between = structs.replace(once, scenario="leader-gone", subject={"commit": "other"}, invocation="between")
     twice = structs.replace(once, was="leader-gone")
-    assert decided(history(failed, between, twice), policy(RENAMED)).exit_code == 1
+    assert make_decision(make_history(failed, between, twice), make_policy(RENAMED_POLICY)).exit_code == 1
     back = structs.replace(failed, scenario="leader-lost", was="leader-killed")
-    assert decided(history(back, good)).items[0].sentence.startswith(why.replace("killed", "lost"))
-    accepted = entry().replace("leader-killed", "leader-lost")
-    assert decided(history(failed, once), policy(RENAMED), file=overrides(file(accepted))).open
+    assert make_decision(make_history(back, good)).items[0].sentence.startswith(why.replace("killed", "lost"))
+    accepted = override_entry().replace("leader-killed", "leader-lost")
+    assert make_decision(
+        make_history(failed, once), make_policy(RENAMED_POLICY), file=make_overrides(overrides_yaml(accepted))
+    ).open
 
 
-def test_a_new_name_begins_no_new_count_of_nights() -> None:
+def test_renaming_a_scenario_does_not_reset_its_failed_nights() -> None:
     """Nightly runs that failed under the old id count towards the limit of failed nights."""
-    rules = policy(RENAMED.replace(b"lost]}", b"lost], failures: {at_most: 1, nights: 10}}"))
-    nights = [result("fail", hours=24 * day, commit=f"build{day}") for day in (2, 3)]
-    decision = decided(history(result("pass", scenario="leader-lost", was="leader-killed"), *nights), rules)
+    rules = make_policy(RENAMED_POLICY.replace(b"lost]}", b"lost], failures: {at_most: 1, nights: 10}}"))
+    nights = [make_result("fail", hours=24 * day, commit=f"build{day}") for day in (2, 3)]
+    decision = make_decision(make_history(make_result("pass", scenario="leader-lost", was="leader-killed"), *nights), rules)
     assert (decision.exit_code, "failed on 2 of 3 nights" in decision.items[0].sentence) == (1, True)
 
 
-def test_a_lucky_night_keeps_no_promise() -> None:
+def test_lucky_pass_does_not_meet_the_failure_rate_limit() -> None:
     """A scenario that fails in one night of four is blocked where the policy allows one failure in ten nights."""
-    rules = policy(COMMIT_POLICY.replace(b"killed]}", b"killed], failures: {at_most: 1, nights: 10}}"))
-    others = [result("fail" if day % 4 == 1 else "pass", hours=24 * day, commit=f"build{day}") for day in range(1, 20)]
-    decision = decided(history(result("pass"), *others), rules)
+    rules = make_policy(COMMIT_POLICY.replace(b"killed]}", b"killed], failures: {at_most: 1, nights: 10}}"))
+    others = [make_result("fail" if day % 4 == 1 else "pass", hours=24 * day, commit=f"build{day}") for day in range(1, 20)]
+    decision = make_decision(make_history(make_result("pass"), *others), rules)
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
     assert "failed on 3 of 10 nights" in decision.items[0].sentence
-    accepted = entry().replace("within: 9s", "failing_runs: 3")
-    assert decided(history(result("pass"), *others), rules, file=overrides(file(accepted))).open
-    assert not decided(history(result("pass"), *others), rules, file=overrides(file(accepted.replace("3", "2")))).open
-    assert decided(history(result("pass"), *(one for one in others if one.verdict == "pass")), rules).open
+    accepted = override_entry().replace("within: 9s", "failing_runs: 3")
+    assert make_decision(make_history(make_result("pass"), *others), rules, file=make_overrides(overrides_yaml(accepted))).open
+    assert not make_decision(
+        make_history(make_result("pass"), *others), rules, file=make_overrides(overrides_yaml(accepted.replace("3", "2")))
+    ).open
+    assert make_decision(make_history(make_result("pass"), *(one for one in others if one.verdict == "pass")), rules).open
 
 
 @pytest.mark.parametrize("digest", ["", " "])
-def test_an_empty_digest_is_none(digest: str) -> None:
+def test_empty_digest_matches_nothing(digest: str) -> None:
     """A member with an empty digest cannot be released, even if a result has the same empty digest."""
-    rules = policy(COMMIT_POLICY.replace(b"match: commit", b"match: digest"))
-    blank = result("pass", runs=(one_run("pass", binaries={"node-1": digest}),))
+    rules = make_policy(COMMIT_POLICY.replace(b"match: commit", b"match: digest"))
+    blank = make_result("pass", runs=(make_run("pass", binaries={"node-1": digest}),))
     for subject in (Subject(members={"node-1": digest}), Subject(digests=(digest,))):
-        assert not decided(history(blank), rules, subject=subject).open
+        assert not make_decision(make_history(blank), rules, subject=subject).open
 
 
 @pytest.mark.parametrize("verdict", ["pass", "inconclusive", "invalid"])
-def test_a_result_from_the_future_must_be_set_aside(verdict):
+def test_future_result_must_be_invalidated(verdict):
     """The gate suggests ``history invalidate``, because a future result stays the newest and another run would not help."""
-    (item,) = decided(history(result(verdict, hours=-3), result("pass", hours=1))).items
+    (item,) = make_decision(make_history(make_result(verdict, hours=-3), make_result("pass", hours=1))).items
     assert (item.code, item.commands[0].split()[1:3]) == ("stale", ["history", "invalidate"])

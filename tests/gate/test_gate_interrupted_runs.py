@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from gate_worlds import HOUR, NOW, decided, history, one_run, overrides, result
+from gate_builders import HOUR, NOW, make_decision, make_history, make_overrides, make_result, make_run
 
 from meshkit_chaos.clock import format_iso
 
@@ -15,31 +15,31 @@ overrides:
 INTERRUPTIONS = [{"outcome": "aborted"}, {"outcome": "crashed", "environment": "unknown"}, {"environment": "dirty"}]
 
 
-def interrupted(how, hours):
-    run = one_run("fail", prefix="cancelled", time=(6 * 10**9, None), **how)
-    return result("fail", hours=hours, runs=(run,), environment=run.environment)
+def interrupted_result(how, hours):
+    run = make_run("fail", prefix="cancelled", time=(6 * 10**9, None), **how)
+    return make_result("fail", hours=hours, runs=(run,), environment=run.environment)
 
 
-def accepting(runs):
-    return overrides(OVERRIDE % (runs, format_iso(NOW - HOUR // 2), format_iso(NOW + 24 * HOUR)))
+def override_failing_runs(runs):
+    return make_overrides(OVERRIDE % (runs, format_iso(NOW - HOUR // 2), format_iso(NOW + 24 * HOUR)))
 
 
 @pytest.mark.parametrize("how", INTERRUPTIONS)
 @pytest.mark.parametrize(("then", "failures"), [("fail", 2), ("pass", 1)])
-def test_the_suggested_override_opens_the_gate_after_a_complete_run(how, then, failures):
+def test_suggested_override_opens_the_gate_after_a_complete_run(how, then, failures):
     """The suggested override counts the interrupted run among the failures that it accepts."""
-    held = history(interrupted(how, hours=3), result(then, hours=2))
-    (line,) = decided(held).items[0].commands
+    held = make_history(interrupted_result(how, hours=3), make_result(then, hours=2))
+    (line,) = make_decision(held).items[0].commands
     assert f"--failing-runs {failures} " in line
-    assert decided(held, file=accepting(failures)).open
-    assert failures == 1 or not decided(held, file=accepting(failures - 1)).open
+    assert make_decision(held, file=override_failing_runs(failures)).open
+    assert failures == 1 or not make_decision(held, file=override_failing_runs(failures - 1)).open
 
 
 @pytest.mark.parametrize("how", INTERRUPTIONS)
 @pytest.mark.parametrize("before", [(), ("pass",), ("fail",)])
-def test_the_gate_asks_for_a_complete_run_first(how, before):
+def test_gate_requires_a_complete_run_after_an_interruption(how, before):
     """The gate suggests another run first, and a complete run from before the interruption is not enough."""
-    held = history(interrupted(how, hours=2), *(result(verdict, hours=3) for verdict in before))
-    decision = decided(held, file=accepting(2))
+    held = make_history(interrupted_result(how, hours=2), *(make_result(verdict, hours=3) for verdict in before))
+    decision = make_decision(held, file=override_failing_runs(2))
     assert not decision.open
     assert [line.split()[1] for line in decision.items[0].commands] == ["run"]

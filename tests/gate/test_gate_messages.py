@@ -7,10 +7,18 @@ import shlex
 from pathlib import Path
 
 import pytest
-from command_lines import command
 from gate_repository import git
+from in_process_cli import command
 from life_model import FAST, MESH, ROUTES, SLOW
-from real_repository import PEOPLE, REFS, decision, imported_run, pushed, start, write
+from real_repository import (
+    APPROVAL_OPTIONS,
+    REFS,
+    commit_and_push,
+    gate_decision,
+    imported_run,
+    start_repository,
+    write_scenarios,
+)
 
 from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.history.data_model import ResultQuery
@@ -24,27 +32,27 @@ NIGHTLY = 'nightly: {cron: "* * * * *", grace: 1s, subject: {trigger: nightly}}\
 
 @pytest.fixture(autouse=True)
 def repository(tmp_path, monkeypatch):
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-notify.yaml").write_text(ROUTES % "alpha")
     monkeypatch.delenv("HOOK", raising=False)  # keeps every message in the outbox
 
 
-def sent(*words):
+def notify_send(*words):
     """Run ``notify send`` and return the actions that it adds to the outbox."""
-    before = len(outbox())
+    before = len(outbox_actions())
     command("notify", "send", *words, "--wait", "0s")
-    return outbox()[before:]
+    return outbox_actions()[before:]
 
 
-def outbox():
+def outbox_actions():
     with open_history(make=True) as opened:
         return [one.delivery.action for one in Outbox(opened.database).entries()]
 
 
-def asked(commit):
+def check_and_notify(commit):
     """Run ``gate check`` for a commit, and return the notifications for its decision."""
     command("gate", "check", *REFS, "--subject", f"commit={commit}", "--log", "results/gate.jsonl")
-    return sent("--decision", "results/gate.jsonl")
+    return notify_send("--decision", "results/gate.jsonl")
 
 
 @pytest.mark.parametrize(
@@ -55,29 +63,29 @@ def asked(commit):
         ("--file", "chaos/slow.yaml", "--spread", "3s", "--repeat", "2"),
     ],
 )
-def test_the_command_of_a_ticket_shows_the_failure(options):
+def test_command_in_a_ticket_reproduces_the_failure(options):
     """The command repeats the failed run's options, because the default file and environment would pass."""
     Path("a slow mesh.yaml").write_text(MESH % SLOW)
-    write("a", file="chaos/slow.yaml")
+    write_scenarios("a", file="chaos/slow.yaml")
     Path("chaos/slow.yaml").write_text(Path("chaos/slow.yaml").read_text().replace("mesh.yaml", "a slow mesh.yaml"))
-    (line,) = [one.message.command for one in sent(imported_run(*options)) if one.occasion == "first-failure"]
+    (line,) = [one.message.command for one in notify_send(imported_run(*options)) if one.occasion == "first-failure"]
     assert command(*shlex.split(line)[1:], "--out", "results/again").code == 1
 
 
 def test_messages_link_to_the_ci_run_and_hold_the_whole_command(monkeypatch):
     """Messages carry the full command and link to the CI job that ran the scenarios, not to the one that notifies."""
     Path("mesh.yaml").write_text(MESH % SLOW)
-    commit = pushed()
+    commit = commit_and_push()
     with monkeypatch.context() as job:
         for name, value in GITHUB.items():
             job.setenv(name, value)
         out = imported_run()
-        (closed,) = asked(commit)
+        (closed,) = check_and_notify(commit)
     url = "https://forge.invalid/team/alpha/actions/runs/7"
-    for action in sent(out):
+    for action in notify_send(out):
         assert {link.text: link.url for link in action.message.links} == {"report": f"{url}#artifacts", "CI run": url}
     assert [link.url for link in closed.message.links] == [url]
-    assert [closed.message.command] == decision()["items"][0]["commands"]
+    assert [closed.message.command] == gate_decision()["items"][0]["commands"]
     assert not any("meshkit-chaos" in fact.value for fact in closed.message.facts)
 
 
@@ -100,22 +108,27 @@ def test_other_ci_systems_are_recognised(variables, url):
 
 def test_another_build_does_not_change_the_state_of_main():
     """Releasing an older build or a feature branch while main is blocked sends no "gate opened" message."""
-    good = pushed()
+    good = commit_and_push()
     imported_run()
     git("branch", "feature")
     Path("mesh.yaml").write_text(MESH % SLOW)
-    bad = pushed()
+    bad = commit_and_push()
     imported_run()
-    (closed,) = asked(bad)
+    (closed,) = check_and_notify(bad)
     git("checkout", "-q", "feature")
-    feature = pushed()
+    feature = commit_and_push()
     imported_run(branch="feature")
     git("checkout", "-q", "main")
-    assert (closed.occasion, asked(good), asked(feature), asked(bad)) == ("gate-blocked", [], [], [])
+    assert (closed.occasion, check_and_notify(good), check_and_notify(feature), check_and_notify(bad)) == (
+        "gate-blocked",
+        [],
+        [],
+        [],
+    )
     Path("mesh.yaml").write_text(MESH % FAST)
-    fixed = pushed()
+    fixed = commit_and_push()
     imported_run()
-    assert [(one.occasion, one.thread) for one in asked(fixed)] == [("gate-opened", closed.thread)]
+    assert [(one.occasion, one.thread) for one in check_and_notify(fixed)] == [("gate-opened", closed.thread)]
 
 
 @pytest.mark.parametrize(
@@ -124,26 +137,26 @@ def test_another_build_does_not_change_the_state_of_main():
 def test_only_the_default_branch_stands_in_for_the_nightly(branch, counts):
     """Only a run on the default branch counts as the nightly run, for both the gate and ``notify watch``."""
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + NIGHTLY)
-    pushed()
+    commit_and_push()
     imported_run("--subject", "trigger=nightly", branch=branch)
-    assert decision()["open"] == counts
+    assert gate_decision()["open"] == counts
     assert ("no nightly run is missing" in command("notify", "watch", "--wait", "0s").err) == counts
 
 
-def test_a_changed_environment_is_a_setting_and_a_new_commit_is_not():
+def test_changed_environment_counts_as_a_changed_setting():
     """A changed environment counts as a changed setting but a new commit does not, so commits are blamed only in the second
     case.
     """
     for takes in (FAST, FAST, SLOW):
         Path("mesh.yaml").write_text(MESH % takes)
-        pushed()
+        commit_and_push()
         imported_run()
     with open_history() as opened:
         third, second, first = opened.results(ResultQuery())
     assert (bool(describe_other_changes(first, second)), bool(describe_other_changes(second, third))) == (False, True)
 
 
-def test_after_a_broken_build_the_gate_does_not_say_to_run_it_again(golden):
+def test_gate_suggests_no_rerun_after_a_build_error(golden):
     """The gate suggests no command, because no run can help until the build is fixed."""
     binaries = """binaries: {m: {path: m, build: ["false"]}}
 command: ["${binary.m}"]
@@ -154,7 +167,7 @@ ready: {http: {url: "http://${member.host}:${member.port.client}/"}}
     ran = command("run", "--env", "real.yaml", "--built", "results/built", "--out", "results/run", "--subject", "commit=HEAD")
     assert ran.code == 2, ran
     (failure,) = json.loads(command("history", "import", "results/run", "--format", "json").out)
-    (item,) = decision()["items"]
+    (item,) = gate_decision()["items"]
     assert (failure["how"], item["code"], item["commands"]) == ("new", "not-run", [])
     assert item["remedy"] == golden
 
@@ -162,67 +175,67 @@ ready: {http: {url: "http://${member.host}:${member.port.client}/"}}
 def test_the_command_for_a_missing_nightly_records_its_commit():
     """The suggested nightly run records its commit, or its failure would belong to no build and would open the gate."""
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + NIGHTLY)
-    pushed()
+    commit_and_push()
     imported_run()
-    (line,) = next(one for one in decision()["items"] if one["code"] == "nightly-missing")["commands"]
+    (line,) = next(one for one in gate_decision()["items"] if one["code"] == "nightly-missing")["commands"]
     Path("mesh.yaml").write_text(MESH % SLOW)
     command(*line.split()[1:], "--out", "results/nightly")
     command("history", "import", "results/nightly")
-    assert decision()["exit_code"] == 1
+    assert gate_decision()["exit_code"] == 1
 
 
-def test_the_variables_of_another_build_are_left_for_the_user_to_fill_in():
+def test_variables_of_another_build_become_placeholders():
     """The suggested command leaves another build's variables blank, because one of them may name that build's binary."""
     Path("mesh.yaml").write_text(MESH % FAST + "vars: {binary: meshd}\n")
-    pushed()
+    commit_and_push()
     imported_run("--var", "binary=builds/1/meshd")
-    pushed()
-    assert "--var 'binary=…'" in decision()["items"][0]["commands"][0]
+    commit_and_push()
+    assert "--var 'binary=…'" in gate_decision()["items"][0]["commands"][0]
 
 
-def test_the_failure_of_a_tag_names_it_and_is_not_ended_by_earlier_passes_of_main():
+def test_failure_of_a_tag_is_not_resolved_by_earlier_passes():
     """The message names the tag.
 
     Tags share causes with branches without a nightly run, but main's earlier passes do not count.
     """
     for _ in range(2):
-        sent(imported_run())
+        notify_send(imported_run())
     Path("mesh.yaml").write_text(MESH % SLOW)
-    pushed()
-    (failure,) = (one for one in sent(imported_run(branch="refs/tags/v1.0.1")) if one.occasion == "first-failure")
+    commit_and_push()
+    (failure,) = (one for one in notify_send(imported_run(branch="refs/tags/v1.0.1")) if one.occasion == "first-failure")
     assert {fact.label: fact.value for fact in failure.message.facts}["tag"] == "v1.0.1"
     Path("mesh.yaml").write_text(MESH % FAST)
-    pushed()
-    assert "recovered" not in [one.occasion for one in sent(imported_run())]
+    commit_and_push()
+    assert "recovered" not in [one.occasion for one in notify_send(imported_run())]
 
 
 @pytest.mark.parametrize(
     ("branch", "pattern", "routed"), [("release/1", "release/*", 1), ("main", "main", 1), ("main", "r*", 0)]
 )
-def test_a_route_for_a_branch_gets_the_gate_messages_of_its_builds(branch, pattern, routed):
+def test_branch_route_gets_the_gate_messages_of_its_builds(branch, pattern, routed):
     """A route for a branch matches a gate decision, although ``gate check`` was given only the commit."""
     Path("chaos-notify.yaml").write_text(
         (ROUTES % "alpha").replace("to: [chat]", f'to: [chat], subject: {{branch: "{pattern}"}}')
     )
     git("checkout", "-qB", branch)
     Path("mesh.yaml").write_text(MESH % SLOW)
-    pushed()
+    commit_and_push()
     imported_run(branch=branch)
-    Path("results/decision.json").write_text(json.dumps(decision()))
-    assert [one.occasion for one in sent("--decision", "results/decision.json")].count("gate-blocked") == routed
+    Path("results/decision.json").write_text(json.dumps(gate_decision()))
+    assert [one.occasion for one in notify_send("--decision", "results/decision.json")].count("gate-blocked") == routed
 
 
 @pytest.mark.parametrize(
     ("jobs", "missing"),
     [(["1/2"], "2/2"), (["1/3", "3/3"], "2/3"), (["1/2", "2/2"], ""), (["1/2", "2/2", "2/2 --env other.yaml"], "1/2")],
 )
-def test_the_summary_of_a_night_is_not_green_while_a_shard_is_missing(jobs, missing):
+def test_summary_is_not_green_while_a_shard_is_missing(jobs, missing):
     """The nightly summary names a missing shard and is not green. Shards are counted per environment."""
-    write("a", "b", "c")
+    write_scenarios("a", "b", "c")
     Path("other.yaml").write_text(MESH % FAST)
-    pushed()
+    commit_and_push()
     for job in jobs:
-        actions = sent(imported_run("--subject", "trigger=nightly", "--shard", *job.split()))
+        actions = notify_send(imported_run("--subject", "trigger=nightly", "--shard", *job.split()))
     (message,) = [one.message for one in actions if one.occasion == "summary"]
     assert (message.tone == "good", f"shard {missing}" in message.title) == (not missing, bool(missing))
     assert command("history", "verify").code == 0
@@ -231,20 +244,20 @@ def test_the_summary_of_a_night_is_not_green_while_a_shard_is_missing(jobs, miss
 @pytest.mark.parametrize("revoked", [False, True])
 def test_only_an_override_in_force_is_announced_as_expiring(revoked):
     """A revoked override gets no expiry reminder, because it has already ended."""
-    accept = ("--within", "9s", "--subject", "commit=HEAD", "--id", "o", "--expires-in", "1d", *PEOPLE)
+    accept = ("--within", "9s", "--subject", "commit=HEAD", "--id", "o", "--expires-in", "1d", *APPROVAL_OPTIONS)
     command("gate", "override", "a", "converge-one-leader", *accept)
     if revoked:
         command("gate", "revoke", "o", "--reason", "r", "--by", "cy")
-    assert ("override-expiring" in {one.occasion for one in sent(imported_run())}) != revoked
+    assert ("override-expiring" in {one.occasion for one in notify_send(imported_run())}) != revoked
 
 
 @pytest.mark.parametrize(("label", "reported"), [("refs/tags/v1", True), ("feature", False)])
 def test_a_failure_that_main_has_too_is_reported_for_a_tag(label, reported):
     """A failure that main already has is reported again for a tag, but not for a pull request, which only inherits it."""
     Path("mesh.yaml").write_text(MESH % SLOW)
-    sent(imported_run())
-    pushed()
-    assert ("first-failure" in {one.occasion for one in sent(imported_run(branch=label))}) == reported
+    notify_send(imported_run())
+    commit_and_push()
+    assert ("first-failure" in {one.occasion for one in notify_send(imported_run(branch=label))}) == reported
 
 
 def test_a_route_that_got_a_failure_gets_its_recovery():
@@ -252,41 +265,41 @@ def test_a_route_that_got_a_failure_gets_its_recovery():
     routes = (ROUTES % "alpha").replace("to: [chat]", 'to: [chat], subject: {branch: "stable/*"}')
     Path("chaos-notify.yaml").write_text(routes + "nightly: {trigger: nightly}\nrules: {close_after: 1}\n")
     Path("mesh.yaml").write_text(MESH % SLOW)
-    assert [one.occasion for one in sent(imported_run(branch="stable/1"))] == ["first-failure"]
+    assert [one.occasion for one in notify_send(imported_run(branch="stable/1"))] == ["first-failure"]
     Path("mesh.yaml").write_text(MESH % FAST)
-    assert not sent(imported_run(branch="stable/1"))
-    assert [one.occasion for one in sent(imported_run("--subject", "trigger=nightly"))] == ["recovered"]
+    assert not notify_send(imported_run(branch="stable/1"))
+    assert [one.occasion for one in notify_send(imported_run("--subject", "trigger=nightly"))] == ["recovered"]
 
 
 @pytest.mark.parametrize(("pattern", "routed"), [("main", True), ("release/*", False)])
-def test_the_route_of_the_default_branch_hears_of_a_missing_nightly(pattern, routed):
+def test_default_branch_route_gets_a_missing_nightly_run(pattern, routed):
     """If the policy's schedule names no branch, a missing nightly run is routed as an event of the default branch."""
     routes = (ROUTES % "alpha").replace("to: [chat]", f'to: [chat], subject: {{branch: "{pattern}"}}')
     Path("chaos-notify.yaml").write_text(routes)
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + NIGHTLY)
     imported_run()
     command("notify", "watch", "--wait", "0s")
-    assert [one.occasion for one in outbox()] == ["nightly-missing"] * routed
+    assert [one.occasion for one in outbox_actions()] == ["nightly-missing"] * routed
 
 
 def gate_messages(*pairs):
     command(
         "gate", "check", *REFS, *(word for one in ("commit=HEAD", *pairs) for word in ("--subject", one)), "--log", "results/g"
     )
-    return [(one.occasion, one.thread) for one in sent("--decision", "results/g")]
+    return [(one.occasion, one.thread) for one in notify_send("--decision", "results/g")]
 
 
 @pytest.mark.parametrize(
     ("first", "second"),
     [(["branch=main"], []), ([], ["branch=main"]), ([], ["version=1.0"]), (["branch=main"], ["version=1.0"])],
 )
-def test_the_gate_of_main_opens_again_however_the_subject_is_written(first, second):
+def test_gate_opened_is_sent_however_the_subject_is_written(first, second):
     """The "blocked" and "opened" messages share one thread, even if the two checks use different ``--subject`` pairs."""
     Path("slow.yaml").write_text(MESH % SLOW)
-    pushed()
+    commit_and_push()
     imported_run("--env", "slow.yaml")
     ((_, thread),) = gate_messages(*first)
-    pushed()
+    commit_and_push()
     imported_run()
     assert gate_messages(*second) == [("gate-opened", thread)]
 
@@ -294,30 +307,30 @@ def test_the_gate_of_main_opens_again_however_the_subject_is_written(first, seco
 def test_a_tag_that_is_on_no_branch_does_not_open_the_gate_of_main():
     """An open gate for a tag that is on no branch sends no "gate opened" message for main, but the fix on main does."""
     Path("slow.yaml").write_text(MESH % SLOW)
-    good = pushed()
-    pushed()
+    good = commit_and_push()
+    commit_and_push()
     imported_run("--env", "slow.yaml")
     ((_, thread),) = gate_messages()
     git("checkout", "-q", "--detach", good)
     git("commit", "-q", "--allow-empty", "-m", "hotfix")
     imported_run(branch="refs/tags/v1")
-    assert (decision()["open"], gate_messages()) == (True, [])
+    assert (gate_decision()["open"], gate_messages()) == (True, [])
     git("checkout", "-q", "main")
-    pushed()
+    commit_and_push()
     imported_run()
     assert gate_messages() == [("gate-opened", thread)]
 
 
 @pytest.mark.parametrize("fails_renamed", [True, False])
-def test_a_cause_ends_after_its_objective_was_renamed(fails_renamed):
+def test_cause_recovers_after_its_objective_was_renamed(fails_renamed):
     """A cause recovers under its objective's new id, and the next failure is a first failure again."""
     Path("chaos-notify.yaml").write_text(ROUTES % "alpha" + "rules: {close_after: 1}\n")
     Path("slow.yaml").write_text(MESH % SLOW)
     scenarios = Path("chaos-scenarios.yaml")
 
     def occasions(*words):
-        pushed()
-        return [one.occasion for one in sent(imported_run(*words)) if one.causes]
+        commit_and_push()
+        return [one.occasion for one in notify_send(imported_run(*words)) if one.causes]
 
     assert occasions("--env", "slow.yaml") == ["first-failure"]
     scenarios.write_text(scenarios.read_text().replace("{converge:", "{id: elect, converge:"))

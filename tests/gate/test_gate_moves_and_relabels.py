@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from gate_repository import git
 from life_model import FAST, LAX, MESH, POLICY, SLOW
-from real_repository import blocking, decision, imported_run, pushed, start, write
+from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
 
 
 @pytest.mark.parametrize(
@@ -24,35 +24,35 @@ from real_repository import blocking, decision, imported_run, pushed, start, wri
 @pytest.mark.parametrize("both_ran", [False, True])
 def test_two_files_with_one_id_must_both_run_after_a_move(tmp_path, monkeypatch, moves, both_ran):
     """Moving the files neither excuses a missing result nor loses an existing one."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("fault: kill", "fault: pause"))
-    build = pushed()
+    build = commit_and_push()
     imported_run()
     if both_ran:
         imported_run("--file", "more.yaml")
     for old, new in moves.items():
         git("mv", old, new)
-    pushed()
-    assert blocking(build) == ({} if both_ran else {"a": "missing"})
+    commit_and_push()
+    assert blocking_codes(build) == ({} if both_ran else {"a": "missing"})
 
 
 @pytest.mark.parametrize("both_ran", [False, True])
-def test_two_files_with_one_id_must_both_run_after_the_id_is_renamed(tmp_path, monkeypatch, both_ran):
+def test_two_files_with_one_id_must_both_run_after_a_rename(tmp_path, monkeypatch, both_ran):
     """Both files are still required after they rename their scenario with ``was``."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
 
     def copy():
         Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("fault: kill", "fault: pause"))
 
     copy()
-    build = pushed()
+    build = commit_and_push()
     imported_run()
     if both_ran:
         imported_run("--file", "more.yaml")
-    write("b", more="    was: a\n")
+    write_scenarios("b", more="    was: a\n")
     copy()
-    pushed()
-    assert decision(build)["open"] == both_ran
+    commit_and_push()
+    assert gate_decision(build)["open"] == both_ran
 
 
 def select_by(key, label):
@@ -61,10 +61,10 @@ def select_by(key, label):
 
 def write_labelled(key, *, good, bad):
     """Write two scenarios with the labels ``good`` and ``bad``. If ``bad`` is None, the failing scenario is left out."""
-    write("good", limit=LAX, more=f"    {key}: [{good}]\n")
+    write_scenarios("good", limit=LAX, more=f"    {key}: [{good}]\n")
     kept = Path("chaos-scenarios.yaml").read_text()
     if bad is not None:
-        write("bad", more=f"    {key}: [{bad}]\n")
+        write_scenarios("bad", more=f"    {key}: [{bad}]\n")
         kept += Path("chaos-scenarios.yaml").read_text().partition("scenarios:\n")[2]
     Path("chaos-scenarios.yaml").write_text(kept)
 
@@ -86,55 +86,55 @@ def test_a_failure_stays_required_after_its_label_is_renamed(tmp_path, monkeypat
 
     One that was never selected does not block.
     """
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     select_by(key, "old")
     write_labelled(key, good="old", bad=first)
     Path("mesh.yaml").write_text(MESH % SLOW)
-    build = pushed()
+    build = commit_and_push()
     imported_run()
     for good, bad in changes:
         select_by(key, good)
         write_labelled(key, good=good, bad=bad)
-        pushed()
-    assert blocking(build) == ({"bad": "failed"} if blocks else {})
+        commit_and_push()
+    assert blocking_codes(build) == ({"bad": "failed"} if blocks else {})
 
 
 @pytest.mark.parametrize("options", [["--depth=1"], ["--single-branch"], ["--depth=1", "--no-single-branch"], []], ids=str)
-def test_a_clone_that_lacks_the_commit_stays_closed_until_it_is_fetched(tmp_path, monkeypatch, options):
+def test_clone_without_the_commit_blocks_until_it_is_fetched(tmp_path, monkeypatch, options):
     """The gate suggests a fetch, which reveals that the hotfix added a scenario that never ran. No result names its branch."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     imported_run()
     monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(Path("chaos-history").resolve()))
     git("clone", "-q", *options, Path.cwd().as_uri(), "results/clone")
     git("checkout", "-qb", "release/1.0")
-    write("a", "own")
-    build = pushed()
+    write_scenarios("a", "own")
+    build = commit_and_push()
     imported_run("a", branch="refs/tags/v1")
     monkeypatch.chdir("results/clone")
-    (item,) = [item for item in decision(build)["items"] if item["code"] == "too-few-scenarios"]
+    (item,) = [item for item in gate_decision(build)["items"] if item["code"] == "too-few-scenarios"]
     for line in item["commands"][0].split(" && "):
         git(*shlex.split(line)[1:])
-    assert blocking(build) == {"own": "missing"}
+    assert blocking_codes(build) == {"own": "missing"}
 
 
 def test_commits_of_another_repository_stay_opaque_ids(tmp_path, monkeypatch):
     """A complete clone that has none of the tested commits decides by its own scenario files."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     imported_run(commit="ab" * 20)
     monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(Path("chaos-history").resolve()))
     git("clone", "-q", Path.cwd().as_uri(), "results/clone")
     monkeypatch.chdir("results/clone")
-    assert decision("ab" * 20)["open"]
+    assert gate_decision("ab" * 20)["open"]
 
 
 @pytest.mark.parametrize(("election", "retest"), [(SLOW, False), (FAST, True)])
 def test_a_retest_is_suggested_only_if_it_can_open_the_gate(tmp_path, monkeypatch, election, retest):
     """No retest is suggested if a run needed the raised limit, because that run stays on record."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     git("checkout", "-qb", "feature")
-    write("a", limit=LAX)
+    write_scenarios("a", limit=LAX)
     Path("mesh.yaml").write_text(MESH % election)
-    pushed()
+    commit_and_push()
     imported_run(branch="feature")
-    (item,) = decision()["items"]
+    (item,) = gate_decision()["items"]
     assert any("meshkit-chaos run" in command for command in item["commands"]) == retest

@@ -16,7 +16,7 @@ from meshkit_chaos.gate.policy_loader import load_overrides
 WRITERS = 8
 
 
-def entry(number: int) -> dict[str, Any]:
+def make_entry(number: int) -> dict[str, Any]:
     return {
         "id": f"accepted-{number}",
         "subject": {"commit": "9fceb02d"},
@@ -33,13 +33,13 @@ def entry(number: int) -> dict[str, Any]:
     }
 
 
-def test_writers_that_come_at_once_lose_no_entry(tmp_path: Path) -> None:
+def test_concurrent_writers_lose_no_entry(tmp_path: Path) -> None:
     """After eight concurrent appends, the file has all eight entries and no temporary file is left."""
     file, together = tmp_path / "chaos-overrides.yaml", Barrier(WRITERS)
 
     def write(number: int) -> None:
         together.wait()
-        append_overrides(file, entry(number))
+        append_overrides(file, make_entry(number))
 
     with ThreadPoolExecutor(WRITERS) as pool:
         list(pool.map(write, range(WRITERS)))
@@ -49,36 +49,36 @@ def test_writers_that_come_at_once_lose_no_entry(tmp_path: Path) -> None:
     assert [one.name for one in tmp_path.iterdir()] == [file.name]
 
 
-def test_a_folder_that_is_not_there_is_told(tmp_path: Path, golden) -> None:
+def test_missing_directory_is_reported(tmp_path: Path, golden) -> None:
     """A path in a missing directory gives an error that names the file, not a traceback."""
     with pytest.raises(ChaosError) as raised:
-        append_overrides(tmp_path / "nowhere" / "chaos-overrides.yaml", entry(0))
+        append_overrides(tmp_path / "nowhere" / "chaos-overrides.yaml", make_entry(0))
     assert str(raised.value) == golden
 
 
-def test_a_file_that_is_no_utf_8_is_left_as_it_is(tmp_path: Path, golden) -> None:
+def test_file_that_is_not_utf8_is_left_unchanged(tmp_path: Path, golden) -> None:
     """A file with an undecodable byte is not rewritten, and the error gives the position of that byte."""
     file = tmp_path / "chaos-overrides.yaml"
-    append_overrides(file, entry(0))
+    append_overrides(file, make_entry(0))
     before = file.read_bytes().replace(b"slower lease", b"na\xefve lease")
     file.write_bytes(before)
     with pytest.raises(ChaosError) as raised:
-        append_overrides(file, entry(1))
+        append_overrides(file, make_entry(1))
     assert str(raised.value) == golden
     assert file.read_bytes() == before
 
 
-def test_what_cannot_be_appended_to_stays_and_the_text_to_paste_is_told(tmp_path: Path, golden) -> None:
+def test_file_with_an_anchor_is_left_unchanged_with_a_paste_hint(tmp_path: Path, golden) -> None:
     """If the list has a YAML anchor, nothing is written and the hint contains the entry, ready to paste."""
     file = tmp_path / "chaos-overrides.yaml"
-    append_overrides(file, entry(0))
+    append_overrides(file, make_entry(0))
     before = file.read_bytes().replace(b"overrides:", b"overrides: &all")
     file.write_bytes(before)
-    with pytest.raises(ChaosError) as refused:
-        append_overrides(file, entry(1))
-    assert str(refused.value) == golden
+    with pytest.raises(ChaosError) as raised:
+        append_overrides(file, make_entry(1))
+    assert str(raised.value) == golden
     assert file.read_bytes() == before
-    pasted = before.decode() + "".join(f"  {line}\n" for line in refused.value.hint.splitlines()[1:])
+    pasted = before.decode() + "".join(f"  {line}\n" for line in raised.value.hint.splitlines()[1:])
     loaded = load_overrides(pasted.encode(), path="x").value
     assert loaded is not None
     assert [one.id for one in loaded.entries] == ["accepted-0", "accepted-1"]

@@ -6,22 +6,30 @@ import shlex
 from pathlib import Path
 
 import pytest
-from command_lines import command
 from gate_repository import git
+from in_process_cli import command
 from life_model import LAX, MESH, POLICY, SLOW
-from real_repository import PEOPLE, blocking, decision, imported_run, pushed, start, write
+from real_repository import (
+    APPROVAL_OPTIONS,
+    blocking_codes,
+    commit_and_push,
+    gate_decision,
+    imported_run,
+    start_repository,
+    write_scenarios,
+)
 
-LISTED = 'branches: [main, "release/*"]\n'
-POLICIES = pytest.mark.parametrize("policy", ["", LISTED], ids=["unlisted", "listed"])
+LISTED_BRANCHES = 'branches: [main, "release/*"]\n'
+POLICIES = pytest.mark.parametrize("policy", ["", LISTED_BRANCHES], ids=["unlisted", "listed"])
 
 
-def release_with_own_scenario():
+def create_release_with_own_scenario():
     git("checkout", "-qb", "release/1.0")
-    write("a", "own")
-    return pushed()
+    write_scenarios("a", "own")
+    return commit_and_push()
 
 
-def carry_out(line, commit):
+def run_suggested_command(line, commit):
     for program, *words in map(shlex.split, line.split(" && ")):
         if program == "git":
             git(*words)
@@ -44,93 +52,103 @@ def test_an_incomplete_clone_closes_the_gate_until_it_is_fetched(tmp_path, monke
     """An incomplete clone blocks until the suggested fetch, because the release branch may require a scenario
     that main lacks.
     """
-    start(tmp_path, monkeypatch, policy)
+    start_repository(tmp_path, monkeypatch, policy)
     git("checkout", "-qb", "release/1.0")
-    build = pushed()
+    build = commit_and_push()
     git("tag", "v1")
     imported_run(branch=label)
     if label == "release/1.0":
-        write("a", "own")
-        pushed()
+        write_scenarios("a", "own")
+        commit_and_push()
     git("checkout", "-q", "main")
     monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(Path("chaos-history").resolve()))
     git("clone", "-q", *options, Path.cwd().as_uri(), "results/clone")
     monkeypatch.chdir("results/clone")
     git("fetch", "-q", *(one for one in options if "depth" in one), "origin", "tag", "v1")
-    assert not decision(build)["open"]
+    assert not gate_decision(build)["open"]
     for _ in range(2):
-        for item in [one for one in decision(build)["items"] if one["code"] == "too-few-scenarios"]:
-            carry_out(item["commands"][0], build)
-    assert decision(build)["branch"] == "release/1.0"
-    assert blocking(build) == ({"own": "missing"} if policy and label == "release/1.0" else {})
+        for item in [one for one in gate_decision(build)["items"] if one["code"] == "too-few-scenarios"]:
+            run_suggested_command(item["commands"][0], build)
+    assert gate_decision(build)["branch"] == "release/1.0"
+    assert blocking_codes(build) == ({"own": "missing"} if policy and label == "release/1.0" else {})
 
 
 @POLICIES
 def test_deleting_a_release_branch_does_not_open_the_gate(tmp_path, monkeypatch, policy):
     """Neither deleting the branch nor naming another one in a run removes the scenario that the build added."""
-    start(tmp_path, monkeypatch, policy)
-    release_with_own_scenario()
+    start_repository(tmp_path, monkeypatch, policy)
+    create_release_with_own_scenario()
     imported_run("a", branch="release/1.0")
     git("update-ref", "-d", "refs/remotes/origin/release/1.0")
-    assert blocking() == {"": "too-few-scenarios", "own": "missing"}
+    assert blocking_codes() == {"": "too-few-scenarios", "own": "missing"}
     imported_run("a", branch="main")
-    assert blocking() == {"own": "missing"}
+    assert blocking_codes() == {"own": "missing"}
 
 
 @POLICIES
 @pytest.mark.parametrize("label", ["hotfix", "refs/tags/v1.0.1", "main", "release/1.0"])
-def test_a_hotfix_on_top_of_a_release_branch_is_held_to_that_branch(tmp_path, monkeypatch, policy, label):
+def test_hotfix_must_meet_the_limits_of_its_release_branch(tmp_path, monkeypatch, policy, label):
     """A hotfix on top of a release branch must meet that branch's limit, although main has since relaxed it."""
-    start(tmp_path, monkeypatch, policy)
-    release_with_own_scenario()
+    start_repository(tmp_path, monkeypatch, policy)
+    create_release_with_own_scenario()
     git("checkout", "-q", "main")
-    write("a", limit=LAX)
-    pushed()
+    write_scenarios("a", limit=LAX)
+    commit_and_push()
     git("checkout", "-qb", "hotfix", "release/1.0")
-    write("a", "own", limit=LAX)
+    write_scenarios("a", "own", limit=LAX)
     Path("mesh.yaml").write_text(MESH % SLOW)
-    pushed()
+    commit_and_push()
     imported_run(branch=label)
-    assert (decision()["branch"], blocking()["a"]) == ("release/1.0", "no-objective")
+    assert (gate_decision()["branch"], blocking_codes()["a"]) == ("release/1.0", "no-objective")
 
 
-def test_merging_a_release_branch_gives_newer_code_none_of_its_limits(tmp_path, monkeypatch):
+def test_merging_a_release_branch_does_not_inherit_its_limits(tmp_path, monkeypatch):
     """A build with a commit of main that the release branch lacks cannot use that branch's laxer limit."""
-    start(tmp_path, monkeypatch, LISTED)
+    start_repository(tmp_path, monkeypatch, LISTED_BRANCHES)
     git("checkout", "-qb", "release/1.0")
-    write("a", limit=LAX)
-    pushed()
+    write_scenarios("a", limit=LAX)
+    commit_and_push()
     git("checkout", "-q", "main")
     Path("mesh.yaml").write_text(MESH % SLOW)
-    pushed()
+    commit_and_push()
     git("checkout", "-qb", "feature")
     git("merge", "-q", "-m", "merge", "release/1.0")
-    pushed()
+    commit_and_push()
     imported_run(branch="release/1.0")
-    assert blocking() == {"a": "no-objective"}
+    assert blocking_codes() == {"a": "no-objective"}
 
 
 @pytest.mark.parametrize(("revoked_on", "read_from"), [("main", "release"), ("release/1.0", "main"), ("main", "older")])
 def test_a_revocation_counts_wherever_the_override_is_read(tmp_path, monkeypatch, revoked_on, read_from):
     """A revocation on either protected branch applies to an override from any ref, even after the revocation is reverted."""
-    start(tmp_path, monkeypatch, LISTED)
+    start_repository(tmp_path, monkeypatch, LISTED_BRANCHES)
     Path("mesh.yaml").write_text(MESH % SLOW)
-    build = pushed()
+    build = commit_and_push()
     imported_run()
-    command("gate", "override", "a", "converge-one-leader", "--within", "9s", f"--subject=commit={build}", "--id=o", *PEOPLE)
-    ref = {"older": pushed(), "release": "origin/release/1.0", "main": "origin/main"}[read_from]
+    command(
+        "gate",
+        "override",
+        "a",
+        "converge-one-leader",
+        "--within",
+        "9s",
+        f"--subject=commit={build}",
+        "--id=o",
+        *APPROVAL_OPTIONS,
+    )
+    ref = {"older": commit_and_push(), "release": "origin/release/1.0", "main": "origin/main"}[read_from]
     git("checkout", "-qb", "release/1.0")
-    pushed()
+    commit_and_push()
     refs = ("--policy-ref", "origin/main", "--overrides-ref", ref)
-    assert decision(build, refs)["open"]
+    assert gate_decision(build, refs)["open"]
     git("checkout", "-q", revoked_on)
     assert command("gate", "revoke", "o", "--reason", "too slow", "--by", "cy").code == 0
-    pushed()
-    found = decision(build, refs)
+    commit_and_push()
+    found = gate_decision(build, refs)
     assert (found["open"], found["overrides"][0]["refusal"]) == (False, "revoked")
     git("revert", "--no-commit", "HEAD")
-    pushed()
-    assert decision(build, refs)["overrides"][0]["refusal"] == "revoked"
+    commit_and_push()
+    assert gate_decision(build, refs)["overrides"][0]["refusal"] == "revoked"
 
 
 @POLICIES
@@ -139,29 +157,29 @@ def test_suggested_commands_work_in_any_order(tmp_path, monkeypatch, policy, ord
     """The commands work in any order, although the build's branch and main each have a scenario in one file that the other
     lacks.
     """
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('"*"', '"*", named') + policy)
-    pushed()
-    build = release_with_own_scenario()
+    commit_and_push()
+    build = create_release_with_own_scenario()
     git("checkout", "-q", "main")
-    write("a", "named")
-    pushed()
+    write_scenarios("a", "named")
+    commit_and_push()
     git("checkout", "-q", build)
     imported_run("a", branch="release/1.0")
-    assert blocking() == {"own": "missing", "named": "missing"}
-    for line in [line for item in decision()["items"] for line in item["commands"]][::order]:
-        carry_out(line, build)
-    assert decision()["open"]
+    assert blocking_codes() == {"own": "missing", "named": "missing"}
+    for line in [line for item in gate_decision()["items"] for line in item["commands"]][::order]:
+        run_suggested_command(line, build)
+    assert gate_decision()["open"]
 
 
 def test_no_file_is_restored_if_the_build_has_the_same_scenario(tmp_path, monkeypatch):
     """The advice restores a file only for a scenario that the build lacks, because restoring discards uncommitted changes."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     imported_run()
-    build = pushed()
-    write("a", "later")
-    pushed()
-    commands = {one["scenario"]: one["commands"][0].split()[0] for one in decision(build)["items"]}
+    build = commit_and_push()
+    write_scenarios("a", "later")
+    commit_and_push()
+    commands = {one["scenario"]: one["commands"][0].split()[0] for one in gate_decision(build)["items"]}
     assert commands == {"a": "meshkit-chaos", "later": "git"}
 
 
@@ -169,85 +187,85 @@ def test_no_file_is_restored_if_the_build_has_the_same_scenario(tmp_path, monkey
 @pytest.mark.parametrize("label", ["refs/tags/v1", "main"])
 def test_a_hotfix_stays_with_its_release_branch_after_a_merge_back(tmp_path, monkeypatch, policy, label):
     """After a merge back into main that drops the branch's scenario, the hotfix still requires that scenario."""
-    start(tmp_path, monkeypatch, policy)
-    build = release_with_own_scenario()
+    start_repository(tmp_path, monkeypatch, policy)
+    build = create_release_with_own_scenario()
     imported_run("a", branch=label)
     git("checkout", "-q", "main")
     git("merge", "-q", "--no-ff", "-s", "ours", "-m", "merge back", "release/1.0")
-    pushed()
-    assert blocking(build) == {"own": "missing"}
+    commit_and_push()
+    assert blocking_codes(build) == {"own": "missing"}
 
 
-def test_the_first_override_is_to_be_merged_where_overrides_are_read(tmp_path, monkeypatch):
+def test_remedy_names_the_branch_for_the_first_override(tmp_path, monkeypatch):
     """If there is no overrides file yet, the remedy says to merge it into the branch from which overrides are read."""
-    start(tmp_path, monkeypatch, LISTED)
+    start_repository(tmp_path, monkeypatch, LISTED_BRANCHES)
     git("checkout", "-qb", "release/1.0")
     Path("mesh.yaml").write_text(MESH % SLOW)
-    pushed()
+    commit_and_push()
     imported_run(branch="release/1.0")
-    assert "into main" in decision()["items"][0]["remedy"]
+    assert "into main" in gate_decision()["items"][0]["remedy"]
 
 
 @pytest.mark.parametrize(("change", "code"), [("relax", "no-objective"), ("delete", "missing")])
-def test_a_hotfix_answers_for_what_its_unlisted_release_branch_added(tmp_path, monkeypatch, change, code):
+def test_hotfix_requires_scenarios_added_by_its_unlisted_branch(tmp_path, monkeypatch, change, code):
     """An unmerged hotfix can neither relax nor delete a scenario that its unlisted release branch added."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     git("checkout", "-qb", "release/1.0")
-    write("b", file="more.yaml")
-    pushed()
+    write_scenarios("b", file="more.yaml")
+    commit_and_push()
     git("checkout", "-qb", "hotfix")
-    write(*["b"] * (change == "relax"), "c", limit=LAX, file="more.yaml")
-    pushed()
+    write_scenarios(*["b"] * (change == "relax"), "c", limit=LAX, file="more.yaml")
+    commit_and_push()
     imported_run(branch="hotfix")
     imported_run("--file", "more.yaml", branch="hotfix")
-    assert blocking() == {"b": code}
+    assert blocking_codes() == {"b": code}
 
 
 @pytest.mark.parametrize("mistake", [("hold:", "hld:"), ("is_leader", "has_leader")])
-def test_a_mistake_at_the_fork_point_has_a_way_out(tmp_path, monkeypatch, mistake):
+def test_broken_scenario_at_the_fork_point_has_a_remedy(tmp_path, monkeypatch, mistake):
     """If the scenario file is wrong at the fork point, the advice gives the line to add to the policy, which opens the gate."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text().replace(*mistake))
-    pushed()
+    commit_and_push()
     git("checkout", "-qb", "release/1.0")
-    write("a")
-    build = pushed()
+    write_scenarios("a")
+    build = commit_and_push()
     imported_run(branch="release/1.0")
-    assert any("add `branches: [main, release/1.0]` to the policy" in one["remedy"] for one in decision()["items"])
+    assert any("add `branches: [main, release/1.0]` to the policy" in one["remedy"] for one in gate_decision()["items"])
     git("checkout", "-q", "main")
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + "branches: [main, release/1.0]\n")
-    pushed()
-    assert decision(build)["open"]
+    commit_and_push()
+    assert gate_decision(build)["open"]
 
 
-@pytest.mark.parametrize(("policy", "opens"), [(LISTED, False), ("", True), ("branches: [main]\n", True)])
+@pytest.mark.parametrize(("policy", "opens"), [(LISTED_BRANCHES, False), ("", True), ("branches: [main]\n", True)])
 def test_a_single_branch_clone_cannot_rule_out_a_revocation(tmp_path, monkeypatch, policy, opens):
     """A single-branch clone blocks an override only if the policy lists other branches, which could hold a revocation."""
-    start(tmp_path, monkeypatch, policy)
+    start_repository(tmp_path, monkeypatch, policy)
     Path("mesh.yaml").write_text(MESH % SLOW)
-    build = pushed()
+    build = commit_and_push()
     git("remote", "add", "-t", "main", "origin", "https://git.invalid/team/mesh.git")
     imported_run()
-    command("gate", "override", "a", "converge-one-leader", "--within", "9s", f"--subject=commit={build}", *PEOPLE)
-    pushed()
-    assert decision(build)["open"] is opens
+    command("gate", "override", "a", "converge-one-leader", "--within", "9s", f"--subject=commit={build}", *APPROVAL_OPTIONS)
+    commit_and_push()
+    assert gate_decision(build)["open"] is opens
     git("remote", "set-branches", "origin", "*")
-    assert decision(build)["open"]
+    assert gate_decision(build)["open"]
 
 
-def test_a_new_requirement_names_the_way_out_for_an_unlisted_branch(tmp_path, monkeypatch, golden):
+def test_new_requirement_has_a_remedy_for_an_unlisted_branch(tmp_path, monkeypatch, golden):
     """An unlisted branch's fork point can never get a new scenario, so the remedy explains what to do instead."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     git("checkout", "-qb", "release/1.0")
-    build = pushed()
+    build = commit_and_push()
     imported_run(branch="release/1.0")
     git("checkout", "-q", "main")
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text().replace('scenarios: ["*"]', "tags: [release]"))
-    write("a", "b", more="    tags: [release]\n")
-    pushed()
-    assert decision(build)["items"][0]["code"] == "too-few-scenarios"
-    assert decision(build)["items"][0]["remedy"] == golden
+    write_scenarios("a", "b", more="    tags: [release]\n")
+    commit_and_push()
+    assert gate_decision(build)["items"][0]["code"] == "too-few-scenarios"
+    assert gate_decision(build)["items"][0]["remedy"] == golden
 
 
 RENAMED_ON_MAIN = {
@@ -259,67 +277,67 @@ RENAMED_ON_MAIN = {
 
 @pytest.mark.parametrize("listed", ["", 'branches: [main, "release/*"]\n'])
 @pytest.mark.parametrize("renamed", RENAMED_ON_MAIN)
-def test_a_release_branch_keeps_a_scenario_that_main_renamed_in_the_policy_too(tmp_path, monkeypatch, renamed, listed):
+def test_release_branch_keeps_a_scenario_that_main_renamed(tmp_path, monkeypatch, renamed, listed):
     """If main renames a scenario or tag in the policy too, the release branch must still run and pass it under the old name."""
     before, after, name, more = RENAMED_ON_MAIN[renamed]
-    start(tmp_path, monkeypatch)
-    write("keep", file="more.yaml", more="    tags: [kept]\n")
-    write("old", more="    tags: [one]\n")
+    start_repository(tmp_path, monkeypatch)
+    write_scenarios("keep", file="more.yaml", more="    tags: [kept]\n")
+    write_scenarios("old", more="    tags: [one]\n")
     Path("slow.yaml").write_text(MESH % SLOW)
     Path("chaos-gate.yaml").write_text(POLICY.replace('scenarios: ["*"]', before) + listed)
-    pushed()
+    commit_and_push()
     git("branch", "release/1")
-    write(name, more=more)
+    write_scenarios(name, more=more)
     Path("chaos-gate.yaml").write_text(POLICY.replace('scenarios: ["*"]', after) + listed)
-    pushed()
+    commit_and_push()
     git("checkout", "-q", "release/1")
-    pushed()
+    commit_and_push()
     imported_run("--file", "more.yaml", branch="release/1")
-    assert blocking() == {"old": "missing"}
+    assert blocking_codes() == {"old": "missing"}
     imported_run(branch="release/1")
-    assert decision()["open"]
+    assert gate_decision()["open"]
     imported_run("--env", "slow.yaml", branch="release/1")
-    assert blocking() == {"old": "failed"}
+    assert blocking_codes() == {"old": "failed"}
 
 
 @POLICIES
 @pytest.mark.parametrize("label", ["hotfix", "release/1.0", "main"])
-def test_a_hotfix_that_is_merged_into_main_first_stays_with_its_release_branch(tmp_path, monkeypatch, policy, label):
+def test_hotfix_merged_into_main_first_keeps_its_release_branch(tmp_path, monkeypatch, policy, label):
     """A hotfix that is merged into main before its release branch still requires that branch's scenario."""
-    start(tmp_path, monkeypatch, policy)
-    release_with_own_scenario()
+    start_repository(tmp_path, monkeypatch, policy)
+    create_release_with_own_scenario()
     git("checkout", "-qb", "hotfix")
-    build = pushed()
+    build = commit_and_push()
     imported_run("a", branch=label)
     git("checkout", "-q", "main")
     git("merge", "-q", "--no-ff", "-s", "ours", "-m", "merge", "hotfix")
-    pushed()
-    assert blocking(build) == {"own": "missing"}
+    commit_and_push()
+    assert blocking_codes(build) == {"own": "missing"}
 
 
 @POLICIES
-def test_a_merged_pull_request_does_not_belong_to_a_release_branch_that_was_cut_later(tmp_path, monkeypatch, policy):
+def test_merged_pull_request_ignores_a_later_release_branch(tmp_path, monkeypatch, policy):
     """A release branch that was cut after the merge contains the pull request, but its own scenario is not required of it."""
-    start(tmp_path, monkeypatch, policy)
+    start_repository(tmp_path, monkeypatch, policy)
     git("checkout", "-qb", "feature")
-    build = pushed()
+    build = commit_and_push()
     imported_run(branch="feature")
     git("checkout", "-q", "main")
     git("merge", "-q", "--no-ff", "-m", "merge", "feature")
-    pushed()
-    release_with_own_scenario()
-    assert decision(build)["open"]
+    commit_and_push()
+    create_release_with_own_scenario()
+    assert gate_decision(build)["open"]
 
 
 @POLICIES
 @pytest.mark.parametrize("label", ["hotfix", ""])
-def test_a_merged_hotfix_keeps_its_scenarios_when_its_release_branch_is_unknown(tmp_path, monkeypatch, policy, label):
+def test_merged_hotfix_keeps_its_scenarios_without_its_branch(tmp_path, monkeypatch, policy, label):
     """If the clone lacks the release branch, a scenario that main deleted is still required, and the advice opens the gate."""
-    start(tmp_path, monkeypatch, policy)
-    write("a", "b")
-    pushed()
+    start_repository(tmp_path, monkeypatch, policy)
+    write_scenarios("a", "b")
+    commit_and_push()
     git("checkout", "-qb", "release/1.0")
-    build = pushed()
+    build = commit_and_push()
     assert (
         command(
             "run",
@@ -335,14 +353,14 @@ def test_a_merged_hotfix_keeps_its_scenarios_when_its_release_branch_is_unknown(
     )
     assert command("history", "import", "results/tag").code == 0
     git("checkout", "-q", "main")
-    write("a")
-    pushed()
+    write_scenarios("a")
+    commit_and_push()
     git("merge", "-q", "--no-ff", "-m", "merge", "release/1.0")
-    pushed()
+    commit_and_push()
     git("update-ref", "-d", "refs/remotes/origin/release/1.0")
-    assert blocking(build) == {"b": "missing"}
-    [advice] = [one for item in decision(build)["items"] for one in item["commands"]]
+    assert blocking_codes(build) == {"b": "missing"}
+    [advice] = [one for item in gate_decision(build)["items"] for one in item["commands"]]
     git("checkout", "-q", build)
     assert command(*shlex.split(advice)[1:], "--out", "results/advised").code == 0
     assert command("history", "import", "results/advised").code == 0
-    assert decision(build)["open"]
+    assert gate_decision(build)["open"]

@@ -7,12 +7,12 @@ import re
 from xml.etree import ElementTree as ET
 
 import pytest
-from gate_worlds import decided, history, one_run, overrides, policy, result
+from gate_builders import make_decision, make_history, make_overrides, make_policy, make_result, make_run
 from hypothesis import given
 from hypothesis import strategies as st
 from jsonschema import Draft202012Validator
 from msgspec import structs
-from test_gate_law import ACCEPT
+from test_gate_properties import OVERRIDE_TEMPLATE
 
 from meshkit_chaos.gate.decision import Decision, Item, ItemCode, OverrideUse, Sighting
 from meshkit_chaos.gate.release_candidate import Subject
@@ -21,22 +21,22 @@ from meshkit_chaos.report.gate_junit import decision_junit
 from meshkit_chaos.report.gate_markdown import MIN_BUDGET, decision_markdown
 from meshkit_chaos.report.gate_text import decision_text
 
-TWO = policy(
+TWO_REQUIREMENTS = make_policy(
     "version: 1\nmatch: commit\nrequirements:\n  - {id: leadership, scenarios: [leader-killed, leader-paused]}\n"
     "  - {id: later, scenarios: [shards-moved], mode: shadow}\n"
 )
-BLOCKED = decided(
-    history(
-        result("fail", hours=2),
-        result("fail", hours=26, commit="badc0de"),
-        result("pass", hours=50, commit="900d"),
-        result("pass", scenario="leader-paused", hours=2),
+BLOCKED = make_decision(
+    make_history(
+        make_result("fail", hours=2),
+        make_result("fail", hours=26, commit="badc0de"),
+        make_result("pass", hours=50, commit="900d"),
+        make_result("pass", scenario="leader-paused", hours=2),
     ),
-    TWO,
+    TWO_REQUIREMENTS,
 )
-OPEN = decided(history(result("fail")), file=overrides(ACCEPT % "{within: 9s}"))
-NASTY = "</td>|<script>x</script> `a` [b](c)\n\x1b[31m@team #1 \u202e"
-TEXTS = st.text(max_size=40) | st.just(NASTY)
+OPEN = make_decision(make_history(make_result("fail")), file=make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}"))
+HOSTILE_TEXT = "</td>|<script>x</script> `a` [b](c)\n\x1b[31m@team #1 \u202e"
+TEXTS = st.text(max_size=40) | st.just(HOSTILE_TEXT)
 CODES = st.sampled_from(ItemCode.__args__)
 
 
@@ -68,7 +68,7 @@ OVERRIDE = (
 )
 
 
-def test_a_release_manager_sees_the_answer_first(golden) -> None:
+def test_text_report_starts_with_the_decision(golden) -> None:
     """The first line says what blocks. Below it are the first bad build, the last good build, and how to open the gate."""
     lines = decision_text(BLOCKED).splitlines()
     assert lines[0] == golden
@@ -78,7 +78,7 @@ def test_a_release_manager_sees_the_answer_first(golden) -> None:
     assert lines[-1] == golden
 
 
-def test_an_override_is_shown_with_who_and_how_sure(golden) -> None:
+def test_override_is_shown_with_its_approver_and_proof(golden) -> None:
     """The text and Markdown reports show what was accepted, by whom, why, and how that identity was verified."""
     for text in (decision_text(OPEN), decision_markdown(OPEN)):
         assert "up to 9s" in text
@@ -97,7 +97,7 @@ def test_json_fits_its_schema() -> None:
     assert list(Draft202012Validator(schema).iter_errors({**data, "schema": 2}))
 
 
-def test_junit_is_red_by_its_own() -> None:
+def test_junit_reports_failures_and_missing_evidence() -> None:
     """A failed scenario is a JUnit failure and missing evidence is an error. Shadow requirements get no test case."""
     root = ET.fromstring(decision_junit(BLOCKED))
     cases = {case.get("name"): case for case in root.iter("testcase")}
@@ -105,7 +105,7 @@ def test_junit_is_red_by_its_own() -> None:
     assert cases["leader-killed"].find("failure") is not None
     assert cases["decision"].find("failure") is not None
     assert (root.get("tests"), root.get("failures"), root.get("errors")) == ("3", "2", "0")
-    missing = ET.fromstring(decision_junit(decided(history())))
+    missing = ET.fromstring(decision_junit(make_decision(make_history())))
     assert (missing.get("failures"), missing.get("errors")) == ("0", "2")
     assert ET.fromstring(decision_junit(OPEN)).get("failures") == "0"
 
@@ -140,19 +140,19 @@ def test_markdown_keeps_its_budget() -> None:
         decision_markdown(many, budget=100)
 
 
-def test_nothing_of_a_run_gets_lost() -> None:
+def test_flaky_pass_is_shown_in_an_open_decision() -> None:
     """The report marks a flaky pass even if the gate is open."""
-    flaky = structs.replace(result("pass", runs=(one_run("pass"), one_run("fail", 2))), flaky=True)
-    assert "flaky" in decision_text(decided(history(flaky)))
+    flaky = structs.replace(make_result("pass", runs=(make_run("pass"), make_run("fail", 2))), flaky=True)
+    assert "flaky" in decision_text(make_decision(make_history(flaky)))
 
 
-def test_since_and_last_good_look_back_from_the_build_that_was_asked_about() -> None:
+def test_first_bad_and_last_good_ignore_later_builds() -> None:
     """For the second of four commits, the report ignores the later pass and the later failure."""
     nights = [
-        result(verdict, hours=hours, commit=commit)
+        make_result(verdict, hours=hours, commit=commit)
         for verdict, hours, commit in (("fail", 1, "m4"), ("pass", 25, "m3"), ("fail", 49, "m2"), ("pass", 73, "m1"))
     ]
-    text = decision_text(decided(history(*nights), subject=Subject(pairs={"commit": "m2"})))
+    text = decision_text(make_decision(make_history(*nights), subject=Subject(pairs={"commit": "m2"})))
     assert re.findall(r"(since|last good)\W.* commit (\w+) ", text) == [("since", "m2"), ("last good", "m1")]
     assert not re.search("m[34]", text)
 
@@ -175,25 +175,25 @@ def test_first_bad_and_last_good_are_ancestors_of_the_build(between, shallow, ex
     Here the build is c, its ancestors are b and a, and d is not.
     """
     verdicts = (("fail", "ccccccc"), between, ("pass", "aaaaaaa"))
-    results = [result(verdict, hours=2 + age, commit=commit) for age, (verdict, commit) in enumerate(verdicts)]
+    results = [make_result(verdict, hours=2 + age, commit=commit) for age, (verdict, commit) in enumerate(verdicts)]
     build = Subject(pairs={"commit": "ccccccc"}, ancestors=tuple(digit * 40 for digit in "cba"), shallow=shallow)
-    (item,) = decided(history(*results), subject=build).items
+    (item,) = make_decision(make_history(*results), subject=build).items
     assert (item.first_bad.subject["commit"], item.last_good.subject["commit"]) == expected
 
 
-def test_since_and_last_good_are_of_the_same_branch() -> None:
+def test_first_bad_and_last_good_prefer_the_same_branch() -> None:
     """A release branch's pass between two failures of main is not the last good build, unless main has no pass at all."""
     elsewhere = {"commit": "01d", "branch": "release/1.4", "version": "1.4.1"}
     results = [
-        result("fail", hours=2),
-        result("pass", hours=20, subject=elsewhere),
-        result("fail", hours=26, commit="badc0de"),
-        result("pass", hours=50, commit="900d"),
+        make_result("fail", hours=2),
+        make_result("pass", hours=20, subject=elsewhere),
+        make_result("fail", hours=26, commit="badc0de"),
+        make_result("pass", hours=50, commit="900d"),
     ]
-    item = next(one for one in decided(history(*results)).items if one.scenario)
+    item = next(one for one in make_decision(make_history(*results)).items if one.scenario)
     assert item.first_bad is not None
     assert item.last_good is not None
     assert (item.first_bad.subject["commit"], item.last_good.subject["commit"]) == ("badc0de", "900d")
-    young = next(one for one in decided(history(*results[:2])).items if one.scenario)
+    young = next(one for one in make_decision(make_history(*results[:2])).items if one.scenario)
     assert young.last_good is not None
     assert young.last_good.subject["commit"] == "01d"

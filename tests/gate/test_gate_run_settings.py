@@ -6,32 +6,40 @@ import shlex
 from pathlib import Path
 
 import pytest
-from command_lines import command
 from gate_repository import git
+from in_process_cli import command
 from life_model import FAST, MESH, SLOW
-from real_repository import REFS, blocking, decision, imported_run, pushed, start, write
+from real_repository import (
+    REFS,
+    blocking_codes,
+    commit_and_push,
+    gate_decision,
+    imported_run,
+    start_repository,
+    write_scenarios,
+)
 
 WITH_VARIABLE = MESH % FAST + "vars: {tier: small}\n"
 
 
-def edit(file, old, new):
+def replace_in_file(file, old, new):
     text = Path(file).read_text()
     assert old in text
     Path(file).write_text(text.replace(old, new))
 
 
-def move(old, new):
+def git_move(old, new):
     Path(new).parent.mkdir(exist_ok=True)
     git("mv", old, new)
 
 
-def follow(build, *, checkout=""):
+def follow_advice(build, *, checkout=""):
     """Run each item's first suggested command, and return the commands.
 
     They run in a clean checkout of ``checkout``, by default the build. With ``checkout=None`` they run in the current working
     tree.
     """
-    lines = [item["commands"][0] for item in decision(build)["items"] if item["commands"]]
+    lines = [item["commands"][0] for item in gate_decision(build)["items"] if item["commands"]]
     if checkout is not None:
         git("checkout", "-q", "-f", checkout or build)
     for line in lines:
@@ -47,147 +55,149 @@ def follow(build, *, checkout=""):
 
 @pytest.mark.parametrize("lab", ["an untracked copy", "committed on main", "a new cluster's file"])
 @pytest.mark.parametrize(("own", "later", "after_advice"), [(SLOW, FAST, {"a": "failed"}), (FAST, FAST, {})])
-def test_a_file_that_the_build_lacks_cannot_bring_later_settings(tmp_path, monkeypatch, lab, own, later, after_advice):
+def test_file_that_the_build_lacks_cannot_supply_later_settings(tmp_path, monkeypatch, lab, own, later, after_advice):
     """A pass with such a file counts only if its settings equal the build's.
 
     Otherwise the advice omits the ``--env`` option.
     """
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % own)
-    build = pushed()
+    build = commit_and_push()
     Path("mesh.yaml").write_text(MESH % later)
     text = (MESH % later).replace("rejoin: 200ms", "rejoin: 100ms" if lab == "a new cluster's file" else "rejoin: 200ms")
     if lab != "an untracked copy":
         Path("lab.yaml").write_text(text)
-    pushed()
+    commit_and_push()
     Path("lab.yaml").write_text(text)
     imported_run("--env", "lab.yaml", commit=build)
-    assert blocking(build) == ({} if own == later else {"a": "other-subject"})
-    assert not any("--env" in line for line in follow(build))
-    assert blocking(build) == after_advice
+    assert blocking_codes(build) == ({} if own == later else {"a": "other-subject"})
+    assert not any("--env" in line for line in follow_advice(build))
+    assert blocking_codes(build) == after_advice
 
 
 @pytest.mark.parametrize("later", [FAST, SLOW])
-def test_the_advice_after_main_renamed_the_class_keeps_the_builds_settings(tmp_path, monkeypatch, later):
+def test_advice_after_a_class_rename_keeps_the_builds_settings(tmp_path, monkeypatch, later):
     """If the build passed only in the old environment class, the advice takes the new class from main but not its settings."""
-    build = start(tmp_path, monkeypatch)
+    build = start_repository(tmp_path, monkeypatch)
     imported_run()
     Path("mesh.yaml").write_text(MESH % later + "class: lab\n")
-    edit("chaos-gate.yaml", '["*"]', '["*"], environment_class: "lab-*"')
-    pushed()
-    (item,) = decision(build)["items"]
+    replace_in_file("chaos-gate.yaml", '["*"]', '["*"], environment_class: "lab-*"')
+    commit_and_push()
+    (item,) = gate_decision(build)["items"]
     assert (item["code"], "copy only `class`" in item["remedy"]) == ("other-class", later == SLOW)
     git("checkout", "-q", build)
     Path("mesh.yaml").write_text(MESH % FAST + "class: lab\n" * (later == SLOW))
-    follow(build, checkout=None)
-    assert blocking(build) == {}
+    follow_advice(build, checkout=None)
+    assert blocking_codes(build) == {}
 
 
 @pytest.mark.parametrize("where", ["main's tip", "an earlier commit of main", "a moved file", "before the build"])
 def test_a_pass_with_the_settings_of_another_commit_does_not_count(tmp_path, monkeypatch, where):
     """A slow build that passed with another commit's settings is blocked, and the suggested run shows its failure."""
-    fast = start(tmp_path, monkeypatch)
+    fast = start_repository(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % SLOW)
-    build = pushed()
+    build = commit_and_push()
     if where == "before the build":
         git("checkout", "-q", fast)
     else:
         Path("mesh.yaml").write_text(MESH % FAST)
         if where == "a moved file":
-            move("mesh.yaml", "lab.yaml")
-            edit("chaos-scenarios.yaml", "mesh.yaml", "lab.yaml")
-        pushed()
+            git_move("mesh.yaml", "lab.yaml")
+            replace_in_file("chaos-scenarios.yaml", "mesh.yaml", "lab.yaml")
+        commit_and_push()
     imported_run(commit=build)
     if where == "an earlier commit of main":
         Path("mesh.yaml").write_text(MESH % 4)
-        pushed()
-    assert blocking(build) == {"a": "other-subject"}
-    follow(build)
-    assert blocking(build) == {"a": "failed"}
+        commit_and_push()
+    assert blocking_codes(build) == {"a": "other-subject"}
+    follow_advice(build)
+    assert blocking_codes(build) == {"a": "failed"}
 
 
-def test_a_pass_from_a_later_checkout_counts_if_the_settings_are_the_same(tmp_path, monkeypatch):
+def test_pass_from_a_later_checkout_counts_if_settings_are_equal(tmp_path, monkeypatch):
     """The pass counts, with a note, if main has changed only the scrape interval."""
-    build = start(tmp_path, monkeypatch)
-    edit("mesh.yaml", "500ms", "250ms")
-    pushed()
+    build = start_repository(tmp_path, monkeypatch)
+    replace_in_file("mesh.yaml", "500ms", "250ms")
+    commit_and_push()
     imported_run(commit=build)
-    assert (blocking(build), len(decision(build)["notes"])) == ({}, 1)
+    assert (blocking_codes(build), len(gate_decision(build)["notes"])) == ({}, 1)
 
 
 @pytest.mark.parametrize(("options", "noted"), [(("--var", "tier=big"), True), (("--var", "tier=small"), False), ((), False)])
-def test_the_decision_shows_a_variable_that_differs_from_the_committed_value(tmp_path, monkeypatch, options, noted):
+def test_decision_notes_a_variable_that_overrides_the_file(tmp_path, monkeypatch, options, noted):
     """A pass with a ``--var`` override counts, with a note, because pipelines name the binary or image under test that way."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(WITH_VARIABLE)
-    pushed()
+    commit_and_push()
     imported_run(*options)
-    found = decision()
+    found = gate_decision()
     assert (found["open"], any("--var tier=" in note for note in found["notes"])) == (True, noted)
 
 
 def test_the_decision_shows_settings_that_were_never_committed(tmp_path, monkeypatch, golden):
     """A pass with uncommitted settings counts, with a note, because a pipeline may fill in the file before it runs."""
-    start(tmp_path, monkeypatch)
-    edit("mesh.yaml", "rejoin: 200ms", "rejoin: 100ms")
+    start_repository(tmp_path, monkeypatch)
+    replace_in_file("mesh.yaml", "rejoin: 200ms", "rejoin: 100ms")
     imported_run()
-    assert decision()["open"]
-    assert decision()["notes"][1:] == golden
+    assert gate_decision()["open"]
+    assert gate_decision()["notes"][1:] == golden
 
 
 @pytest.mark.parametrize("known_by", ["names: [etcd_server_is_leader]", "exposition: page.txt"])
 @pytest.mark.parametrize("moved", [False, True])
 def test_a_new_scenario_can_use_a_metric_that_main_declared(tmp_path, monkeypatch, known_by, moved):
     """The advice also restores main's declaration of a new metric, without which the run would be rejected."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("page.txt").write_text("etcd_server_is_leader 1\n")
-    edit("mesh.yaml", "every: 500ms", f"every: 500ms, {known_by}")
-    build = pushed()
+    replace_in_file("mesh.yaml", "every: 500ms", f"every: 500ms, {known_by}")
+    build = commit_and_push()
     imported_run()
     Path("page.txt").write_text("etcd_server_is_leader 1\netcd_server_has_leader 1\n")
     Path("mesh.yaml").write_text(Path("mesh.yaml").read_text().replace("is_leader]", "is_leader, etcd_server_has_leader]"))
-    write("a", "new")
-    edit("chaos-scenarios.yaml", "indicators:\n", 'indicators:\n  led: {promql: sum(etcd_server_has_leader), good: ">= 2"}\n')
+    write_scenarios("a", "new")
+    replace_in_file(
+        "chaos-scenarios.yaml", "indicators:\n", 'indicators:\n  led: {promql: sum(etcd_server_has_leader), good: ">= 2"}\n'
+    )
     if moved:
-        move("mesh.yaml", "lab.yaml")
-        edit("chaos-scenarios.yaml", "mesh.yaml", "lab.yaml")
-    pushed()
-    follow(build)
-    assert blocking(build) == {}
+        git_move("mesh.yaml", "lab.yaml")
+        replace_in_file("chaos-scenarios.yaml", "mesh.yaml", "lab.yaml")
+    commit_and_push()
+    follow_advice(build)
+    assert blocking_codes(build) == {}
 
 
 def test_the_advice_restores_the_scripts_that_main_added(tmp_path, monkeypatch):
     """The advice restores new scripts that the environment names, but not unrelated files or ones that the
     build already has.
     """
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("tools").mkdir()
     Path("tools/old.sh").write_text("old")
-    build = pushed()
+    build = commit_and_push()
     imported_run()
     for name in ("old.sh", "drain-node-1.sh", "unrelated.sh"):
         Path("tools", name).write_text("new")
     lever = '{do: ["${environment.dir}/tools/drain-${member.name}.sh"], check: {command: [tools/old.sh]}}'
     Path("mesh.yaml").write_text(MESH % FAST + f"named_levers:\n  drain: {lever}\n")
-    pushed()
-    (line,) = decision(build)["items"][0]["commands"]
+    commit_and_push()
+    (line,) = gate_decision(build)["items"][0]["commands"]
     assert shlex.split(line.partition(" && ")[0])[5:] == ["chaos-scenarios.yaml", "mesh.yaml", "tools/drain-node-1.sh"]
 
 
 @pytest.mark.parametrize("later", [FAST, SLOW])
 def test_the_advice_covers_an_environment_that_was_passed_with_env(tmp_path, monkeypatch, later):
     """The advice handles an ``--env`` file to which main has since added members, with or without changing its settings."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("eu.yaml").write_text(MESH % FAST)
-    build = pushed()
+    build = commit_and_push()
     imported_run("--env", "eu.yaml")
     Path("eu.yaml").write_text((MESH % later).replace("count: 3", "count: 5"))
-    pushed()
-    (item,) = decision(build)["items"]
+    commit_and_push()
+    (item,) = gate_decision(build)["items"]
     assert ("(node-4, node-5) from eu.yaml" in item["remedy"]) == (later == SLOW)
     if later == FAST:
-        follow(build)
-        assert blocking(build) == {}
+        follow_advice(build)
+        assert blocking_codes(build) == {}
 
 
 @pytest.mark.parametrize("change", ["hold: 6s", "hold: 5s"])
@@ -195,39 +205,39 @@ def test_more_runs_use_the_required_scenario_after_its_file_moved(tmp_path, monk
     """If the policy requires a second run, the suggested command uses the required version of the scenario
     from the moved file.
     """
-    build = start(tmp_path, monkeypatch)
+    build = start_repository(tmp_path, monkeypatch)
     Path("chaos-scenarios.yaml").unlink()
-    write("a", file="chaos/all.yaml")
-    edit("chaos/all.yaml", "hold: 5s", change)
+    write_scenarios("a", file="chaos/all.yaml")
+    replace_in_file("chaos/all.yaml", "hold: 5s", change)
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + "runs: 2\n")
-    pushed()
+    commit_and_push()
     imported_run("--file", "chaos/all.yaml", commit=build)
-    assert blocking(build) == {"a": "too-few-runs"}
-    follow(build)
-    assert blocking(build) == {}
+    assert blocking_codes(build) == {"a": "too-few-runs"}
+    follow_advice(build)
+    assert blocking_codes(build) == {}
 
 
 @pytest.mark.parametrize("moved", [("chaos-scenarios.yaml",), ("eu.yaml",), ("chaos-scenarios.yaml", "eu.yaml")])
 def test_the_command_for_a_missing_nightly_uses_the_paths_of_main(tmp_path, monkeypatch, moved):
     """The command for a missing nightly run works in a checkout of main, which has moved files since the build."""
-    start(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", grace: 1s, subject: {trigger: nightly}}\n')
+    start_repository(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", grace: 1s, subject: {trigger: nightly}}\n')
     Path("eu.yaml").write_text(MESH % FAST)
-    build = pushed()
+    build = commit_and_push()
     imported_run("--env", "eu.yaml")
     for name in moved:
-        move(name, f"new-{name}")
-    pushed()
-    assert blocking(build) == {"": "nightly-missing"}
-    follow(build, checkout="main")
-    assert blocking(build) == {}
+        git_move(name, f"new-{name}")
+    commit_and_push()
+    assert blocking_codes(build) == {"": "nightly-missing"}
+    follow_advice(build, checkout="main")
+    assert blocking_codes(build) == {}
 
 
 def test_each_suggested_command_ends_its_line(tmp_path, monkeypatch):
     """Each of two alternative commands ends its line, and the Markdown summary keeps them whole, however long they are."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     git("checkout", "-q", "-b", "feature")
-    write("a", limit=5)
-    pushed()
+    write_scenarios("a", limit=5)
+    commit_and_push()
     imported_run(branch="feature")
     check = (
         "gate",
@@ -249,68 +259,68 @@ def test_a_lost_shard_of_a_file_that_main_moved_gets_a_command(tmp_path, monkeyp
     """The gate suggests a command for a missing shard of a moved file, because it reads the scenarios from
     the build's commit.
     """
-    start(tmp_path, monkeypatch)
-    write("a", "b")
-    build = pushed()
+    start_repository(tmp_path, monkeypatch)
+    write_scenarios("a", "b")
+    build = commit_and_push()
     imported_run("--shard", "1/2")
-    move("chaos-scenarios.yaml", "all.yaml")
-    pushed()
-    follow(build)
-    assert blocking(build) == {}
+    git_move("chaos-scenarios.yaml", "all.yaml")
+    commit_and_push()
+    follow_advice(build)
+    assert blocking_codes(build) == {}
 
 
-def test_the_advice_uses_the_current_id_after_a_pass_with_other_settings(tmp_path, monkeypatch):
+def test_advice_uses_the_current_id_after_a_discarded_pass(tmp_path, monkeypatch):
     """If main renamed a scenario after a pass with the wrong settings, the suggested run uses the new id."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % SLOW)
-    build = pushed()
+    build = commit_and_push()
     Path("mesh.yaml").write_text(MESH % FAST)
-    pushed()
+    commit_and_push()
     imported_run(commit=build)
-    write("z", more="    was: a\n")
-    pushed()
-    follow(build)
-    assert blocking(build) == {"z": "failed"}
+    write_scenarios("z", more="    was: a\n")
+    commit_and_push()
+    follow_advice(build)
+    assert blocking_codes(build) == {"z": "failed"}
 
 
 @pytest.mark.parametrize(("us", "after_advice"), [(SLOW, {"a": "failed"}), (FAST, {})])
 @pytest.mark.parametrize("order", [("us", "eu"), ("eu", "us")])
-def test_the_advice_for_a_lost_cluster_uses_that_clusters_environment(tmp_path, monkeypatch, us, after_advice, order):
+def test_advice_for_a_missing_cluster_uses_its_own_environment(tmp_path, monkeypatch, us, after_advice, order):
     """The command takes the missing cluster's environment from an earlier build, not from the other cluster that passed."""
-    start(tmp_path, monkeypatch)
-    edit("chaos-gate.yaml", '["*"]', '["*"], clusters: [eu, us]')
+    start_repository(tmp_path, monkeypatch)
+    replace_in_file("chaos-gate.yaml", '["*"]', '["*"], clusters: [eu, us]')
     Path("us.yaml").write_text(MESH % FAST)
-    earlier = pushed()
+    earlier = commit_and_push()
     Path("us.yaml").write_text(MESH % us)
-    build = pushed()
+    build = commit_and_push()
     for cluster in order:
         git("checkout", "-q", build if cluster == "eu" else earlier)
         imported_run(*["--env", "us.yaml"] * (cluster == "us"), "--subject", f"cluster={cluster}")
-    (line,) = follow(build)
-    assert ("--env us.yaml" in line, blocking(build)) == (True, after_advice)
+    (line,) = follow_advice(build)
+    assert ("--env us.yaml" in line, blocking_codes(build)) == (True, after_advice)
 
 
-def test_the_advice_for_a_cluster_that_never_ran_asks_for_its_environment(tmp_path, monkeypatch):
+def test_advice_for_a_cluster_that_never_ran_mentions_env_option(tmp_path, monkeypatch):
     """The remedies for both the scenario and the nightly run ask for the cluster's ``--env`` file."""
-    start(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", grace: 1s, clusters: [eu, us]}\n')
-    edit("chaos-gate.yaml", '["*"]', '["*"], clusters: [eu, us]')
-    pushed()
+    start_repository(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", grace: 1s, clusters: [eu, us]}\n')
+    replace_in_file("chaos-gate.yaml", '["*"]', '["*"], clusters: [eu, us]')
+    commit_and_push()
     imported_run("--subject", "cluster=eu")
-    assert ["--env" in item["remedy"] for item in decision()["items"]] == [True, True]
+    assert ["--env" in item["remedy"] for item in gate_decision()["items"]] == [True, True]
 
 
 @pytest.mark.parametrize("changed", ["ctl.sh", "other.sh"])
 def test_the_advice_names_a_changed_script_of_a_new_scenario(tmp_path, monkeypatch, changed):
     """The remedy names a changed script but does not restore it, because it may also hold the build's settings."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     for name in ("ctl.sh", "other.sh"):
         Path(name).write_text("old")
-    build = pushed()
+    build = commit_and_push()
     imported_run()
     Path(changed).write_text("new")
-    write("a", "new", more='    prerequisites: [{check: {command: ["${environment.dir}/ctl.sh", ready]}}]\n')
-    pushed()
-    item = next(one for one in decision(build)["items"] if one["scenario"] == "new")
+    write_scenarios("a", "new", more='    prerequisites: [{check: {command: ["${environment.dir}/ctl.sh", ready]}}]\n')
+    commit_and_push()
+    item = next(one for one in gate_decision(build)["items"] if one["scenario"] == "new")
     assert (changed in item["remedy"], changed in item["commands"][0]) == (changed == "ctl.sh", False)
 
 
@@ -319,29 +329,29 @@ def test_the_advice_names_a_changed_script_of_a_new_scenario(tmp_path, monkeypat
 @pytest.mark.parametrize(("own", "after_advice"), [(SLOW, {"a": "failed"}), (FAST, {})])
 def test_a_branch_cannot_pass_by_naming_an_easier_environment_file(tmp_path, monkeypatch, branch, how, own, after_advice):
     """The advice runs the build with its version of the environment file that main names."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % own)
     Path("dev.yaml").write_text((MESH % FAST).replace("rejoin: 200ms", "rejoin: 100ms"))
-    pushed()
+    commit_and_push()
     git("checkout", "-q", "-b", branch)
     file = "chaos-scenarios.yaml" if how == "edited" else "other.yaml"
     text = Path("chaos-scenarios.yaml").read_text()
     if how == "moved":
         git("rm", "-q", "chaos-scenarios.yaml")
     Path(file).write_text(text.replace("mesh.yaml", "dev.yaml"))
-    build = pushed()
+    build = commit_and_push()
     imported_run("--file", file, branch=branch)
-    assert blocking(build) == {"a": "other-subject"}
-    follow(build)
-    assert blocking(build) == after_advice
+    assert blocking_codes(build) == {"a": "other-subject"}
+    follow_advice(build)
+    assert blocking_codes(build) == after_advice
 
 
 def test_a_branch_may_name_a_copy_of_the_environment_file(tmp_path, monkeypatch):
     """The settings are the same, so the pass tested the build."""
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     git("checkout", "-q", "-b", "feature")
     Path("copy.yaml").write_text(MESH % FAST)
-    edit("chaos-scenarios.yaml", "mesh.yaml", "copy.yaml")
-    build = pushed()
+    replace_in_file("chaos-scenarios.yaml", "mesh.yaml", "copy.yaml")
+    build = commit_and_push()
     imported_run(branch="feature")
-    assert blocking(build) == {}
+    assert blocking_codes(build) == {}

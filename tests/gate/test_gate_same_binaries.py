@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from gate_worlds import NOW, SUBJECT, history, policy, result
+from gate_builders import NOW, SUBJECT, make_history, make_policy, make_result
 from life_model import SCENARIO, SCENARIOS
 from life_oracle import Scenario
 from msgspec import structs
@@ -18,12 +18,12 @@ from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 ENVIRONMENT = "version: 1\nname: lab\nkind: process\nmembers: {count: 1, name: node}\ncommand: ['%s']\n"
 STORE = "dependencies: [{name: store, command: [/opt/store, '--ttl=%d']}]\n"
-FAILED = SCENARIOS + SCENARIO.format(one=Scenario(0, "leader-killed", 5))
+FAILED_SCENARIO = SCENARIOS + SCENARIO.format(one=Scenario(0, "leader-killed", 5))
 
 
-def is_open(*, required=FAILED, program="/opt/meshd", changed=(), dependencies=("", ""), held_to_git=True):
+def is_open(*, required=FAILED_SCENARIO, program="/opt/meshd", changed=(), dependencies=("", ""), held_to_git=True):
     """Return whether the gate opens for a build that passed, after another commit took 8 s against a limit of 5 s."""
-    old, new = (load_scenarios(text.encode(), path="s.yaml").value.scenarios[0] for text in (FAILED, required))
+    old, new = (load_scenarios(text.encode(), path="s.yaml").value.scenarios[0] for text in (FAILED_SCENARIO, required))
     records = {
         invocation: RecordedScenarios(
             file="s.yaml",
@@ -32,12 +32,14 @@ def is_open(*, required=FAILED, program="/opt/meshd", changed=(), dependencies=(
         )
         for invocation, form, more in zip(("old", "new"), (old, new), dependencies, strict=True)
     }
-    reader = history(result("fail", commit="002471e", hours=30, invocation="old"), result("pass", hours=1, invocation="new"))
+    reader = make_history(
+        make_result("fail", commit="002471e", hours=30, invocation="old"), make_result("pass", hours=1, invocation="new")
+    )
     files = ScenarioFiles(where="main", defined=(DefinedScenario(scenario=new, file="s.yaml", commit="1" * 40),))
-    evidence = structs.replace(gather_evidence(reader, policy(), SUBJECT, now=NOW, files=files), held_to_git=held_to_git)
-    forms = ScenarioSources(records.get, changed_files=lambda _one, _other: changed)
+    evidence = structs.replace(gather_evidence(reader, make_policy(), SUBJECT, now=NOW, files=files), held_to_git=held_to_git)
+    sources = ScenarioSources(records.get, changed_files=lambda _one, _other: changed)
     return decide(
-        policy(), add_identical_build_failures(evidence, reader, policy(), SUBJECT, forms), subject=SUBJECT, now=NOW
+        make_policy(), add_identical_build_failures(evidence, reader, make_policy(), SUBJECT, sources), subject=SUBJECT, now=NOW
     ).open
 
 
@@ -54,12 +56,12 @@ def is_open(*, required=FAILED, program="/opt/meshd", changed=(), dependencies=(
         ("{converge:", "{id: renamed, converge:", False),
     ],
 )
-def test_a_failure_of_a_scenario_that_main_has_made_easier_does_not_block_other_commits(old, new, opens):
+def test_failure_of_a_since_relaxed_scenario_spares_other_commits(old, new, opens):
     """A failure stops blocking other commits once main has relaxed the scenario, but only if a protected branch shows the
     review.
     """
-    assert is_open(required=FAILED.replace(old, new)) == opens
-    assert not is_open(required=FAILED.replace(old, new), held_to_git=False)
+    assert is_open(required=FAILED_SCENARIO.replace(old, new)) == opens
+    assert not is_open(required=FAILED_SCENARIO.replace(old, new), held_to_git=False)
 
 
 @pytest.mark.parametrize(

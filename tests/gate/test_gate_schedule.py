@@ -7,7 +7,7 @@ import zoneinfo
 from collections.abc import Iterator
 
 import pytest
-from gate_worlds import HOUR, NOW, decided, history, one_run, policy, result
+from gate_builders import HOUR, NOW, make_decision, make_history, make_policy, make_result, make_run
 from msgspec import structs
 
 from meshkit_chaos.gate.file_grammar import parse_instant_ns
@@ -30,7 +30,7 @@ NIGHTLY = Nightly(cron="0 2 * * *", timezone="Europe/Berlin", grace=Duration.par
     ],
     ids=["its grace just ended", "still in its grace", "in summer time", "in a night without two o'clock"],
 )
-def test_the_last_one_whose_grace_is_over_is_expected(now: str, last: str) -> None:
+def test_last_run_whose_grace_period_ended_is_due(now: str, last: str) -> None:
     """The schedule is evaluated in its own time zone, and a run is not due while it is within its grace period."""
     assert last_due_time(NIGHTLY, now=parse_instant_ns(now)) == parse_instant_ns(last)
 
@@ -57,7 +57,7 @@ def test_an_image_without_time_zones(golden) -> None:
     assert load_policy((text % "Etc/UTC").encode(), path="chaos-gate.yaml").problems == ()
 
 
-TEXT = """version: 1
+NIGHTLY_POLICY = """version: 1
 match: commit
 requirements:
   - {id: a, scenarios: [leader-killed]}
@@ -77,11 +77,11 @@ nightly: {cron: "0 2 * * *", grace: 4h, subject: {trigger: nightly}}
     ],
     ids=["on time", "an hour late", "at the end of its grace", "by hand, after its grace", "the night before", "not a nightly"],
 )
-def test_a_nightly_that_did_not_come_closes_the_gate(hours: float, trigger: str, code: int) -> None:
+def test_missing_nightly_run_closes_the_gate(hours: float, trigger: str, code: int) -> None:
     """At 08:00, only an invocation since 02:00 with the schedule's subject counts as the nightly run."""
-    night = result("pass", hours=hours, commit="main", scenario="other")
+    night = make_result("pass", hours=hours, commit="main", scenario="other")
     night = structs.replace(night, subject={"commit": "main", "trigger": trigger})
-    decision = decided(history(result("pass", hours=1), night), policy(TEXT))
+    decision = make_decision(make_history(make_result("pass", hours=1), night), make_policy(NIGHTLY_POLICY))
     assert decision.exit_code == code
     missing = [item for item in decision.items if item.code == "nightly-missing"]
     assert bool(missing) == (code == 2)
@@ -90,52 +90,56 @@ def test_a_nightly_that_did_not_come_closes_the_gate(hours: float, trigger: str,
 
 
 @pytest.mark.parametrize("before", [(), (78,)], ids=["the first night ever", "after a missing night"])
-def test_a_good_night_opens_at_once(before: tuple[int, ...]) -> None:
+def test_new_nightly_run_counts_within_its_grace_period(before: tuple[int, ...]) -> None:
     """A passing nightly run counts before its own grace period ends, and makes up for a missing earlier one."""
-    rules = policy(TEXT.replace("0 2 * * *", "0 6 * * *"))
+    rules = make_policy(NIGHTLY_POLICY.replace("0 2 * * *", "0 6 * * *"))
     night = {"commit": "c0ffee", "trigger": "nightly"}
-    held = [result("pass", hours=hours, subject=night) for hours in (1.9, *before)]
-    assert decided(history(*held), rules).open
+    held = [make_result("pass", hours=hours, subject=night) for hours in (1.9, *before)]
+    assert make_decision(make_history(*held), rules).open
 
 
 def test_a_module_that_was_not_exercised_closes_the_gate(golden) -> None:
     """A module without a recent pass or failure closes the gate. An inconclusive run does not count as exercising it."""
-    text = TEXT.partition("nightly:")[0] + "exercised_within: {leadership: 3d}\n"
+    text = NIGHTLY_POLICY.partition("nightly:")[0] + "exercised_within: {leadership: 3d}\n"
     of_module = {"scenario": "other", "commit": "x", "modules": ("leadership",)}
     for hours, verdict, code in ((50, "fail", 0), (80, "pass", 2), (50, "inconclusive", 2)):
-        decision = decided(history(result("pass"), result(verdict, hours=hours, **of_module)), policy(text))  # type: ignore[arg-type]  # the strings are valid verdicts
+        decision = make_decision(
+            make_history(make_result("pass"), make_result(verdict, hours=hours, **of_module)), make_policy(text)
+        )  # type: ignore[arg-type]  # the strings are valid verdicts
         assert decision.exit_code == code, decision
-    assert decided(history(result("pass")), policy(text)).sentence == golden
+    assert make_decision(make_history(make_result("pass")), make_policy(text)).sentence == golden
     assert NOW > HOUR
 
 
-def test_a_mesh_that_was_only_watched_was_not_exercised() -> None:
+def test_run_without_a_fault_does_not_exercise_a_module() -> None:
     """A pass without faults does not satisfy ``exercised_within``, but a recent enough earlier run with a fault does."""
-    text = TEXT.partition("nightly:")[0] + "exercised_within: {leadership: 3d}\n"
+    text = NIGHTLY_POLICY.partition("nightly:")[0] + "exercised_within: {leadership: 3d}\n"
 
     def other(hours: float, *runs: PastRun) -> PastScenario:
-        return result("pass", hours=hours, scenario="other", commit="x", modules=("leadership",), runs=runs)
+        return make_result("pass", hours=hours, scenario="other", commit="x", modules=("leadership",), runs=runs)
 
     stays = PastObjective(name="stay-one-leader", verdict="pass", sentence="it stayed good")
-    watched = other(5, structs.replace(one_run("pass"), faults=(), objectives=(stays,)))
-    assert "not-exercised" in {item.code for item in decided(history(result("pass"), watched), policy(text)).items}
-    assert decided(history(result("pass"), watched, other(50, one_run("pass"))), policy(text)).open
+    watched = other(5, structs.replace(make_run("pass"), faults=(), objectives=(stays,)))
+    assert "not-exercised" in {
+        item.code for item in make_decision(make_history(make_result("pass"), watched), make_policy(text)).items
+    }
+    assert make_decision(make_history(make_result("pass"), watched, other(50, make_run("pass"))), make_policy(text)).open
 
 
 @pytest.mark.parametrize(("seen", "code"), [("lab-a", 0), ("lab-b", 0), ("laptop", 2), ("", 2)])
-def test_a_module_is_exercised_only_in_the_class_that_is_asked_for(seen: str, code: int) -> None:
+def test_module_is_exercised_only_in_the_required_class(seen: str, code: int) -> None:
     """A fault on a laptop or in an unknown environment class does not count for the classes that the policy names."""
-    text = TEXT.partition("nightly:")[0] + "environment_class: lab-*\nexercised_within: {leadership: 3d}\n"
-    own = result("pass", environment_class="lab-a", runs=(one_run("pass", environment_class="lab-a"),))
-    of_module = result(
+    text = NIGHTLY_POLICY.partition("nightly:")[0] + "environment_class: lab-*\nexercised_within: {leadership: 3d}\n"
+    own = make_result("pass", environment_class="lab-a", runs=(make_run("pass", environment_class="lab-a"),))
+    of_module = make_result(
         "pass",
         scenario="other",
         commit="x",
         hours=50,
         modules=("leadership",),
         environment_class=seen,
-        runs=(one_run("pass", environment_class=seen),),
+        runs=(make_run("pass", environment_class=seen),),
     )
-    decision = decided(history(own, of_module), policy(text))
+    decision = make_decision(make_history(own, of_module), make_policy(text))
     assert decision.exit_code == code, decision
     assert ("not-exercised" in {item.code for item in decision.items}) == (code == 2)

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from gate_worlds import HOUR, NOW, decided, invocation, one_run, overrides, policy, result
+from gate_builders import HOUR, NOW, make_decision, make_invocation, make_overrides, make_policy, make_result, make_run
 from msgspec import structs
 
 from meshkit_chaos.gate.overrides import Overrides
@@ -75,13 +75,13 @@ class Row:
         return f"{self.results}, {self.policy}, override {self.override}"
 
 
-def rows() -> list[Row]:
+def load_rows() -> list[Row]:
     lines = [line for line in TABLE.read_text("utf-8").splitlines() if line and not line.startswith("#")]
     cells = [[cell.strip() for cell in line.split("|")] for line in lines[1:]]
     return [Row(found[0], found[1], found[2], int(found[3]), found[4], found[5]) for found in cells]
 
 
-def file_of(name: str) -> Overrides | None:
+def overrides_for_row(name: str) -> Overrides | None:
     """Return the override that a row names, preceded by any earlier ones for other builds that make it a renewal."""
     if name == "-":
         return None
@@ -91,31 +91,31 @@ def file_of(name: str) -> Overrides | None:
     text = "version: 1\noverrides:\n" + "".join(
         "  - " + "\n    ".join(f"{key}: {value}" for key, value in entry.items()) + "\n" for entry in entries
     )
-    return overrides(text, commit="c0ffee" if name == "tested-commit" else "9999999", protected=name != "unprotected")
+    return make_overrides(text, commit="c0ffee" if name == "tested-commit" else "9999999", protected=name != "unprotected")
 
 
-def history_of(text: str) -> MemoryHistory:
+def history_for_row(text: str) -> MemoryHistory:
     held = MemoryHistory()
     for part in text.split(" + ") if text != "nothing" else []:
-        held.add(*past(part.split()))
+        held.add(*parse_invocation(part.split()))
     return held
 
 
-def past(words: list[str]) -> tuple[PastInvocation, list[PastScenario]]:
+def parse_invocation(words: list[str]) -> tuple[PastInvocation, list[PastScenario]]:
     """Build one invocation from words such as ``fail 2h other``."""
     verdict, age, *more = words
     if verdict in ("gone", "announced"):
-        empty = result("inconclusive", hours=hours(age), runs=())
-        return invocation([empty]), [empty] if verdict == "announced" else []
-    one = changed(verdict, hours(age), more)  # type: ignore[arg-type]  # only verdicts reach this line
-    return invocation([one]), [one]
+        empty = make_result("inconclusive", hours=parse_hours(age), runs=())
+        return make_invocation([empty]), [empty] if verdict == "announced" else []
+    one = result_with_flags(verdict, parse_hours(age), more)  # type: ignore[arg-type]  # only verdicts reach this line
+    return make_invocation([one]), [one]
 
 
-def hours(age: str) -> float:
+def parse_hours(age: str) -> float:
     return float(age.removesuffix("h"))
 
 
-def changed(verdict: VerdictName, age: float, more: list[str]) -> PastScenario:
+def result_with_flags(verdict: VerdictName, age: float, more: list[str]) -> PastScenario:
     run: dict[str, Any] = {}
     if "dirty" in more:
         run["environment"] = "dirty"
@@ -128,17 +128,17 @@ def changed(verdict: VerdictName, age: float, more: list[str]) -> PastScenario:
     if "invalidated" in more:
         run["invalidated"] = "the host was broken"
     count = 2 if "twice" in more else 1
-    runs = tuple(one_run(verdict, number, prefix=f"R{age}-", **run) for number in range(1, count + 1))
-    one = result(verdict, hours=age, commit="abad1dea" if "other" in more else "c0ffee", runs=runs)
+    runs = tuple(make_run(verdict, number, prefix=f"R{age}-", **run) for number in range(1, count + 1))
+    one = make_result(verdict, hours=age, commit="abad1dea" if "other" in more else "c0ffee", runs=runs)
     one = structs.replace(one, environment_class="lab-2" if "class-2" in more else "lab-1")
     one = structs.replace(one, environment="dirty" if "dirty" in more else "clean")
     return structs.replace(one, objectives={}) if "no-objectives" in more else one
 
 
-@pytest.mark.parametrize("row", rows(), ids=str)
-def test_each_situation_is_decided_as_the_table_says(row: Row) -> None:
+@pytest.mark.parametrize("row", load_rows(), ids=str)
+def test_decision_matches_the_table(row: Row) -> None:
     """The exit code, the item code and the outcome of the override are those in the table."""
-    decision = decided(history_of(row.results), policy(POLICIES[row.policy]), file_of(row.override))
+    decision = make_decision(history_for_row(row.results), make_policy(POLICIES[row.policy]), overrides_for_row(row.override))
     item = next(item for item in decision.items if item.scenario == "leader-killed")
     use = decision.overrides[-1] if decision.overrides else None
     assert (decision.exit_code, item.code) == (row.exit, row.item), decision
@@ -150,7 +150,7 @@ def test_each_situation_is_decided_as_the_table_says(row: Row) -> None:
 
 def test_the_table_is_large_enough() -> None:
     """The table has at least eighty distinct situations and covers every exit code of a decision."""
-    found = rows()
+    found = load_rows()
     assert len({str(row) for row in found}) == len(found) >= 80
     assert {row.exit for row in found} == {0, 1, 2}
     assert NOW > 50 * HOUR

@@ -6,31 +6,39 @@ import shutil
 from pathlib import Path
 
 import pytest
-from command_lines import command
 from gate_repository import git
+from in_process_cli import command
 from life_model import MESH, SLOW
-from real_repository import PEOPLE, REFS, decision, imported_run, pushed, start, write
+from real_repository import (
+    APPROVAL_OPTIONS,
+    REFS,
+    commit_and_push,
+    gate_decision,
+    imported_run,
+    start_repository,
+    write_scenarios,
+)
 
-TWO = "objectives: [{converge: one-leader, within: 2s}, {converge: one-leader, id: sooner, within: 1s}]"
-FOR_ONE_RUN = ("--policy-ref", "origin/main", "--overrides-ref", "HEAD")
+TWO_OBJECTIVES = "objectives: [{converge: one-leader, within: 2s}, {converge: one-leader, id: sooner, within: 1s}]"
+ONE_RUN_REFS = ("--policy-ref", "origin/main", "--overrides-ref", "HEAD")
 
 
 @pytest.fixture(autouse=True)
 def slow_build(tmp_path, monkeypatch):
-    start(tmp_path, monkeypatch)
+    start_repository(tmp_path, monkeypatch)
     Path("mesh.yaml").write_text(MESH % SLOW)
 
 
-def released_by_one_run_override(*more):
+def release_with_one_run_override(*more):
     """Release as the generated pipeline does, with an override that is committed on top of main and never pushed."""
-    commit = pushed()
+    commit = commit_and_push()
     imported_run()
-    accept = ("--within", "9s", "--subject", f"commit={commit}", "--environment", "chaos-override", *PEOPLE, *more)
+    accept = ("--within", "9s", "--subject", f"commit={commit}", "--environment", "chaos-override", *APPROVAL_OPTIONS, *more)
     assert command("gate", "override", "a", "converge-one-leader", *accept).code == 0
     git("add", "chaos-overrides.yaml")
     git("commit", "-qm", "approved in this run")
-    command("gate", "check", *FOR_ONE_RUN, "--subject", f"commit={commit}", "--log", "results/gate.jsonl")
-    found = decision(commit, FOR_ONE_RUN)
+    command("gate", "check", *ONE_RUN_REFS, "--subject", f"commit={commit}", "--log", "results/gate.jsonl")
+    found = gate_decision(commit, ONE_RUN_REFS)
     git("reset", "-q", "--hard", "origin/main")
     return found
 
@@ -39,7 +47,7 @@ def released_by_one_run_override(*more):
 def test_the_third_override_for_one_run_needs_a_second_approver(carried_by):
     """Unpushed overrides count as renewals, whether they reach the next job by a shared history, push and pull, or the log."""
     for _ in range(2):
-        assert released_by_one_run_override()["open"]
+        assert release_with_one_run_override()["open"]
         if carried_by == "push and pull":
             command("history", "push", "results/remote")
             shutil.rmtree("chaos-history")
@@ -48,25 +56,25 @@ def test_the_third_override_for_one_run_needs_a_second_approver(carried_by):
             assert command("history", "import", "results/gate.jsonl", "--history", "results/kept").code == 0
             shutil.rmtree("chaos-history/artifacts/decisions")
             shutil.copytree("results/kept/artifacts/decisions", "chaos-history/artifacts/decisions")
-    third = released_by_one_run_override()
+    third = release_with_one_run_override()
     assert (third["open"], third["overrides"][0]["refusal"]) == (False, "second-renewal")
-    assert decision()["items"][0]["commands"][0].endswith("--second-approver …")
-    assert released_by_one_run_override("--second-approver", "cy")["open"]
+    assert gate_decision()["items"][0]["commands"][0].endswith("--second-approver …")
+    assert release_with_one_run_override("--second-approver", "cy")["open"]
 
 
 def test_a_stored_override_opens_nothing_and_shows_on_the_dashboard():
     """A stored override does not open a later check, and the dashboard shows it without being given the log."""
-    assert released_by_one_run_override("--ticket", "MESH-4711")["open"]
-    assert not decision()["open"]
+    assert release_with_one_run_override("--ticket", "MESH-4711")["open"]
+    assert not gate_decision()["open"]
     assert command("dashboard", "export", "results/site", "--policy", "chaos-gate.yaml", *REFS).code == 0
     page = Path("results/site/gate.html").read_text()
     assert ("MESH-4711" in page, "Nobody accepted" in page, "3 decisions" in page) == (True, False, True)
     assert "in 2 of the 3" in page
 
 
-def test_an_altered_decision_is_refused_by_a_pull():
+def test_pull_rejects_a_modified_decision():
     """A pull detects a modified decision, because the file name contains its digest."""
-    released_by_one_run_override()
+    release_with_one_run_override()
     command("history", "push", "results/remote")
     next(Path("results/remote").glob("decisions/*/*/*")).write_text("{}")
     assert command("history", "pull", "results/remote", "--history", "results/other").code == 2
@@ -81,49 +89,53 @@ def test_one_override_covers_all_missed_objectives(names):
     For the merge commit, it names the commit that can be released.
     """
     file = Path("chaos-scenarios.yaml")
-    file.write_text(file.read_text().replace("objectives: [{converge: one-leader, within: 2s}]", TWO))
-    commit = pushed()
+    file.write_text(file.read_text().replace("objectives: [{converge: one-leader, within: 2s}]", TWO_OBJECTIVES))
+    commit = commit_and_push()
     imported_run()
-    (line,) = decision()["items"][0]["commands"]
+    (line,) = gate_decision()["items"][0]["commands"]
     assert line.split()[3:6] == ["a", "converge-one-leader", "sooner"]
-    assert command("gate", "override", "a", *names, "--within", "9s", "--subject", f"commit={commit}", *PEOPLE).code == 0
-    pushed()
-    assert decision(commit)["open"]
-    assert decision()["items"][0]["remedy"].startswith(f"release commit {commit} instead")
+    assert (
+        command("gate", "override", "a", *names, "--within", "9s", "--subject", f"commit={commit}", *APPROVAL_OPTIONS).code == 0
+    )
+    commit_and_push()
+    assert gate_decision(commit)["open"]
+    assert gate_decision()["items"][0]["remedy"].startswith(f"release commit {commit} instead")
     Path("code").write_text("changed")
-    pushed()
-    assert commit not in decision()["items"][0]["remedy"]
+    commit_and_push()
+    assert commit not in gate_decision()["items"][0]["remedy"]
 
 
 def test_a_rename_does_not_reset_the_renewals():
     """The third override needs a second approver under the new id, too."""
     for _ in range(2):
-        released_by_one_run_override()
-    write("b", more="    was: a\n")
-    commit = pushed()
+        release_with_one_run_override()
+    write_scenarios("b", more="    was: a\n")
+    commit = commit_and_push()
     imported_run()
-    assert decision()["items"][0]["commands"][0].endswith("--second-approver …")
-    command("gate", "override", "b", "converge-one-leader", "--within", "9s", "--subject", f"commit={commit}", *PEOPLE)
-    pushed()
-    assert decision(commit)["overrides"][0]["refusal"] == "second-renewal"
+    assert gate_decision()["items"][0]["commands"][0].endswith("--second-approver …")
+    command(
+        "gate", "override", "b", "converge-one-leader", "--within", "9s", "--subject", f"commit={commit}", *APPROVAL_OPTIONS
+    )
+    commit_and_push()
+    assert gate_decision(commit)["overrides"][0]["refusal"] == "second-renewal"
 
 
 def follow_the_advice(commit):
     """Follow the gate's advice until it opens, for at most five steps, and return the subcommand of each step."""
     steps = []
-    while not (found := decision(commit))["open"] and len(steps) < 5:
+    while not (found := gate_decision(commit))["open"] and len(steps) < 5:
         line = next(one for one in found["items"] if one["commands"])["commands"][0]
         words = line.rpartition(" && ")[2].partition(" --reason")[0].split()[1:]
         steps.append(words[0])
         if words[0] == "gate":
-            command(*words, *PEOPLE)
-            pushed()
+            command(*words, *APPROVAL_OPTIONS)
+            commit_and_push()
         else:
             imported_run(words[1], commit=commit)
     return steps
 
 
-def invalid_run():
+def import_invalid_run():
     """Import a run that is invalid because its steady state can never hold."""
     Path("results/never.yaml").parent.mkdir(exist_ok=True)
     Path("results/never.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace('"== 1"', '"== 7"'))
@@ -134,54 +146,54 @@ def invalid_run():
 
 
 @pytest.mark.parametrize(
-    ("runs", "steps"), [((invalid_run, imported_run), ["gate"]), ((imported_run, invalid_run), ["run", "gate"])]
+    ("runs", "steps"), [((import_invalid_run, imported_run), ["gate"]), ((imported_run, import_invalid_run), ["run", "gate"])]
 )
 def test_an_invalid_run_is_no_dead_end_for_an_override(runs, steps):
     """An override still works after an invalid run, but if that run is the newest, the gate first requires another run."""
-    commit = pushed()
+    commit = commit_and_push()
     for run in runs:
         run()
     assert follow_the_advice(commit) == steps
 
 
-@pytest.mark.parametrize("objectives", [TWO, "objectives: [{converge: one-leader, id: renamed, within: 2s}]"])
+@pytest.mark.parametrize("objectives", [TWO_OBJECTIVES, "objectives: [{converge: one-leader, id: renamed, within: 2s}]"])
 def test_an_earlier_run_without_the_objective_is_no_dead_end(objectives):
     """One override opens the gate after main adds or renames an objective and the build is tested again with that file."""
-    commit = pushed()
+    commit = commit_and_push()
     imported_run()
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text().replace("objectives: [{converge: one-leader, within: 2s}]", objectives))
-    pushed()
+    commit_and_push()
     imported_run(commit=commit)
     assert follow_the_advice(commit) == ["gate"]
 
 
-def test_the_first_override_is_no_renewal_when_later_ones_are_used_before_it():
+def test_renewal_order_does_not_depend_on_the_order_of_use():
     """The first override is not a renewal even if later ones are used first, because git shows when each was written."""
     builds = []
     for number in range(3):
-        builds.append(pushed())
+        builds.append(commit_and_push())
         imported_run()
         more = ("--subject", f"commit={builds[-1]}", *(("--second-approver", "cy") if number == 2 else ()))
-        assert command("gate", "override", "a", "converge-one-leader", "--within", "9s", *PEOPLE, *more).code == 0
-        pushed()
-    assert [decision(build)["open"] for build in reversed(builds)] == [True, True, True]
+        assert command("gate", "override", "a", "converge-one-leader", "--within", "9s", *APPROVAL_OPTIONS, *more).code == 0
+        commit_and_push()
+    assert [gate_decision(build)["open"] for build in reversed(builds)] == [True, True, True]
 
 
 def test_a_revocation_outlives_the_branch_that_held_it():
     """Once a stored decision has recorded a revocation, deleting the branch that held it does not undo it."""
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + 'branches: [main, "release/*"]\n')
-    build = pushed()
+    build = commit_and_push()
     imported_run()
-    accept = ("--within", "9s", "--subject", f"commit={build}", "--id", "o", *PEOPLE)
+    accept = ("--within", "9s", "--subject", f"commit={build}", "--id", "o", *APPROVAL_OPTIONS)
     command("gate", "override", "a", "converge-one-leader", *accept)
-    pushed()
-    assert decision(build)["open"]
+    commit_and_push()
+    assert gate_decision(build)["open"]
     git("checkout", "-qb", "release/1")
     command("gate", "revoke", "o", "--reason", "r", "--by", "cy")
-    pushed()
+    commit_and_push()
     git("checkout", "-q", "main")
-    (before,) = decision(build)["overrides"]
+    (before,) = gate_decision(build)["overrides"]
     git("branch", "-qD", "release/1")
     git("update-ref", "-d", "refs/remotes/origin/release/1")
-    assert (before["refusal"], decision(build)["overrides"]) == ("revoked", [before])
+    assert (before["refusal"], gate_decision(build)["overrides"]) == ("revoked", [before])

@@ -195,7 +195,7 @@ def test_an_outage_that_begins_just_before_a_rolling_restart_ends_is_not_passed(
 
 
 @pytest.mark.parametrize(("stop_time", "verdict"), [(0, "fail"), (1, "fail"), (2.5, "inconclusive"), (3.5, "inconclusive")])
-def test_a_member_that_stops_slowly_does_not_escape_the_judgement_of_its_recovery(stop_time: float, verdict: str) -> None:
+def test_slow_stop_does_not_turn_a_late_recovery_into_a_pass(stop_time: float, verdict: str) -> None:
     """The plan leaves 4 s between the undo and the next injection, and the first recovery takes 3 s."""
     steps = [{"repeat": 2, "every": 7, "steps": [fault("stop", hold=3)]}]
     example = case(steps, within("recover", 2), outage(0, 0, 3, "undo"), outage(1, 0, 0.7, "undo"), stop_time=stop_time)

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from virtual_runs import document, invoke, scenario_text
+from virtual_runs import invoke, scenario_file_text, scenario_text
 
 from meshkit_chaos.clock import Clock, ManualClock, ulid
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
@@ -27,18 +27,18 @@ JOURNAL = "runs/leader-killed/001/journal.jsonl"
 LOG = "invocation.jsonl"
 SECOND = 10**9
 START = 1_767_225_600 * SECOND
-TWO = document(
+TWO_SCENARIOS = scenario_file_text(
     scenario_text(more="tags: [smoke]\nmodules: [leadership]"),
     scenario_text(objectives="[{converge: one-leader, within: 500ms}]").replace("id: leader-killed", "id: too-strict"),
 )
-RENAMED = document(scenario_text(more="was: leader-crashed", objectives="[{converge: one-leader, within: 500ms}]"))
+RENAMED = scenario_file_text(scenario_text(more="was: leader-crashed", objectives="[{converge: one-leader, within: 500ms}]"))
 """A scenario file with a failing scenario that had another id before."""
-SPREAD = document(scenario_text(more="spread: 10s\nrepeats: {up_to: 3, fail_at: 1}"))
+SPREAD = scenario_file_text(scenario_text(more="spread: 10s\nrepeats: {up_to: 3, fail_at: 1}"))
 """A scenario file with three runs, each with a different injection offset."""
 
 
 @functools.cache
-def _ran(text: str) -> tuple[tuple[str, bytes], ...]:
+def _run_cached(text: str) -> tuple[tuple[str, bytes], ...]:
     with tempfile.TemporaryDirectory() as folder:
         invoke(Path(folder) / "out", text)
         return tuple(collect_evidence(Path(folder) / "out").items())
@@ -46,50 +46,50 @@ def _ran(text: str) -> tuple[tuple[str, bytes], ...]:
 
 def evidence_of(text: str | None = None) -> Evidence:
     """Return the evidence of running a scenario file. Each text is run only once per process."""
-    return dict(_ran(text or document()))
+    return dict(_run_cached(text or scenario_file_text()))
 
 
-def variant(evidence: Mapping[str, bytes], number: int, *, subject: str = "1", invocation: str | None = None) -> Evidence:
+def make_variant(evidence: Mapping[str, bytes], number: int, *, subject: str = "1", invocation: str | None = None) -> Evidence:
     """Return a copy of the evidence as a different invocation that started ``number`` seconds after ``START``."""
     clock = ManualClock(wall_ns=START + number * SECOND)
     log = evidence[LOG].decode()
     old = set(re.findall(r'"(?:invocation|run)":"([0-9A-Z]{26})"', log))
-    told = re.search(r'"invocation":"([0-9A-Z]{26})"', log)
-    assert told is not None
-    new = {name: ulid(clock) for name in old} | ({told[1]: invocation} if invocation else {})
-    renamed = {name: _renamed(data, new) if name.endswith(".jsonl") else data for name, data in evidence.items()}
+    found = re.search(r'"invocation":"([0-9A-Z]{26})"', log)
+    assert found is not None
+    new = {name: ulid(clock) for name in old} | ({found[1]: invocation} if invocation else {})
+    renamed = {name: _replace_ids(data, new) if name.endswith(".jsonl") else data for name, data in evidence.items()}
     later = re.sub(rb'"wall_ns":\d+', b'"wall_ns":%d' % clock.wall_ns(), renamed[LOG])
     return {**renamed, LOG: later.replace(b'"subject":{"version":"1"}', b'"subject":{"version":"%b"}' % subject.encode())}
 
 
-def _renamed(data: bytes, new: Mapping[str, str]) -> bytes:
+def _replace_ids(data: bytes, new: Mapping[str, str]) -> bytes:
     for old, name in new.items():
         data = data.replace(old.encode(), name.encode())
     return data
 
 
-def crashed(evidence: Mapping[str, bytes], *, lines: int = -3, torn: bytes = b'{"seq":9') -> Evidence:
+def simulate_crash(evidence: Mapping[str, bytes], *, lines: int = -3, torn: bytes = b'{"seq":9') -> Evidence:
     """Return the evidence as it would be after the runner died, with a truncated journal that ends in a torn line."""
     whole = evidence[JOURNAL].splitlines(keepends=True)
     return {
         **evidence,
         JOURNAL: b"".join(whole[:lines]) + torn,
-        LOG: evidence[LOG].splitlines(keepends=True)[0] + _announced(evidence),
+        LOG: evidence[LOG].splitlines(keepends=True)[0] + _announcement_lines(evidence),
     }
 
 
-def _announced(evidence: Mapping[str, bytes]) -> bytes:
+def _announcement_lines(evidence: Mapping[str, bytes]) -> bytes:
     return b"".join(line for line in evidence[LOG].splitlines(keepends=True) if b'"run.announced"' in line)
 
 
-def written(evidence: Mapping[str, bytes], folder: Path) -> Path:
+def write_results_dir(evidence: Mapping[str, bytes], folder: Path) -> Path:
     """Write the evidence to ``folder`` as a results directory, and return ``folder``."""
     write_evidence(evidence, folder)
     return folder
 
 
 @functools.cache
-def _migrated() -> bytes:
+def _empty_database() -> bytes:
     """Return the bytes of an empty database with the current schema, cached so that each test need not migrate."""
     with tempfile.TemporaryDirectory() as folder:
         open_sqlite(Path(folder) / "index.sqlite").close()
@@ -97,16 +97,16 @@ def _migrated() -> bytes:
 
 
 @contextmanager
-def opened(folder: Path, *, clock: Clock | None = None) -> Iterator[History]:
+def open_test_history(folder: Path, *, clock: Clock | None = None) -> Iterator[History]:
     """Open a SQLite history in ``folder``, creating it if necessary. It uses a manual clock by default."""
     folder.mkdir(parents=True, exist_ok=True)
     if not (folder / "index.sqlite").exists():
-        (folder / "index.sqlite").write_bytes(_migrated())
+        (folder / "index.sqlite").write_bytes(_empty_database())
     store = FolderStore(folder / "artifacts")
     with History(open_sqlite(folder / "index.sqlite"), store, clock or ManualClock(wall_ns=START)) as history:
         yield history
 
 
-def everything(history: History) -> tuple[PastScenario, ...]:
+def all_results(history: History) -> tuple[PastScenario, ...]:
     """Return all results in the history, including invalidated ones."""
     return history.results(ResultQuery(invalidated=True))

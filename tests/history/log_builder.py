@@ -9,21 +9,23 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
-from history_builder import JOURNAL, Evidence, evidence_of, written
+from history_builder import JOURNAL, Evidence, evidence_of, write_results_dir
 
 from meshkit_chaos.json_codec import encode
 
-RUN = JOURNAL.removesuffix("/journal.jsonl")
+RUN_DIR = JOURNAL.removesuffix("/journal.jsonl")
 
 
-def with_logs(files: Mapping[str, bytes], evidence: Evidence | None = None, *, leaked: str = "", run: str = RUN) -> Evidence:
+def with_logs(
+    files: Mapping[str, bytes], evidence: Evidence | None = None, *, leaked: str = "", run: str = RUN_DIR
+) -> Evidence:
     """Add a ``log.collected`` event for each of ``files``, keyed by ``member/name``, before the journal's last event."""
     evidence = evidence or evidence_of()
     journal = f"{run}/journal.jsonl"
     *lines, last = evidence[journal].splitlines(keepends=True)
-    told = re.match(rb'\{"seq":(\d+),"t":(\d+)', last)
-    assert told is not None
-    seq, t = int(told[1]), int(told[2])
+    found = re.match(rb'\{"seq":(\d+),"t":(\d+)', last)
+    assert found is not None
+    seq, t = int(found[1]), int(found[2])
     events: list[dict[str, object]] = [
         {
             "kind": "log.collected",
@@ -42,11 +44,11 @@ def with_logs(files: Mapping[str, bytes], evidence: Evidence | None = None, *, l
     return {**evidence, journal: b"".join([*lines, re.sub(rb'"seq":\d+', b'"seq":%d' % seq, last, count=1)])}
 
 
-def logged(
-    folder: Path, files: Mapping[str, bytes], evidence: Evidence | None = None, *, leaked: str = "", run: str = RUN
+def write_results_with_logs(
+    folder: Path, files: Mapping[str, bytes], evidence: Evidence | None = None, *, leaked: str = "", run: str = RUN_DIR
 ) -> Path:
     """Write a results directory with these log files, and return it."""
-    written(with_logs(files, evidence, leaked=leaked, run=run), folder)
+    write_results_dir(with_logs(files, evidence, leaked=leaked, run=run), folder)
     for name, data in files.items():
         path = folder / run / "logs" / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -16,16 +16,16 @@ from pathlib import Path
 import pytest
 
 
-def programs() -> Path | None:
+def find_postgres_bin() -> Path | None:
     """Return the binary directory of the newest installed PostgreSQL, or None."""
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: int(path.parts[-3]))
     return found[-1].parent if found else None
 
 
 @contextlib.contextmanager
-def server(**settings: object) -> Iterator[str]:
+def run_postgres(**settings: object) -> Iterator[str]:
     """Run a temporary server with the given settings and yield its URL. Skip the test if PostgreSQL is not installed."""
-    where = programs()
+    where = find_postgres_bin()
     if where is None:
         pytest.skip("no PostgreSQL server: apt package postgresql")
     user = "nobody" if os.getuid() == 0 else pwd.getpwuid(os.getuid()).pw_name
@@ -40,13 +40,13 @@ def server(**settings: object) -> Iterator[str]:
             [where / "initdb", "--pgdata", data, "--username", "chaos", "--auth", "trust", "--encoding", "UTF8", "--no-sync"],
             check=True, capture_output=True, cwd=folder, env=environment, timeout=300, **as_user,  # type: ignore[call-overload]  # as_user has mixed value types
         )  # fmt: skip
-        with _answering(where, data, folder, environment=environment, as_user=as_user, **settings) as url:
+        with _serve_data_dir(where, data, folder, environment=environment, as_user=as_user, **settings) as url:
             yield url
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def crash(url: str) -> None:
+def crash_postgres(url: str) -> None:
     """Stop the server immediately, without a checkpoint."""
     pid = Path(url.rpartition("=")[2], "data/postmaster.pid")
     os.kill(int(pid.read_text().partition("\n")[0]), signal.SIGQUIT)
@@ -55,20 +55,20 @@ def crash(url: str) -> None:
 
 
 @contextlib.contextmanager
-def started_again(url: str) -> Iterator[None]:
+def restart_postgres(url: str) -> Iterator[None]:
     """Restart a crashed server for the duration of the block."""
-    where, folder = programs(), Path(url.rpartition("=")[2])
+    where, folder = find_postgres_bin(), Path(url.rpartition("=")[2])
     assert where is not None, "its server ran"
     user = pwd.getpwuid(folder.stat().st_uid)
     as_user = {"user": user.pw_name, "group": user.pw_gid, "extra_groups": []} if os.getuid() == 0 else {}
-    with _answering(where, folder / "data", folder, environment={"LC_ALL": "C"}, as_user=as_user):
+    with _serve_data_dir(where, folder / "data", folder, environment={"LC_ALL": "C"}, as_user=as_user):
         yield
 
 
 @contextlib.contextmanager
-def standby(url: str) -> Iterator[str]:
+def run_standby(url: str) -> Iterator[str]:
     """Run a read-only streaming replica of the server and yield its URL."""
-    where, folder = programs(), Path(url.rpartition("=")[2])
+    where, folder = find_postgres_bin(), Path(url.rpartition("=")[2])
     assert where is not None, "its server runs"
     own, user = folder / "standby", pwd.getpwuid(folder.stat().st_uid)
     as_user = {"user": user.pw_name, "group": user.pw_gid, "extra_groups": []} if os.getuid() == 0 else {}
@@ -78,12 +78,12 @@ def standby(url: str) -> Iterator[str]:
         [*copied, "-c", "fast"],
         check=True, capture_output=True, cwd=folder, env=environment, timeout=300, **as_user,  # type: ignore[call-overload]  # as_user has mixed value types
     )  # fmt: skip
-    with _answering(where, own / "data", own, environment=environment, as_user=as_user) as copy:
+    with _serve_data_dir(where, own / "data", own, environment=environment, as_user=as_user) as copy:
         yield copy
 
 
 @contextlib.contextmanager
-def _answering(
+def _serve_data_dir(
     where: Path, data: Path, sockets: Path, *, environment: dict[str, str], as_user: dict[str, object], **more: object
 ) -> Iterator[str]:
     """Run a server on an existing data directory and yield its URL."""
@@ -101,18 +101,18 @@ def _answering(
         process.wait(30)
 
 
-def caught_up(url: str, copy: str) -> None:
+def wait_for_replica(url: str, copy: str) -> None:
     """Wait until the replica has replayed everything that the primary has written."""
-    where = programs()
+    where = find_postgres_bin()
     assert where is not None, "their servers run"
 
-    def said(of: str, query: str) -> str:
+    def run_query(of: str, query: str) -> str:
         asked = [where / "psql", "-qAt", of, "-c", query]
         return subprocess.run(asked, check=True, capture_output=True, text=True, timeout=300).stdout.strip()
 
-    written = said(url, "SELECT pg_current_wal_flush_lsn()")
+    written = run_query(url, "SELECT pg_current_wal_flush_lsn()")
     for _ in range(100):
-        if said(copy, f"SELECT pg_last_wal_replay_lsn() >= '{written}'") == "t":
+        if run_query(copy, f"SELECT pg_last_wal_replay_lsn() >= '{written}'") == "t":
             return
         subprocess.run(["sleep", "0.05"], check=False, timeout=5)
     raise AssertionError("the replica did not follow")
@@ -121,8 +121,8 @@ def caught_up(url: str, copy: str) -> None:
 def wait_until_ready(where: Path, folder: Path) -> None:
     """Poll ``pg_isready`` until the server accepts connections."""
     for _ in range(300):
-        asked = [where / "pg_isready", "--host", folder, "--timeout", "1"]
-        if subprocess.run(asked, capture_output=True, check=False).returncode == 0:
+        arguments = [where / "pg_isready", "--host", folder, "--timeout", "1"]
+        if subprocess.run(arguments, capture_output=True, check=False).returncode == 0:
             return
         with contextlib.suppress(subprocess.TimeoutExpired):
             subprocess.run(["sleep", "0.3"], check=False, timeout=5)

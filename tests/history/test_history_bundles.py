@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from history_builder import JOURNAL, LOG, everything, evidence_of, opened, written
+from history_builder import JOURNAL, LOG, all_results, evidence_of, open_test_history, write_results_dir
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -23,15 +23,15 @@ from meshkit_chaos.history.history_store import evaluate_evidence
 from thoroughness import examples
 
 ULID = "01KDVDNA006AZDBMR4JV1NWV0A"
-Change = Callable[[tarfile.TarInfo], None]
+MemberEdit = Callable[[tarfile.TarInfo], None]
 
 
-def named(tar: bytes) -> tuple[str, bytes]:
+def as_bundle(tar: bytes) -> tuple[str, bytes]:
     """Compress any tar archive and return it with the bundle name that matches its digest."""
     return f"runs/2026/01/{ULID}-{digest(tar)[:16]}.tar.gz", gzip.compress(tar)
 
 
-def tar_of(*members: tuple[str, bytes, Change], form: int = tarfile.USTAR_FORMAT) -> bytes:
+def tar_of(*members: tuple[str, bytes, MemberEdit], form: int = tarfile.USTAR_FORMAT) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=form) as tar:
         for name, data, change in members:
@@ -42,51 +42,51 @@ def tar_of(*members: tuple[str, bytes, Change], form: int = tarfile.USTAR_FORMAT
     return buffer.getvalue()
 
 
-def kind(of: bytes, target: str = "") -> Change:
+def set_member_type(of: bytes, target: str = "") -> MemberEdit:
     def change(member: tarfile.TarInfo) -> None:
         member.type, member.linkname = of, target
 
     return change
 
 
-def owned_by_somebody(member: tarfile.TarInfo) -> None:
+def set_owner(member: tarfile.TarInfo) -> None:
     member.uname = "root"
 
 
-def as_it_is(member: tarfile.TarInfo) -> None:
+def leave_unchanged(member: tarfile.TarInfo) -> None:
     del member
 
 
-HOSTILE: dict[str, bytes] = {
-    "a path upwards": tar_of(("../../etc/passwd", b"x", as_it_is)),
-    "a path upwards inside": tar_of(("runs/a/001/../../../x", b"x", as_it_is)),
-    "an absolute path": tar_of(("/etc/passwd", b"x", as_it_is)),
-    "a symbolic link": tar_of((LOG, b"", kind(tarfile.SYMTYPE, "/etc/passwd"))),
-    "a hard link": tar_of((LOG, b"", kind(tarfile.LNKTYPE, "/etc/passwd"))),
-    "a device": tar_of((LOG, b"", kind(tarfile.CHRTYPE))),
-    "a pipe": tar_of((LOG, b"", kind(tarfile.FIFOTYPE))),
-    "a folder": tar_of(("runs", b"", kind(tarfile.DIRTYPE))),
-    "a sparse file": tar_of((LOG, b"", kind(tarfile.GNUTYPE_SPARSE))),
-    "another file": tar_of(("report.html", b"<script>", as_it_is)),
-    "the same name twice": tar_of((LOG, b"x", as_it_is), (LOG, b"y", as_it_is)),
-    "names out of order": tar_of(("runs/a/001/journal.jsonl", b"x", as_it_is), (LOG, b"y", as_it_is)),
-    "an owner": tar_of((LOG, b"x", owned_by_somebody)),
-    "extended headers": tar_of(("runs/a/001/" + "x" * 300, b"x", as_it_is), form=tarfile.PAX_FORMAT),
-    "bytes behind the end": tar_of((LOG, b"x", as_it_is)) + b"more",
+HOSTILE_TARS: dict[str, bytes] = {
+    "a path upwards": tar_of(("../../etc/passwd", b"x", leave_unchanged)),
+    "a path upwards inside": tar_of(("runs/a/001/../../../x", b"x", leave_unchanged)),
+    "an absolute path": tar_of(("/etc/passwd", b"x", leave_unchanged)),
+    "a symbolic link": tar_of((LOG, b"", set_member_type(tarfile.SYMTYPE, "/etc/passwd"))),
+    "a hard link": tar_of((LOG, b"", set_member_type(tarfile.LNKTYPE, "/etc/passwd"))),
+    "a device": tar_of((LOG, b"", set_member_type(tarfile.CHRTYPE))),
+    "a pipe": tar_of((LOG, b"", set_member_type(tarfile.FIFOTYPE))),
+    "a folder": tar_of(("runs", b"", set_member_type(tarfile.DIRTYPE))),
+    "a sparse file": tar_of((LOG, b"", set_member_type(tarfile.GNUTYPE_SPARSE))),
+    "another file": tar_of(("report.html", b"<script>", leave_unchanged)),
+    "the same name twice": tar_of((LOG, b"x", leave_unchanged), (LOG, b"y", leave_unchanged)),
+    "names out of order": tar_of(("runs/a/001/journal.jsonl", b"x", leave_unchanged), (LOG, b"y", leave_unchanged)),
+    "an owner": tar_of((LOG, b"x", set_owner)),
+    "extended headers": tar_of(("runs/a/001/" + "x" * 300, b"x", leave_unchanged), form=tarfile.PAX_FORMAT),
+    "bytes behind the end": tar_of((LOG, b"x", leave_unchanged)) + b"more",
     "no archive": b"no archive at all",
     "nothing": b"",
 }
 
 
-@pytest.mark.parametrize("case", HOSTILE)
-def test_what_we_did_not_write_is_refused(case: str) -> None:
+@pytest.mark.parametrize("case", HOSTILE_TARS)
+def test_foreign_archive_is_rejected(case: str) -> None:
     """An archive that ``pack_bundle`` cannot have produced is rejected, even if its digest matches its name."""
-    name, data = named(HOSTILE[case])
+    name, data = as_bundle(HOSTILE_TARS[case])
     with pytest.raises(HistoryProblem, match="the bundle runs/2026"):
         unpack_bundle(name, data)
 
 
-def test_evidence_comes_back_as_it_was(tmp_path: Path) -> None:
+def test_evidence_survives_packing_and_writing(tmp_path: Path) -> None:
     """Evidence is unchanged after packing and unpacking, and after writing it to a directory and collecting it again."""
     evidence = evidence_of()
     name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
@@ -95,16 +95,16 @@ def test_evidence_comes_back_as_it_was(tmp_path: Path) -> None:
     assert collect_evidence(tmp_path) == evidence
 
 
-def test_the_name_does_not_depend_on_who_compressed() -> None:
+def test_bundle_name_does_not_depend_on_the_compression() -> None:
     """The name is derived from the uncompressed archive, so a differently compressed copy is still valid."""
     evidence = evidence_of()
     name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
     tar = gzip.decompress(data)
-    assert named(tar)[0].rpartition("/")[2] == name.rpartition("/")[2]
+    assert as_bundle(tar)[0].rpartition("/")[2] == name.rpartition("/")[2]
     assert unpack_bundle(name, gzip.compress(tar, compresslevel=1)) == evidence
 
 
-SPOILT: dict[str, Callable[[bytes], bytes]] = {
+CORRUPTIONS: dict[str, Callable[[bytes], bytes]] = {
     "cut": lambda data: data[:-9],
     "longer": lambda data: data + b"x",
     "altered": lambda data: data[:40] + bytes([data[40] ^ 1]) + data[41:],
@@ -113,29 +113,29 @@ SPOILT: dict[str, Callable[[bytes], bytes]] = {
 }
 
 
-@pytest.mark.parametrize("case", SPOILT)
-def test_an_altered_bundle_is_refused(case: str) -> None:
+@pytest.mark.parametrize("case", CORRUPTIONS)
+def test_corrupted_bundle_is_rejected(case: str) -> None:
     """A bundle that was truncated, extended or altered is rejected entirely."""
     name, data = pack_bundle(evidence_of(), invocation=ULID, wall_ns=0)
     with pytest.raises(HistoryProblem):
-        unpack_bundle(name, SPOILT[case](data))
+        unpack_bundle(name, CORRUPTIONS[case](data))
 
 
-def test_a_bomb_is_refused_before_it_unfolds(monkeypatch: pytest.MonkeyPatch, golden) -> None:
+def test_decompression_bomb_is_rejected_at_the_limit(monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """Trap 26: a small file that would unpack to more than the limit is rejected when it reaches the limit."""
     monkeypatch.setattr(evidence_archives, "MAX_EVIDENCE_BYTES", 2**20)
     monkeypatch.setattr(evidence_archives, "MAX_FILES", 10)
-    tar = tar_of((LOG, bytes(2**22), as_it_is))
+    tar = tar_of((LOG, bytes(2**22), leave_unchanged))
     with pytest.raises(HistoryProblem) as raised:
-        unpack_bundle(*named(tar))
+        unpack_bundle(*as_bundle(tar))
     assert str(raised.value) == golden
 
 
-def test_a_bundle_under_a_wrong_name_is_refused(tmp_path: Path) -> None:
+def test_bundle_with_a_wrong_name_is_rejected(tmp_path: Path) -> None:
     """A bundle's name must be well formed, and must match the invocation and month of the log inside."""
     evidence = evidence_of()
     name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
-    with opened(tmp_path / "history") as history:
+    with open_test_history(tmp_path / "history") as history:
         with pytest.raises(HistoryProblem, match="its name should be"):
             history.add_bundle(name, data)
         for wrong in ("../x", "runs/2026/01/x.tar.gz", name.upper(), f"/{name}"):
@@ -146,7 +146,7 @@ def test_a_bundle_under_a_wrong_name_is_refused(tmp_path: Path) -> None:
 
 def test_only_evidence_is_collected(tmp_path: Path) -> None:
     """Member logs, derived reports and other files in a results directory are not part of the evidence."""
-    out = written(evidence_of(), tmp_path / "out")
+    out = write_results_dir(evidence_of(), tmp_path / "out")
     for name in ("verdict.json", "runs/leader-killed/001/logs/node-1.log", "runs/leader-killed/001/samples/notes"):
         (out / name).parent.mkdir(exist_ok=True)
         (out / name).write_text("x")
@@ -168,14 +168,14 @@ def test_packing_is_lossless_for_any_content(evidence: dict[str, bytes]) -> None
 
 @settings(deadline=None, max_examples=examples(300))
 @given(st.binary(max_size=2000), st.integers(0, 5000), st.integers(1, 255), st.booleans())
-def test_any_bytes_are_a_bundle_or_refused(junk: bytes, place: int, flip: int, refit: bool) -> None:
+def test_arbitrary_bytes_unpack_safely_or_are_rejected(junk: bytes, place: int, flip: int, refit: bool) -> None:
     """Random bytes, or a valid bundle with one byte changed, either unpack to evidence or raise ``HistoryProblem``."""
     _, data = pack_bundle({LOG: b"{}\n", JOURNAL: b"x" * 700}, invocation=ULID, wall_ns=0)
     tar = bytearray(gzip.decompress(data))
     tar[place % len(tar)] ^= flip
     for name, given_data in (
-        named(bytes(tar)),
-        named(junk),
+        as_bundle(bytes(tar)),
+        as_bundle(junk),
         (f"runs/2026/01/{ULID}-{'0' * 16}.tar.gz", junk if refit else data),
     ):
         try:
@@ -186,7 +186,7 @@ def test_any_bytes_are_a_bundle_or_refused(junk: bytes, place: int, flip: int, r
 
 
 @given(EVIDENCE, st.binary(max_size=50))
-def test_going_on_is_an_order(evidence: dict[str, bytes], more: bytes) -> None:
+def test_continuation_is_a_partial_order(evidence: dict[str, bytes], more: bytes) -> None:
     """Evidence continues itself, and a longer log continues a shorter one, but not the other way round."""
     assert is_continuation(evidence, evidence)
     assert is_continuation({}, evidence)
@@ -196,7 +196,7 @@ def test_going_on_is_an_order(evidence: dict[str, bytes], more: bytes) -> None:
         assert not is_continuation(longer, evidence)
 
 
-CHANGED: dict[str, tuple[str, bytes, bytes]] = {
+IMPOSSIBLE_EDITS: dict[str, tuple[str, bytes, bytes]] = {
     "a time beyond all years": (LOG, rb'"wall_ns":\d+', b'"wall_ns":%d' % 10**30),
     "a time before all years": (LOG, rb'"wall_ns":\d+', b'"wall_ns":-%d' % 10**19),
     "a seed of a hundred digits": (JOURNAL, rb'"seed":\d+', b'"seed":1%s' % (b"0" * 100)),
@@ -211,24 +211,24 @@ CHANGED: dict[str, tuple[str, bytes, bytes]] = {
 }
 
 
-@pytest.mark.parametrize("case", CHANGED)
-def test_an_impossible_record_is_refused_or_no_pass(tmp_path: Path, case: str) -> None:
+@pytest.mark.parametrize("case", IMPOSSIBLE_EDITS)
+def test_impossible_record_is_rejected_or_not_a_pass(tmp_path: Path, case: str) -> None:
     """A record that no real run could have written is rejected or stored as a non-pass, and never causes a crash."""
-    name, old, new = CHANGED[case]
+    name, old, new = IMPOSSIBLE_EDITS[case]
     evidence = evidence_of()
     changed = {**evidence, name: re.sub(old, new, evidence[name], count=1)}
     assert changed != evidence
-    with opened(tmp_path / "history") as history:
+    with open_test_history(tmp_path / "history") as history:
         try:
-            history.add(written(changed, tmp_path / "out"))
+            history.add(write_results_dir(changed, tmp_path / "out"))
         except ChaosError as error:
             assert error.message  # noqa: PT017  # a rejection is also a correct outcome
-        assert [one.verdict for one in everything(history) if one.verdict == "pass"] == []
+        assert [one.verdict for one in all_results(history) if one.verdict == "pass"] == []
 
 
 @settings(deadline=None, max_examples=examples(150))
 @given(st.sampled_from([LOG, JOURNAL]), st.integers(0, 10**6), st.binary(min_size=1, max_size=3), st.integers(0, 40))
-def test_any_change_to_a_record_is_borne(name: str, place: int, junk: bytes, gone: int) -> None:
+def test_corrupted_record_never_crashes_the_evaluation(name: str, place: int, junk: bytes, gone: int) -> None:
     """With bytes replaced anywhere in a log or journal, evaluation either succeeds or raises ``ChaosError``."""
     evidence = evidence_of()
     at = place % len(evidence[name])
@@ -237,7 +237,7 @@ def test_any_change_to_a_record_is_borne(name: str, place: int, junk: bytes, gon
         evaluate_evidence({**evidence, name: changed})
 
 
-def test_a_bundle_of_little_else_than_samples_comes_back_whole() -> None:
+def test_bundle_of_mostly_samples_is_not_recompressed() -> None:
     """A bundle that consists mostly of sample blocks is stored without compressing them again, and unpacks intact."""
     evidence = {LOG: b"{}\n", f"runs/a/001/samples/{'0' * 32}": bytes(2**20)}
     name, data = evidence_archives.pack_bundle(evidence, invocation="0" * 26, wall_ns=0)

@@ -13,7 +13,7 @@ from alembic.autogenerate import compare_metadata
 from alembic.config import Config
 from alembic.migration import MigrationContext
 from alembic.script import ScriptDirectory
-from history_builder import RENAMED, START, everything, evidence_of, opened, variant, written
+from history_builder import RENAMED, START, all_results, evidence_of, make_variant, open_test_history, write_results_dir
 from msgspec import structs
 from sqlalchemy import select
 
@@ -34,20 +34,20 @@ from meshkit_chaos.history.schema_info import SCHEMA_VERSION
 from meshkit_chaos.slo import Duration
 
 
-def differences(database: Database) -> list[object]:
+def schema_differences(database: Database) -> list[object]:
     """Return the differences between the database's schema and the table definitions."""
     with database.reading() as connection:
         return list(compare_metadata(MigrationContext.configure(connection), metadata))
 
 
 @pytest.mark.parametrize("migrated", [True, False])
-def test_migrations_make_what_the_tables_say(tmp_path: Path, *, migrated: bool) -> None:
+def test_migrations_match_the_table_definitions(tmp_path: Path, *, migrated: bool) -> None:
     """A migrated or newly created database matches the table definitions, and ``SCHEMA_VERSION`` is the newest migration."""
     if migrated:  # an empty version table forces all migrations to run
         with closing(sqlite3.connect(tmp_path / "index.sqlite")) as connection, connection:
             connection.execute("CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL PRIMARY KEY)")
     database = open_sqlite(tmp_path / "index.sqlite")
-    assert differences(database) == []
+    assert schema_differences(database) == []
     with database.reading() as connection:
         assert connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalars().all() == [SCHEMA_VERSION]
     assert changed_since(database, None).moment.form, "the database notes changes itself"
@@ -57,53 +57,53 @@ def test_migrations_make_what_the_tables_say(tmp_path: Path, *, migrated: bool) 
     assert ScriptDirectory.from_config(config).get_current_head() == SCHEMA_VERSION
 
 
-def failed_and_pruned(history: History, folder: Path) -> None:
+def add_two_failures_and_prune_one(history: History, folder: Path) -> None:
     """Import two failures of a renamed scenario, and prune one of them."""
     for number in range(2):
-        history.add(written(variant(evidence_of(RENAMED), number), folder / f"out-{number}"))
+        history.add(write_results_dir(make_variant(evidence_of(RENAMED), number), folder / f"out-{number}"))
     every = decide_retention(
         history.invocations(), (), RetentionRules(keep=Duration(0), keep_failing=Duration(0), keep_last=0), now=START + 9**12
     )
     prune_invocations(history, every[:1])
 
 
-def test_an_index_without_the_additions_gets_them(tmp_path: Path) -> None:
+def test_missing_optional_tables_are_added_on_open(tmp_path: Path) -> None:
     """An older index gets the optional tables and keeps its data. The new tables stay empty until a rebuild."""
-    with opened(tmp_path / "h") as history:
-        failed_and_pruned(history, tmp_path)
-        (before,) = everything(history)
+    with open_test_history(tmp_path / "h") as history:
+        add_two_failures_and_prune_one(history, tmp_path)
+        (before,) = all_results(history)
     with closing(sqlite3.connect(tmp_path / "h" / "index.sqlite")) as connection, connection:
         for table in OPTIONAL_TABLES:
             connection.execute(f"DROP TABLE {table.name}")
-    with opened(tmp_path / "h") as history:
-        assert everything(history) == (structs.replace(before, was="", context=RunContext()),)
+    with open_test_history(tmp_path / "h") as history:
+        assert all_results(history) == (structs.replace(before, was="", context=RunContext()),)
         assert history.pruned_failures() == ()
         assert verify_history(history).problems == ()
-        assert differences(history.database) == []
+        assert schema_differences(history.database) == []
         assert rebuild_index(history).problems == ()
-        assert everything(history) == (before,)
+        assert all_results(history) == (before,)
 
 
-def test_an_index_that_cannot_get_the_additions_is_read_and_written(tmp_path: Path) -> None:
+def test_index_without_optional_tables_can_be_read_and_written(tmp_path: Path) -> None:
     """The history works without the optional tables, as when a user cannot create tables or an old backup is restored."""
-    with opened(tmp_path / "h") as history:
+    with open_test_history(tmp_path / "h") as history:
         with history.database.writing() as connection:
             for table in OPTIONAL_TABLES:
                 connection.exec_driver_sql(f"DROP TABLE {table.name}")
-        failed_and_pruned(history, tmp_path)
-        assert [one.was for one in everything(history)] == [""]
+        add_two_failures_and_prune_one(history, tmp_path)
+        assert [one.was for one in all_results(history)] == [""]
         assert history.pruned_failures() == ()
         assert verify_history(history).problems == ()
 
 
 @pytest.mark.parametrize("version", UNRELEASED_SCHEMAS)
-def test_an_index_of_a_build_that_was_never_released_goes_on(tmp_path: Path, version: str) -> None:
+def test_index_with_an_unreleased_schema_is_converted(tmp_path: Path, version: str) -> None:
     """Data from the extra columns of unreleased builds is carried over, and the index returns to the released
     schema version.
     """
-    with opened(tmp_path / "h") as history:
-        failed_and_pruned(history, tmp_path)
-        before, pruned = everything(history), history.pruned_failures()
+    with open_test_history(tmp_path / "h") as history:
+        add_two_failures_and_prune_one(history, tmp_path)
+        before, pruned = all_results(history), history.pruned_failures()
         assert [one.was for one in (*before, *pruned)] == ["leader-crashed"] * 2
     with closing(sqlite3.connect(tmp_path / "h" / "index.sqlite")) as connection, connection:
         connection.execute("ALTER TABLE results ADD COLUMN was TEXT NOT NULL DEFAULT ''")
@@ -115,18 +115,18 @@ def test_an_index_of_a_build_that_was_never_released_goes_on(tmp_path: Path, ver
             connection.execute(f"DROP TABLE {table.name}")
         connection.execute("UPDATE alembic_version SET version_num = ?", [version])
     for number in (7, 8):
-        with opened(tmp_path / "h") as history:
+        with open_test_history(tmp_path / "h") as history:
             assert history.pruned_failures() == (pruned if version == "0006" else ())
-            history.add(written(variant(evidence_of(), number), tmp_path / f"out-{number}"))
-            assert everything(history)[-1] == structs.replace(before[0], context=RunContext())
+            history.add(write_results_dir(make_variant(evidence_of(), number), tmp_path / f"out-{number}"))
+            assert all_results(history)[-1] == structs.replace(before[0], context=RunContext())
     with closing(sqlite3.connect(tmp_path / "h" / "index.sqlite")) as connection:
         assert connection.execute("SELECT version_num FROM alembic_version").fetchall() == [("0004",)]
 
 
-def test_what_an_older_version_threw_away_leaves_nothing_for_ever(tmp_path: Path) -> None:
+def test_prune_removes_rows_orphaned_by_an_older_version(tmp_path: Path) -> None:
     """An older version leaves rows in the optional tables when it prunes, and the next prune of this version deletes them."""
-    with opened(tmp_path / "h") as history:
-        history.add(written(evidence_of(RENAMED), tmp_path / "out"))
+    with open_test_history(tmp_path / "h") as history:
+        history.add(write_results_dir(evidence_of(RENAMED), tmp_path / "out"))
         with history.database.writing() as connection:
             connection.exec_driver_sql("DELETE FROM invocations")
             assert connection.exec_driver_sql("SELECT count(*) FROM former_names").scalar() == 1
@@ -135,20 +135,20 @@ def test_what_an_older_version_threw_away_leaves_nothing_for_ever(tmp_path: Path
             assert connection.exec_driver_sql("SELECT count(*) FROM former_names").scalar() == 0
 
 
-def test_a_newer_schema_is_refused(tmp_path: Path, golden) -> None:
+def test_newer_schema_is_rejected(tmp_path: Path, golden) -> None:
     """A database that a newer version wrote is rejected with a hint to upgrade."""
     path = tmp_path / "index.sqlite"
     open_sqlite(path).close()
     with closing(sqlite3.connect(path)) as connection, connection:
         connection.execute("UPDATE alembic_version SET version_num = '9999'")
-    with pytest.raises(HistoryProblem) as told:
+    with pytest.raises(HistoryProblem) as raised:
         open_sqlite(path)
-    assert str(told.value) == golden
-    assert "newer meshkit-chaos" in told.value.hint
+    assert str(raised.value) == golden
+    assert "newer meshkit-chaos" in raised.value.hint
 
 
 @pytest.mark.parametrize("content", [b"no database at all" * 100, b"SQLite format 3\0" + b"x" * 500])
-def test_what_is_no_database_is_told(tmp_path: Path, content: bytes, golden) -> None:
+def test_file_that_is_not_a_database_is_rejected(tmp_path: Path, content: bytes, golden) -> None:
     """A file that is not a valid SQLite database gives an error that says what to do."""
     (tmp_path / "index.sqlite").write_bytes(content)
     with pytest.raises(HistoryProblem) as raised:
@@ -156,51 +156,51 @@ def test_what_is_no_database_is_told(tmp_path: Path, content: bytes, golden) -> 
     assert str(raised.value) == golden
 
 
-def test_the_connection_keeps_what_was_accepted(tmp_path: Path) -> None:
+def test_sqlite_connections_use_durable_settings(tmp_path: Path) -> None:
     """Every connection has the write-ahead log, full sync, foreign keys and a busy timeout enabled."""
-    with opened(tmp_path) as history, history.database.reading() as connection:
-        said = {
+    with open_test_history(tmp_path) as history, history.database.reading() as connection:
+        pragmas = {
             name: connection.exec_driver_sql(f"PRAGMA {name}").scalar()
             for name in ("journal_mode", "synchronous", "foreign_keys", "busy_timeout")
         }
-    assert said == {"journal_mode": "wal", "synchronous": 2, "foreign_keys": 1, "busy_timeout": 60_000}
+    assert pragmas == {"journal_mode": "wal", "synchronous": 2, "foreign_keys": 1, "busy_timeout": 60_000}
 
 
 def test_readers_do_not_wait_for_a_writer(tmp_path: Path) -> None:
     """During a write transaction, another connection can read the previous state."""
-    with opened(tmp_path / "h") as history, opened(tmp_path / "h") as other:
-        history.add(written(evidence_of(), tmp_path / "out"))
+    with open_test_history(tmp_path / "h") as history, open_test_history(tmp_path / "h") as other:
+        history.add(write_results_dir(evidence_of(), tmp_path / "out"))
         with history.database.writing() as connection:
             connection.exec_driver_sql("DELETE FROM invocations")
-            assert len(everything(other)) == 1
+            assert len(all_results(other)) == 1
             connection.rollback()
 
 
 def test_the_missing_driver_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without psycopg, opening a PostgreSQL history fails with a hint that names the extra to install."""
     monkeypatch.setitem(sys.modules, "psycopg", None)
-    with pytest.raises(HistoryProblem) as told:
+    with pytest.raises(HistoryProblem) as raised:
         open_postgres("postgresql://localhost/x")
-    assert "meshkit-chaos[postgres]" in told.value.hint
+    assert "meshkit-chaos[postgres]" in raised.value.hint
 
 
-def test_a_server_that_is_not_there_is_told_without_the_password(golden) -> None:
+def test_connection_error_shows_the_url_without_the_password(golden) -> None:
     """The error for an unreachable server contains its address, with the password masked."""
-    with pytest.raises(HistoryProblem) as told:
+    with pytest.raises(HistoryProblem) as raised:
         open_postgres("postgresql://jo:hunter2@127.0.0.1:1/x?connect_timeout=2")
-    assert str(told.value) == golden
-    assert "hunter2" not in str(told.value)
-    assert "postgresql://jo:***@127.0.0.1:1" in str(told.value)
+    assert str(raised.value) == golden
+    assert "hunter2" not in str(raised.value)
+    assert "postgresql://jo:***@127.0.0.1:1" in str(raised.value)
 
 
 @pytest.mark.parametrize("location", ["mysql://x/y", "s3://bucket", "git:.#x"])
-def test_what_is_no_history_is_refused(location: str) -> None:
+def test_unsupported_history_location_is_rejected(location: str) -> None:
     """A location that cannot hold an index is a usage error."""
     with pytest.raises(UsageError):
         open_history_at(location, SystemClock())
 
 
-def test_reading_begins_no_history(tmp_path: Path, golden) -> None:
+def test_reading_does_not_create_a_history(tmp_path: Path, golden) -> None:
     """Reading a missing history is an error, and creates no empty history that the gate could then query."""
     for location in (str(tmp_path / "none"), f"sqlite:///{tmp_path / 'none.sqlite'}"):
         with pytest.raises(HistoryProblem) as raised:
@@ -209,7 +209,7 @@ def test_reading_begins_no_history(tmp_path: Path, golden) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_help_does_not_pay_for_the_database() -> None:
+def test_help_does_not_import_sqlalchemy() -> None:
     """``--help`` does not import SQLAlchemy, so that it starts quickly."""
     code = "import sys; from meshkit_chaos.cli.app import run; run(['--help']); sys.exit('sqlalchemy' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, check=False, timeout=300).returncode == 0
@@ -228,33 +228,33 @@ def test_alembic_is_for_migrations_only(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (0, b"")
 
 
-def note(path: Path, channel: str) -> None:
+def insert_marker_row(path: Path, channel: str) -> None:
     """Open the database at ``path`` and insert one row that identifies it."""
     with closing(open_sqlite(path)) as database, database.writing() as connection:
         connection.execute(rates.insert().values(bucket=channel, tokens="", at=0, closed_until=0))
 
 
-def noted(database: Database) -> list[str]:
+def marker_rows(database: Database) -> list[str]:
     with database.reading() as connection:
         return list(connection.execute(select(rates.c.bucket)).scalars())
 
 
-def test_a_file_in_the_place_of_another_is_seen(tmp_path: Path) -> None:
+def test_replaced_database_file_is_reopened(tmp_path: Path) -> None:
     """If a backup replaces the index file while it is open, readers see the backup's content."""
-    note(tmp_path / "index.sqlite", "before")
-    note(tmp_path / "backup.sqlite", "after")
+    insert_marker_row(tmp_path / "index.sqlite", "before")
+    insert_marker_row(tmp_path / "backup.sqlite", "after")
     with closing(open_sqlite(tmp_path / "index.sqlite")) as database:
         state = database.state()
-        assert noted(database) == ["before"]
+        assert marker_rows(database) == ["before"]
         (tmp_path / "backup.sqlite").replace(tmp_path / "index.sqlite")
         assert database.state() != state
-        assert noted(database) == ["after"]
+        assert marker_rows(database) == ["after"]
 
 
-def test_a_file_that_is_gone_is_told_and_no_other_is_made(tmp_path: Path, golden) -> None:
+def test_missing_database_file_is_an_error_and_not_recreated(tmp_path: Path, golden) -> None:
     """A vanished index is an error, because an empty replacement would look as if nothing had ever failed."""
     path = tmp_path / "index.sqlite"
-    note(path, "before")
+    insert_marker_row(path, "before")
     with closing(open_sqlite(path)) as database:
         database.state()
         path.rename(tmp_path / "elsewhere.sqlite")
@@ -264,4 +264,4 @@ def test_a_file_that_is_gone_is_told_and_no_other_is_made(tmp_path: Path, golden
         assert not path.exists()
         (tmp_path / "elsewhere.sqlite").rename(path)
         database.state()
-        assert noted(database) == ["before"]
+        assert marker_rows(database) == ["before"]

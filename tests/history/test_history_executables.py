@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from history_builder import JOURNAL, Evidence, everything, evidence_of, opened, written
+from history_builder import JOURNAL, Evidence, all_results, evidence_of, open_test_history, write_results_dir
 from msgspec import structs
 
 from meshkit_chaos.cli.app import run
@@ -14,7 +14,7 @@ from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.json_codec import encode, to_plain_data
 from meshkit_chaos.native.build_report import BuildReport, BuiltBinary
 
-MESH = BinaryFacts(
+MESH_BINARY = BinaryFacts(
     path="out/mesh", digest="a" * 64, size=1000, format="elf", binary_class="native", toolchain="rust", name="mesh",
     platforms=("linux-x64",), linked=("libc.so.6",),
 )  # fmt: skip
@@ -33,12 +33,12 @@ def deployed_with(facts: BinaryFacts) -> Evidence:
 
 @pytest.fixture
 def kept(tmp_path: Path) -> Path:
-    with opened(tmp_path / "history") as history:
-        history.add(written(deployed_with(MESH), tmp_path / "out"))
+    with open_test_history(tmp_path / "history") as history:
+        history.add(write_results_dir(deployed_with(MESH_BINARY), tmp_path / "out"))
     return tmp_path / "history"
 
 
-def built(folder: Path, facts: BinaryFacts) -> Path:
+def write_build_report(folder: Path, facts: BinaryFacts) -> Path:
     report = BuildReport(
         environment="mesh", environment_digest="d", platform="linux-x64", tool="0", ok=True,
         binaries=(BuiltBinary(name="mesh", ok=True, problems=(), facts=facts),),
@@ -48,28 +48,32 @@ def built(folder: Path, facts: BinaryFacts) -> Path:
     return file
 
 
-def test_what_was_found_out_about_a_binary_is_kept_once_with_its_run(kept: Path) -> None:
+def test_binary_facts_are_stored_once_per_run(kept: Path) -> None:
     """Size, class, libraries and digest are read back as recorded, once, however many members ran the binary."""
-    with opened(kept) as history:
-        assert [one.executables for past in everything(history) for one in past.runs] == [(MESH,)]
+    with open_test_history(kept) as history:
+        assert [one.executables for past in all_results(history) for one in past.runs] == [(MESH_BINARY,)]
 
 
 def test_a_build_is_compared_with_the_last_release(
     kept: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """``native compare`` reports growth and new libraries against a build in the history, and fails above ``--max-growth``."""
-    now = built(tmp_path, structs.replace(MESH, digest="b" * 64, size=1500, linked=("libc.so.6", "libssl.so.3")))
+    now = write_build_report(
+        tmp_path, structs.replace(MESH_BINARY, digest="b" * 64, size=1500, linked=("libc.so.6", "libssl.so.3"))
+    )
     command = ["native", "compare", "version=1", str(now), "--history", str(kept)]
     assert run(command) == 0
-    told = capsys.readouterr().out
-    assert "+50.0%" in told
-    assert told == golden
+    output = capsys.readouterr().out
+    assert "+50.0%" in output
+    assert output == golden
     assert run([*command, "--max-growth", "10%"]) == 1
 
 
-def test_a_subject_without_binaries_is_no_comparison(
+def test_comparing_with_an_unknown_build_is_an_error(
     kept: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """A build that the history does not contain is an error, and is never reported as "nothing got worse"."""
-    assert run(["native", "compare", "version=0.9", str(built(tmp_path, MESH)), "--history", str(kept)]) == 4
+    assert (
+        run(["native", "compare", "version=0.9", str(write_build_report(tmp_path, MESH_BINARY)), "--history", str(kept)]) == 4
+    )
     assert capsys.readouterr().err == golden

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from history_builder import opened
+from history_builder import open_test_history
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
@@ -21,9 +21,9 @@ from thoroughness import examples
 MINUTE = Duration.parse("1m")
 
 
-def test_only_one_holds_it(tmp_path: Path) -> None:
+def test_lease_has_a_single_holder(tmp_path: Path) -> None:
     """A second contender is rejected until the holder releases the lease, and then gets a higher token."""
-    with opened(tmp_path) as history:
+    with open_test_history(tmp_path) as history:
         leases = Leases(history.database)
         first = leases.take("lab", holder="a", lasting=MINUTE)
         assert first is not None
@@ -38,9 +38,9 @@ def test_only_one_holds_it(tmp_path: Path) -> None:
         assert second.token == 2
 
 
-def test_a_lease_that_ended_is_lost(tmp_path: Path) -> None:
+def test_expired_lease_is_lost(tmp_path: Path) -> None:
     """Once a lease has expired, someone else can take it, and the former holder can neither renew nor release it."""
-    with opened(tmp_path) as history:
+    with open_test_history(tmp_path) as history:
         leases = Leases(history.database)
         leases.take("lab", holder="a", lasting=MINUTE)
         with history.database.writing() as connection:
@@ -52,24 +52,24 @@ def test_a_lease_that_ended_is_lost(tmp_path: Path) -> None:
         assert leases.renew("lab", token=2, lasting=MINUTE) is not None
 
 
-def test_the_databases_clock_is_the_clock(tmp_path: Path) -> None:
+def test_sqlite_clock_is_the_machines_wall_clock(tmp_path: Path) -> None:
     """Leases use the database's time, which for SQLite is this machine's wall clock in nanoseconds."""
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # only this test needs a real clock
 
-    with opened(tmp_path) as history, history.database.reading() as connection:
+    with open_test_history(tmp_path) as history, history.database.reading() as connection:
         before = SystemClock().wall_ns()
-        said = database_ns(connection)
-        assert before - 10**7 <= said <= SystemClock().wall_ns() + 10**7
+        database_now = database_ns(connection)
+        assert before - 10**7 <= database_now <= SystemClock().wall_ns() + 10**7
 
 
-class LeaseLife(RuleBasedStateMachine):
+class LeaseMachine(RuleBasedStateMachine):
     """A state machine that takes, renews, releases and expires a lease, and compares it with a simple model."""
 
     folder: Path
 
     def __init__(self) -> None:
         super().__init__()
-        self.opened = opened(self.folder)
+        self.opened = open_test_history(self.folder)
         history = self.opened.__enter__()
         with history.database.writing() as connection:
             connection.execute(sa.delete(t.leases))
@@ -112,15 +112,15 @@ class LeaseLife(RuleBasedStateMachine):
         self.opened.__exit__(None, None, None)
 
 
-def test_leases_live_as_a_plain_model_says(tmp_path: Path) -> None:
+def test_leases_match_a_simple_model(tmp_path: Path) -> None:
     """For any sequence of taking, renewing, releasing and expiring, there is at most one holder and tokens only increase."""
-    LeaseLife.folder = tmp_path
-    run_state_machine_as_test(LeaseLife, settings=settings(max_examples=examples(20), stateful_step_count=15, deadline=None))
+    LeaseMachine.folder = tmp_path
+    run_state_machine_as_test(LeaseMachine, settings=settings(max_examples=examples(20), stateful_step_count=15, deadline=None))
 
 
-def test_waiting_for_a_lease(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
+def test_waiting_acquires_the_lease_or_names_its_holder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """A waiter gets the lease once it is free, and a wait that times out reports who holds it."""
-    with opened(tmp_path) as history:
+    with open_test_history(tmp_path) as history:
         leases = Leases(history.database)
         leases.take("lab", holder="a", lasting=MINUTE)
         slept: list[float] = []

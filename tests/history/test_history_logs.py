@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from history_builder import JOURNAL, SECOND, START, evidence_of, opened, variant, written
+from history_builder import JOURNAL, SECOND, START, evidence_of, make_variant, open_test_history, write_results_dir
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from log_builder import RUN, logged, with_logs
-from test_history_bundles import HOSTILE, tar_of
+from log_builder import RUN_DIR, with_logs, write_results_with_logs
+from test_history_bundles import HOSTILE_TARS, tar_of
 
 from meshkit_chaos.cli.history_transfer import export_command
 from meshkit_chaos.clock import ManualClock
@@ -43,60 +43,60 @@ BUNDLE = "runs/2026/01/01KDVDNA006AZDBMR4JV1NWV0A-0123456789abcdef.tar.gz"
 TWO_LOGS = {"node-1/node-1.log": b"2026-01-01T00:00:01Z up\n", "node-2/data/server.log": b"x\n" * 9}
 
 
-def held(history: History) -> LogArchive | None:
+def stored_logs(history: History) -> LogArchive | None:
     """Return the logs of the history's only invocation, or None."""
     (invocation,) = history.bundles()
     found = fetch_log_archive(history.database, history.store, invocation)
     return unpack_logs(*found) if found is not None else None
 
 
-def collected(out: Path) -> LogArchive:
+def collect_logs_from(out: Path) -> LogArchive:
     return collect_logs(out, collect_evidence(out))
 
 
-def test_logs_lie_beside_their_bundle_and_come_back(tmp_path: Path) -> None:
+def test_logs_are_stored_beside_their_bundle(tmp_path: Path) -> None:
     """Member logs are read back unchanged, and the bundle is the same as without the log files."""
-    with opened(tmp_path / "history") as history:
-        added = history.add(logged(tmp_path / "out", TWO_LOGS))
-        found = held(history)
+    with open_test_history(tmp_path / "history") as history:
+        added = history.add(write_results_with_logs(tmp_path / "out", TWO_LOGS))
+        found = stored_logs(history)
         assert found is not None
-        assert found.data == {f"{RUN}/logs/{name}": data for name, data in TWO_LOGS.items()}
+        assert found.data == {f"{RUN_DIR}/logs/{name}": data for name, data in TWO_LOGS.items()}
         assert [one.member for one in found.files] == ["node-1", "node-2"]
         assert log_archive_name(added.bundle) in history.store.names()
         assert not verify_history(history).problems
         assert not rebuild_index(history).problems
-    with opened(tmp_path / "other") as history:
-        assert history.add(written(with_logs(TWO_LOGS), tmp_path / "without")).bundle == added.bundle
+    with open_test_history(tmp_path / "other") as history:
+        assert history.add(write_results_dir(with_logs(TWO_LOGS), tmp_path / "without")).bundle == added.bundle
 
 
 def test_a_run_without_logs_has_none(tmp_path: Path) -> None:
     """A run that collected no logs gets no log archive, and verification accepts that."""
-    with opened(tmp_path / "history") as history:
-        history.add(written(evidence_of(), tmp_path / "out"))
-        assert held(history) is None
+    with open_test_history(tmp_path / "history") as history:
+        history.add(write_results_dir(evidence_of(), tmp_path / "out"))
+        assert stored_logs(history) is None
         assert not [name for name in history.store.names() if name.startswith("logs/")]
         assert not verify_history(history).problems
 
 
-def test_the_same_logs_are_the_same_bytes(tmp_path: Path) -> None:
+def test_log_archive_is_reproducible(tmp_path: Path) -> None:
     """Two machines that import the same results write identical log archives."""
-    one, two = (pack_logs(BUNDLE, collected(logged(tmp_path / name, TWO_LOGS))) for name in ("a", "b"))
+    one, two = (pack_logs(BUNDLE, collect_logs_from(write_results_with_logs(tmp_path / name, TWO_LOGS))) for name in ("a", "b"))
     assert one == two
 
 
-def test_of_long_logs_the_end_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_long_logs_keep_only_their_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A long log is cut to its last whole lines, and its original size is recorded."""
     monkeypatch.setattr(kept_logs, "MAX_BYTES_PER_FILE", 100)
     monkeypatch.setattr(kept_logs, "MAX_BYTES_PER_RUN", 120)
     lines = b"".join(b"line %04d\n" % number for number in range(1000))
-    found = collected(logged(tmp_path, {"a/a.log": lines, "b/b.log": lines, "c/c.log": b"short\n"}))
+    found = collect_logs_from(write_results_with_logs(tmp_path, {"a/a.log": lines, "b/b.log": lines, "c/c.log": b"short\n"}))
     assert [(one.bytes, one.kept) for one in found.files] == [(10_000, 30), (10_000, 30), (6, 6)]
-    assert found.data[f"{RUN}/logs/a/a.log"] == b"line 0997\nline 0998\nline 0999\n"
+    assert found.data[f"{RUN_DIR}/logs/a/a.log"] == b"line 0997\nline 0998\nline 0999\n"
 
 
-def test_a_line_of_the_journal_that_is_no_text_tells_of_no_log(tmp_path: Path) -> None:
+def test_undecodable_journal_line_skips_only_its_log(tmp_path: Path) -> None:
     """A damaged journal line is left for the record reader to report, and the logs of the other lines are kept."""
-    out = logged(tmp_path, TWO_LOGS)
+    out = write_results_with_logs(tmp_path, TWO_LOGS)
     evidence = {**collect_evidence(out)}
     evidence[JOURNAL] = evidence[JOURNAL].replace(b'"member":"node-2"', b'"member":"node-\xe6"')
     assert [one.member for one in collect_logs(out, evidence).files] == ["node-1"]
@@ -104,16 +104,16 @@ def test_a_line_of_the_journal_that_is_no_text_tells_of_no_log(tmp_path: Path) -
 
 def test_a_run_that_leaked_a_secret_keeps_no_logs(tmp_path: Path) -> None:
     """If a secret leaked into a run's results, none of its logs are copied, and the reason is recorded."""
-    found = collected(logged(tmp_path, TWO_LOGS, leaked="logs/node-1/node-1.log"))
+    found = collect_logs_from(write_results_with_logs(tmp_path, TWO_LOGS, leaked="logs/node-1/node-1.log"))
     assert not found.data
     assert {one.why for one in found.files} == {"a secret leaked into the results of this run"}
 
 
-def test_only_what_the_journal_tells_of_is_taken(tmp_path: Path) -> None:
+def test_only_logs_listed_in_the_journal_are_collected(tmp_path: Path) -> None:
     """Unlisted, changed and missing files, symlinks, directories and paths outside the run are left out."""
     names = ["a/linked.log", "a/changed.log", "a/folder", "a/gone.log", "linked/a.log", "../../../x", "a/good.log"]
-    out = written(with_logs(dict.fromkeys(names, b"told\n")), tmp_path / "out")
-    folder = out / RUN / "logs"
+    out = write_results_dir(with_logs(dict.fromkeys(names, b"told\n")), tmp_path / "out")
+    folder = out / RUN_DIR / "logs"
     (folder / "a/folder").mkdir(parents=True)
     (folder / "b").mkdir()
     for name in ("a/good.log", "a/not-told.log", "b/a.log"):
@@ -122,15 +122,15 @@ def test_only_what_the_journal_tells_of_is_taken(tmp_path: Path) -> None:
     (folder / "a/linked.log").symlink_to(folder / "a/good.log")
     (folder / "linked").symlink_to(folder / "b")
     (folder / "a/changed.log").write_bytes(b"longer than told\n")
-    found = collected(out)
-    assert list(found.data) == [f"{RUN}/logs/a/good.log"]
-    assert {one.name.removeprefix(f"{RUN}/logs/"): bool(one.why) for one in found.files} == {
+    found = collect_logs_from(out)
+    assert list(found.data) == [f"{RUN_DIR}/logs/a/good.log"]
+    assert {one.name.removeprefix(f"{RUN_DIR}/logs/"): bool(one.why) for one in found.files} == {
         **dict.fromkeys(names, True),
         "a/good.log": False,
     }
 
 
-BYTES = {
+LOG_CONTENTS = {
     "NUL": b"\0" * 900,
     "no text": bytes(range(256)) * 9,
     "no line end": b"x" * 5000,
@@ -139,27 +139,27 @@ BYTES = {
 }
 
 
-@pytest.mark.parametrize("case", BYTES)
+@pytest.mark.parametrize("case", LOG_CONTENTS)
 def test_any_bytes_are_kept(tmp_path: Path, case: str) -> None:
     """Logs are stored as opaque bytes, so any content survives a round trip."""
-    logs = collected(logged(tmp_path, {"a/a.log": BYTES[case]}))
+    logs = collect_logs_from(write_results_with_logs(tmp_path, {"a/a.log": LOG_CONTENTS[case]}))
     assert unpack_logs(*pack_logs(BUNDLE, logs)) == logs
-    assert logs.data[f"{RUN}/logs/a/a.log"] == BYTES[case]
+    assert logs.data[f"{RUN_DIR}/logs/a/a.log"] == LOG_CONTENTS[case]
 
 
-def test_a_hundred_megabytes_are_not_read(tmp_path: Path) -> None:
+def test_huge_log_is_cut_to_the_size_limit(tmp_path: Path) -> None:
     """Of a 100 MB log, only the end is kept, up to the per-file limit."""
-    out = logged(tmp_path, {"a/a.log": b"x\n" * (50 * 2**20)})
-    found = collected(out)
+    out = write_results_with_logs(tmp_path, {"a/a.log": b"x\n" * (50 * 2**20)})
+    found = collect_logs_from(out)
     assert found.files[0].bytes == 100 * 2**20
     assert kept_logs.MAX_BYTES_PER_FILE - 2 <= found.files[0].kept <= kept_logs.MAX_BYTES_PER_FILE
 
 
-@pytest.mark.parametrize("case", HOSTILE)
-def test_logs_that_we_did_not_write_are_refused(case: str) -> None:
+@pytest.mark.parametrize("case", HOSTILE_TARS)
+def test_foreign_log_archive_is_rejected(case: str) -> None:
     """Archives with links, unsafe paths or anything else that ``pack_logs`` does not write are rejected."""
     with pytest.raises(HistoryProblem):
-        unpack_logs(log_archive_name(BUNDLE), gzip.compress(HOSTILE[case]))
+        unpack_logs(log_archive_name(BUNDLE), gzip.compress(HOSTILE_TARS[case]))
 
 
 @pytest.mark.parametrize(
@@ -174,32 +174,32 @@ def test_logs_that_we_did_not_write_are_refused(case: str) -> None:
         pytest.param(b'{"version":1,"files":[{"x":' + b"[" * 9999 + b"]" * 9999 + b"}]}", id="deep"),
     ],
 )
-def test_logs_that_do_not_hold_what_they_say_are_refused(about: bytes) -> None:
+def test_log_archive_with_an_invalid_manifest_is_rejected(about: bytes) -> None:
     """The manifest must be valid and must list every file with its size."""
-    tar = tar_of(("about.json", about, lambda _: None), (f"{RUN}/logs/a/a.log", b"x", lambda _: None))
+    tar = tar_of(("about.json", about, lambda _: None), (f"{RUN_DIR}/logs/a/a.log", b"x", lambda _: None))
     with pytest.raises(HistoryProblem):
         unpack_logs(log_archive_name(BUNDLE), gzip.compress(tar))
 
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.binary(max_size=2000), st.integers(0, 5000), st.integers(1, 255))
-def test_any_bytes_are_logs_or_refused(junk: bytes, place: int, flip: int) -> None:
+def test_arbitrary_bytes_unpack_safely_or_are_rejected(junk: bytes, place: int, flip: int) -> None:
     """Random bytes, or a valid archive with one byte changed, either unpack consistently or raise ``HistoryProblem``."""
-    one = LogFileInfo(name=f"{RUN}/logs/a/a.log", member="a", bytes=3, kept=3, truncated=False)
+    one = LogFileInfo(name=f"{RUN_DIR}/logs/a/a.log", member="a", bytes=3, kept=3, truncated=False)
     name, data = pack_logs(BUNDLE, LogArchive(files=(one,), data={one.name: b"abc"}))
     tar = bytearray(gzip.decompress(data))
     tar[place % len(tar)] ^= flip
     for given_data in (junk, gzip.compress(junk), gzip.compress(bytes(tar))):
         with contextlib.suppress(HistoryProblem):
             found = unpack_logs(name, given_data)
-            assert [len(kept) for kept in found.data.values()] == [told.kept for told in found.files if not told.why]
+            assert [len(kept) for kept in found.data.values()] == [info.kept for info in found.files if not info.why]
 
 
-def test_names_of_logs_and_bundles_are_apart(golden) -> None:
+def test_log_archive_names_map_to_bundle_names(golden) -> None:
     """A log archive's name and its bundle's name determine each other, and no other name is accepted for logs."""
-    told = bundle_of_logs(log_archive_name(BUNDLE))
-    assert told is not None
-    assert told.name == BUNDLE
+    bundle = bundle_of_logs(log_archive_name(BUNDLE))
+    assert bundle is not None
+    assert bundle.name == BUNDLE
     assert bundle_of_logs(BUNDLE) is None
     assert bundle_of_logs("logs/x") is None
     with pytest.raises(HistoryProblem) as raised:
@@ -207,32 +207,32 @@ def test_names_of_logs_and_bundles_are_apart(golden) -> None:
     assert str(raised.value) == golden
 
 
-def test_logs_travel_with_their_bundle_and_altered_ones_are_refused(tmp_path: Path) -> None:
+def test_logs_are_transferred_and_altered_ones_are_rejected(tmp_path: Path) -> None:
     """Logs are pushed and pulled once. An altered archive is rejected by name, while its evidence is still imported."""
     remote = FolderStore(tmp_path / "remote")
-    with opened(tmp_path / "a") as ours:
-        ours.add(logged(tmp_path / "out", TWO_LOGS))
-        assert push(ours, remote).logs == 1
-        assert push(ours, remote).logs == 0
-        with opened(tmp_path / "b") as theirs:
-            moved = pull(theirs, remote)
+    with open_test_history(tmp_path / "a") as source:
+        source.add(write_results_with_logs(tmp_path / "out", TWO_LOGS))
+        assert push(source, remote).logs == 1
+        assert push(source, remote).logs == 0
+        with open_test_history(tmp_path / "b") as target:
+            moved = pull(target, remote)
             assert (moved.invocations, moved.logs, moved.refused) == (1, 1, ())
-            assert held(theirs) == held(ours)
+            assert stored_logs(target) == stored_logs(source)
     (name,) = (name for name in remote.names() if name.startswith("logs/"))
     (tmp_path / "remote" / name).write_bytes(b"altered")
-    with opened(tmp_path / "c") as theirs:
-        moved = pull(theirs, remote)
+    with open_test_history(tmp_path / "c") as target:
+        moved = pull(target, remote)
         assert (moved.invocations, moved.logs, [refused for refused, _ in moved.refused]) == (1, 0, [name])
 
 
-def test_logs_go_before_the_evidence_and_stay_away(tmp_path: Path) -> None:
+def test_expired_logs_are_removed_and_not_pulled_again(tmp_path: Path) -> None:
     """Old logs are removed while their results stay, and a pull does not bring them back."""
     remote = FolderStore(tmp_path / "remote")
     late = ManualClock(wall_ns=START + 31 * DAY)
-    with opened(tmp_path / "history", clock=late) as history:
-        history.add(logged(tmp_path / "old", TWO_LOGS))
-        evidence = variant(evidence_of(), 30 * 86_400)
-        history.add(logged(tmp_path / "new", TWO_LOGS, evidence))
+    with open_test_history(tmp_path / "history", clock=late) as history:
+        history.add(write_results_with_logs(tmp_path / "old", TWO_LOGS))
+        evidence = make_variant(evidence_of(), 30 * 86_400)
+        history.add(write_results_with_logs(tmp_path / "new", TWO_LOGS, evidence))
         push(history, remote)
         old = find_expired_logs(history, Duration(30 * DAY))
         assert len(old) == 1
@@ -243,58 +243,58 @@ def test_logs_go_before_the_evidence_and_stay_away(tmp_path: Path) -> None:
         assert not verify_history(history).problems
 
 
-def test_logs_of_what_was_thrown_away_go_with_it(tmp_path: Path) -> None:
+def test_prune_removes_the_logs_of_pruned_invocations(tmp_path: Path) -> None:
     """A prune removes the logs of pruned invocations, and those of earlier states of the invocations that it keeps."""
     rules = RetentionRules(keep=Duration(DAY), keep_failing=Duration(DAY), keep_last=0)
-    with opened(tmp_path / "history", clock=ManualClock(wall_ns=START + 9 * DAY)) as history:
-        whole = with_logs(TWO_LOGS, variant(evidence_of(), 8 * 86_400))
+    with open_test_history(tmp_path / "history", clock=ManualClock(wall_ns=START + 9 * DAY)) as history:
+        whole = with_logs(TWO_LOGS, make_variant(evidence_of(), 8 * 86_400))
         earlier = {**whole, JOURNAL: b"".join(whole[JOURNAL].splitlines(keepends=True)[:-1])}
         for name, evidence in (("earlier", earlier), ("whole", whole)):
-            out = written(evidence, tmp_path / name)
+            out = write_results_dir(evidence, tmp_path / name)
             for log, data in TWO_LOGS.items():
-                (out / RUN / "logs" / log).parent.mkdir(parents=True)
-                (out / RUN / "logs" / log).write_bytes(data)
+                (out / RUN_DIR / "logs" / log).parent.mkdir(parents=True)
+                (out / RUN_DIR / "logs" / log).write_bytes(data)
             history.add(out)
-        history.add(logged(tmp_path / "old", TWO_LOGS))
+        history.add(write_results_with_logs(tmp_path / "old", TWO_LOGS))
         assert len([name for name in history.store.names() if name.startswith("logs/")]) == 3
         prune_invocations(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
         (bundle,) = history.bundles().values()
         assert [name for name in history.store.names() if name.startswith("logs/")] == [log_archive_name(bundle)]
 
 
-def test_logs_that_went_with_their_evidence_are_not_counted_again(tmp_path: Path) -> None:
+def test_logs_pruned_with_their_invocation_are_not_counted_twice(tmp_path: Path) -> None:
     """If a prune has already removed an invocation with its logs, removing its expired logs finds nothing to do."""
     rules = RetentionRules(keep=Duration(DAY), keep_failing=Duration(DAY), keep_last=0)
-    with opened(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY)) as history:
-        history.add(logged(tmp_path / "old", TWO_LOGS))
-        history.add(written(variant(evidence_of(), 80 * 86_400), tmp_path / "new"))
+    with open_test_history(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY)) as history:
+        history.add(write_results_with_logs(tmp_path / "old", TWO_LOGS))
+        history.add(write_results_dir(make_variant(evidence_of(), 80 * 86_400), tmp_path / "new"))
         old = find_expired_logs(history, Duration(DAY))
         prune_invocations(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
         assert len(old) == 1
         assert remove_files(history, old) == 0
 
 
-def test_altered_logs_keep_nobody_from_the_evidence(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_export_skips_altered_logs(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """An export warns about altered logs and leaves them out, but still writes the invocation's evidence."""
     place = tmp_path / "history"
-    with opened(place) as history:
-        history.add(logged(tmp_path / "out", TWO_LOGS))
+    with open_test_history(place) as history:
+        history.add(write_results_with_logs(tmp_path / "out", TWO_LOGS))
         (bundle,) = history.bundles().values()
     (place / "artifacts" / log_archive_name(bundle)).write_bytes(b"altered")
-    told = CliRunner().invoke(export_command, [str(tmp_path / "results"), "--history", str(place)], standalone_mode=False)
-    assert told.exception is None, told.output
+    exported = CliRunner().invoke(export_command, [str(tmp_path / "results"), "--history", str(place)], standalone_mode=False)
+    assert exported.exception is None, exported.output
     assert "its logs were skipped" in caplog.text
     (results,) = (tmp_path / "results").iterdir()
     assert (results / JOURNAL).is_file()
-    assert not (results / RUN / "logs").exists()
+    assert not (results / RUN_DIR / "logs").exists()
 
 
-def test_taken_in_again_its_logs_are_there_again(tmp_path: Path) -> None:
+def test_importing_again_restores_removed_logs(tmp_path: Path) -> None:
     """Importing a results directory again restores logs that were removed, or that an earlier version left out."""
-    out = logged(tmp_path / "out", TWO_LOGS)
-    with opened(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY + SECOND)) as history:
+    out = write_results_with_logs(tmp_path / "out", TWO_LOGS)
+    with open_test_history(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY + SECOND)) as history:
         history.add(out)
         remove_files(history, find_expired_logs(history, Duration(DAY)))
-        assert held(history) is None
+        assert stored_logs(history) is None
         assert history.add(out).status == "known"
-        assert held(history) is not None
+        assert stored_logs(history) is not None

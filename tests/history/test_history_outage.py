@@ -7,10 +7,10 @@ from pathlib import Path
 
 import bucket_server
 import pytest
-from command_lines import command
-from gate_repository import AT, begun, put
-from postgres_server import crash, server, started_again
-from served import served
+from gate_repository import SUBJECT_OPTIONS, init_repository, run_and_import
+from in_process_cli import command
+from postgres_server import crash_postgres, restart_postgres, run_postgres
+from threaded_server import serve_in_thread
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
@@ -22,18 +22,18 @@ from meshkit_chaos.history.s3_store import BucketStore
 from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.slo import Duration
 
-NEVER_WAITS = Retry(wait_s=60, warn=pytest.fail)
+FAIL_ON_RETRY = Retry(wait_s=60, warn=pytest.fail)
 
 
-def test_it_gives_up_when_the_time_is_over(golden) -> None:
+def test_retry_gives_up_at_its_deadline(golden) -> None:
     """Retrying stops after the configured time, even if retries are nested, and a pause causes a warning."""
-    clock, said = ManualClock(), list[str]()
+    clock, warnings = ManualClock(), list[str]()
     began = clock.monotonic_ns()
 
     def sleep(seconds: float) -> None:
         clock.advance_to(clock.monotonic_ns() + int(seconds * 10**9) + 1)
 
-    retry = Retry(wait_s=60, warn=said.append, clock=clock, sleep=sleep)
+    retry = Retry(wait_s=60, warn=warnings.append, clock=clock, sleep=sleep)
 
     def away() -> None:
         raise HistoryAway("no response", hint="start it")
@@ -41,7 +41,7 @@ def test_it_gives_up_when_the_time_is_over(golden) -> None:
     with pytest.raises(HistoryProblem) as caught:
         retry(retry, away)
     assert (clock.monotonic_ns() - began) // 10**9 == 60
-    assert said[0] == golden
+    assert warnings[0] == golden
     assert caught.value.hint == golden
 
 
@@ -58,7 +58,7 @@ def test_commands_wait_as_the_variable_says(
     assert (ended.code, told in ended.err) == (code, True), ended
 
 
-def test_a_bucket_gets_a_file_once_unless_it_went_and_a_refusal_is_final(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bucket_uploads_only_missing_files_and_does_not_retry_403(monkeypatch: pytest.MonkeyPatch) -> None:
     """Adding a file again only checks that it exists, and uploads it if a prune removed it. A rejection is not retried."""
     statuses, methods = [200, 200, 404, 200, 403], list[str]()
 
@@ -66,10 +66,10 @@ def test_a_bucket_gets_a_file_once_unless_it_went_and_a_refusal_is_final(monkeyp
         methods.append(request.method)
         return HttpResponse(status=statuses.pop(0), headers={"ETag": '"1"', "Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT"})
 
-    with served(bucket) as address:
-        for name, value in bucket_server.variables(address).items():
+    with serve_in_thread(bucket) as address:
+        for name, value in bucket_server.s3_variables(address).items():
             monkeypatch.setenv(name, value)
-        store = BucketStore("s3://chaos", retry=NEVER_WAITS)
+        store = BucketStore("s3://chaos", retry=FAIL_ON_RETRY)
         assert [store.add({"runs/a": b"x"}) for _ in range(3)] == [1, 0, 1]
         with pytest.raises(HistoryProblem, match="cannot be written"):
             store.add({"runs/b": b"x"})
@@ -77,7 +77,7 @@ def test_a_bucket_gets_a_file_once_unless_it_went_and_a_refusal_is_final(monkeyp
 
 
 @pytest.mark.parametrize(("status", "code"), [(503, 2), (403, 0)])
-def test_the_gate_waits_for_a_bucket_that_is_away(
+def test_unavailable_bucket_closes_the_gate_but_403_is_a_note(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: int, code: int
 ) -> None:
     """An unavailable bucket closes the gate, but a bucket that may not be listed only causes a note."""
@@ -85,35 +85,35 @@ def test_the_gate_waits_for_a_bucket_that_is_away(
     async def bucket(_: Request) -> HttpResponse:
         return HttpResponse(status=status)
 
-    begun(tmp_path, monkeypatch)
-    put("passed")
+    init_repository(tmp_path, monkeypatch)
+    run_and_import("passed")
     monkeypatch.setattr(buckets, "_RETRIES", {"max_retries": 0})
-    with served(bucket) as address:
-        for name, value in bucket_server.variables(address).items():
+    with serve_in_thread(bucket) as address:
+        for name, value in bucket_server.s3_variables(address).items():
             monkeypatch.setenv(name, value)
-        ended = command("gate", "check", *AT, "--artifacts", "s3://chaos")
+        ended = command("gate", "check", *SUBJECT_OPTIONS, "--artifacts", "s3://chaos")
     assert (ended.code, "s3://chaos cannot be listed" in ended.out) == (code, True), ended
 
 
 @pytest.mark.slow
-def test_a_lease_is_given_back_to_a_server_that_crashed_meanwhile() -> None:
+def test_lease_is_released_after_a_server_crash() -> None:
     """The release is retried until the server is back, because the cluster would otherwise count as broken the next night."""
-    with server() as url, contextlib.ExitStack() as stack:
-        database = open_postgres(url, retry=Retry(wait_s=300, sleep=lambda _: stack.enter_context(started_again(url))))
+    with run_postgres() as url, contextlib.ExitStack() as stack:
+        database = open_postgres(url, retry=Retry(wait_s=300, sleep=lambda _: stack.enter_context(restart_postgres(url))))
         stack.callback(database.close)
         lease = Leases(database).take("eu-1", holder="run 1", lasting=Duration.parse("1h"))
-        crash(url)
+        crash_postgres(url)
         assert lease is not None
         assert Leases(database).release("eu-1", token=lease.token)
 
 
 @pytest.mark.slow
-def test_a_free_connection_is_waited_for_and_a_wrong_name_is_not() -> None:
+def test_connection_limit_is_retried_but_a_wrong_name_is_not() -> None:
     """ "Too many clients" is retried until a connection is free, but an unknown database fails at once."""
-    with server(max_connections=1, superuser_reserved_connections=0) as url:
-        other, said = open_postgres(url, retry=Retry(wait_s=300)), list[str]()
-        open_postgres(url, retry=Retry(wait_s=300, warn=said.append, sleep=lambda _: other.close())).close()
-        assert "too many clients" in said[0]
+    with run_postgres(max_connections=1, superuser_reserved_connections=0) as url:
+        other, warnings = open_postgres(url, retry=Retry(wait_s=300)), list[str]()
+        open_postgres(url, retry=Retry(wait_s=300, warn=warnings.append, sleep=lambda _: other.close())).close()
+        assert "too many clients" in warnings[0]
         with pytest.raises(HistoryProblem, match="does not exist"):
-            open_postgres(url.replace("/postgres?", "/misspelt?"), retry=Retry(wait_s=300, warn=said.append))
-        assert all("too many clients" in line for line in said)
+            open_postgres(url.replace("/postgres?", "/misspelt?"), retry=Retry(wait_s=300, warn=warnings.append))
+        assert all("too many clients" in line for line in warnings)

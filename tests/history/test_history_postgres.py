@@ -9,11 +9,20 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from crowd_laws import killed_writers_leave_nothing_half, nothing_lost_nothing_doubled, one_holder_at_a_time
-from history_builder import RENAMED, START, crashed, everything, evidence_of, opened, variant, written
+from concurrency_checks import check_concurrent_imports, check_killed_writers, check_lease_exclusivity
+from history_builder import (
+    RENAMED,
+    START,
+    all_results,
+    evidence_of,
+    make_variant,
+    open_test_history,
+    simulate_crash,
+    write_results_dir,
+)
 from msgspec import structs
-from postgres_server import server
-from test_history_database import differences
+from postgres_server import run_postgres
+from test_history_database import schema_differences
 from test_history_reading import SCENARIOS
 
 from meshkit_chaos.clock import ManualClock, SystemClock
@@ -35,7 +44,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def running() -> Iterator[str]:
-    with server() as url:
+    with run_postgres() as url:
         yield url
 
 
@@ -50,36 +59,46 @@ def location(running: str, request: pytest.FixtureRequest) -> str:
     return running.replace("/postgres?", f"/{name}?")
 
 
-def test_the_schema_is_the_same(location: str) -> None:
+def test_migrations_match_the_table_definitions(location: str) -> None:
     """In PostgreSQL too, the migrations produce exactly the defined tables."""
     database = open_postgres(location)
-    assert differences(database) == []
+    assert schema_differences(database) == []
     assert changed_since(database, None).moment.form, "the database notes changes itself"
     database.close()
 
 
-def test_both_databases_say_the_same(location: str, tmp_path: Path) -> None:
+def test_postgresql_and_sqlite_give_the_same_results(location: str, tmp_path: Path) -> None:
     """After the same imports, updates and marks, queries return the same results as in SQLite."""
     whole = evidence_of()
-    states = (crashed(whole), whole, crashed(whole), *(variant(whole, number, subject=str(number)) for number in range(3)))
-    outs = [written(state, tmp_path / f"out-{number}") for number, state in enumerate(states)]
+    states = (
+        simulate_crash(whole),
+        whole,
+        simulate_crash(whole),
+        *(make_variant(whole, number, subject=str(number)) for number in range(3)),
+    )
+    outs = [write_results_dir(state, tmp_path / f"out-{number}") for number, state in enumerate(states)]
     clock = ManualClock(wall_ns=START)
-    asks = (
+    queries = (
         ResultQuery(), ResultQuery(invalidated=True), ResultQuery(newest=1),
         ResultQuery(scenarios=("leader-killed",), newest=2), ResultQuery(scenarios=SCENARIOS),
         ResultQuery(subject={"version": "1"}), ResultQuery(verdicts=("pass",), since=START),
         ResultQuery(before=START + 2 * 10**9),
     )  # fmt: skip
-    with open_history_at(location, clock, artifacts=str(tmp_path / "artifacts")) as postgres, opened(tmp_path / "h") as sqlite:
+    with (
+        open_history_at(location, clock, artifacts=str(tmp_path / "artifacts")) as postgres,
+        open_test_history(tmp_path / "h") as sqlite,
+    ):
         for history in (postgres, sqlite):
             assert [history.add(out).status for out in outs] == ["new", "grew", "older", "new", "new", "new"]
-            history.mark(everything(sqlite if history is sqlite else postgres)[0].runs[0].run, counts=False, reason="x", by="y")
-        assert [postgres.results(ask) for ask in asks] == [sqlite.results(ask) for ask in asks]
+            history.mark(
+                all_results(sqlite if history is sqlite else postgres)[0].runs[0].run, counts=False, reason="x", by="y"
+            )
+        assert [postgres.results(query) for query in queries] == [sqlite.results(query) for query in queries]
         assert postgres.known() == sqlite.known()
         assert postgres.invocations() == sqlite.invocations()
 
 
-def test_a_connection_that_the_server_just_ended_is_replaced(location: str) -> None:
+def test_connection_closed_by_the_server_is_replaced(location: str) -> None:
     """A connection that the server has terminated is replaced without an error, even if it worked a moment ago."""
     with closing(open_postgres(location)) as database, closing(open_postgres(location)) as other:
         with database.reading() as connection:
@@ -90,7 +109,7 @@ def test_a_connection_that_the_server_just_ended_is_replaced(location: str) -> N
             assert connection.exec_driver_sql("SELECT pg_backend_pid()").scalar() != ended
 
 
-def test_any_text_and_number_is_written_as_it_is_or_not_at_all(location: str) -> None:
+def test_unusual_values_round_trip_and_roll_back(location: str) -> None:
     """Unusual text and numbers are stored unchanged, and a read without a snapshot does not leave autocommit on."""
     state = evaluate_evidence(evidence_of())
     odd = [structs.replace(one, title="\"\\u0000' %s :name\n\x01😀", owner="null", at=2**63 - 1) for one in state.scenarios]
@@ -104,58 +123,58 @@ def test_any_text_and_number_is_written_as_it_is_or_not_at_all(location: str) ->
         assert history.invocations() == ()
 
 
-def test_two_hundred_writers(location: str, tmp_path: Path) -> None:
+def test_concurrent_writers_store_each_invocation_once(location: str, tmp_path: Path) -> None:
     """With 200 writers, of which the first also run the migrations, every invocation is stored exactly once."""
-    nothing_lost_nothing_doubled(location, tmp_path)
+    check_concurrent_imports(location, tmp_path)
 
 
-def test_killed_writers(location: str, tmp_path: Path) -> None:
+def test_killed_writers_leave_a_consistent_index(location: str, tmp_path: Path) -> None:
     """SIGKILL at any point leaves no partly written invocation in the index."""
-    killed_writers_leave_nothing_half(location, tmp_path, kills=5)
+    check_killed_writers(location, tmp_path, kills=5)
 
 
 def test_a_lease_has_one_holder(location: str, tmp_path: Path) -> None:
     """Of many concurrent contenders, only one holds the lease at a time, and fencing tokens only increase."""
-    one_holder_at_a_time(location, tmp_path)
+    check_lease_exclusivity(location, tmp_path)
 
 
 @pytest.mark.parametrize("act", ["grows", "is pruned"])
-def test_what_people_say_of_a_run_holds_whatever_becomes_of_it_meanwhile(location: str, tmp_path: Path, act: str) -> None:
+def test_invalidation_survives_a_concurrent_update_or_prune(location: str, tmp_path: Path, act: str) -> None:
     """A run that is invalidated while its invocation is rewritten or pruned stays invalidated, and nothing deadlocks."""
     whole = evidence_of()
     with (
         open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history,
         ThreadPoolExecutor() as pool,
     ):
-        history.add(written(crashed(whole), tmp_path / "before"))
-        run = everything(history)[0].runs[0].run
-        said: list[Future[Mark]] = []
+        history.add(write_results_dir(simulate_crash(whole), tmp_path / "before"))
+        run = all_results(history)[0].runs[0].run
+        marks: list[Future[Mark]] = []
 
         def mark_meanwhile(*_: object) -> None:
-            said.append(pool.submit(history.mark, run, counts=False, reason="wrong build", by="sre"))
-            wait({said[0]}, timeout=1)  # until it blocks on our lock or finishes
+            marks.append(pool.submit(history.mark, run, counts=False, reason="wrong build", by="sre"))
+            wait({marks[0]}, timeout=1)  # until it blocks on our lock or finishes
 
         if act == "grows":
-            assert history.add(written(whole, tmp_path / "after"), hook=mark_meanwhile).status == "grew"
+            assert history.add(write_results_dir(whole, tmp_path / "after"), hook=mark_meanwhile).status == "grew"
         else:
             with history.database.writing() as connection:
                 index_writes.lock_marks_shared(connection)
                 index_writes.prune(connection, history.invocations()[0].invocation, at=START)
                 mark_meanwhile()
-        assert said[0].result(timeout=300).run == run
-        assert history.add(written(whole, tmp_path / "again")).status == ("known" if act == "grows" else "new")
-        assert [one.invalidated for result in everything(history) for one in result.runs if one.run == run] == ["wrong build"]
+        assert marks[0].result(timeout=300).run == run
+        assert history.add(write_results_dir(whole, tmp_path / "again")).status == ("known" if act == "grows" else "new")
+        assert [one.invalidated for result in all_results(history) for one in result.runs if one.run == run] == ["wrong build"]
 
 
-def test_artifacts_must_be_named(location: str, tmp_path: Path) -> None:
+def test_import_requires_an_artifacts_location(location: str, tmp_path: Path) -> None:
     """Reading needs only the database, but an import fails with a clear error if no artifacts location is given."""
     with open_history_at(location, SystemClock()) as history:
         assert history.invocations() == ()
         with pytest.raises(UsageError, match="needs a separate location for its evidence bundles"):
-            history.add(written(evidence_of(), tmp_path / "out"))
+            history.add(write_results_dir(evidence_of(), tmp_path / "out"))
 
 
-def test_a_newer_schema_is_refused(location: str) -> None:
+def test_newer_schema_is_rejected(location: str) -> None:
     """A database with a newer schema version is rejected, as it is in SQLite."""
     database = open_postgres(location)
     with database.writing() as connection:
@@ -165,7 +184,7 @@ def test_a_newer_schema_is_refused(location: str) -> None:
         open_postgres(location)
 
 
-def test_users_with_few_rights_go_on_with_an_index_of_an_older_version(location: str, tmp_path: Path) -> None:
+def test_unprivileged_user_can_use_an_older_index(location: str, tmp_path: Path) -> None:
     """A user who cannot create tables works without the optional ones, and uses them once the owner has created them."""
     own = open_postgres(location)
     with own.writing() as connection:
@@ -177,26 +196,26 @@ def test_users_with_few_rights_go_on_with_an_index_of_an_older_version(location:
             "GRANT USAGE ON ALL SEQUENCES IN SCHEMA public TO few",
         ):  # fmt: skip
             connection.exec_driver_sql(statement)
-    states = [written(variant(evidence_of(RENAMED), number), tmp_path / f"out-{number}") for number in range(2)]
+    states = [write_results_dir(make_variant(evidence_of(RENAMED), number), tmp_path / f"out-{number}") for number in range(2)]
     with open_history_at(location.replace("chaos@", "few@"), SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
         history.add(states[0])
-        assert [one.was for one in everything(history)] == [""]
+        assert [one.was for one in all_results(history)] == [""]
         open_postgres(location).close()
         history.add(states[1])
-        assert [one.was for one in everything(history)] == ["leader-crashed", ""]
+        assert [one.was for one in all_results(history)] == ["leader-crashed", ""]
     with own.writing() as connection:
         connection.exec_driver_sql("DROP OWNED BY few")
         connection.exec_driver_sql("DROP ROLE few")
     own.close()
 
 
-def test_more_are_pruned_at_once_than_the_server_has_locks(tmp_path: Path) -> None:
+def test_prune_can_exceed_the_servers_lock_limit(tmp_path: Path) -> None:
     """A prune can remove more invocations than the server has locks, by default a few months' worth for two
     hundred clusters.
     """
-    small = server(max_connections=10, max_locks_per_transaction=10)
+    small = run_postgres(max_connections=10, max_locks_per_transaction=10)
     with small as url, open_history_at(url, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
-        history.add(written(evidence_of(), tmp_path / "out"))
+        history.add(write_results_dir(evidence_of(), tmp_path / "out"))
         (known,) = history.invocations()
         names = {known.invocation, *map(str, range(2000))}
         prune_invocations(

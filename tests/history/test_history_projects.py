@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from command_lines import command, write_documents
-from postgres_server import server
+from in_process_cli import command, write_scenario_files
+from postgres_server import run_postgres
 
 from meshkit_chaos.history.project_identity import MAIN_AREA, Project, area_of, normalise_repository_url
 from unpacking import untar
@@ -20,7 +20,7 @@ project: %s
 channels: [{id: chat, webhook: {url: {env: NO_HOOK}, secret: {env: NO_HOOK}}}]
 routes: [{id: all, to: [chat]}]
 """
-RELEASE = "134b3bc6"
+EARLIER_RELEASE = "134b3bc6"
 
 
 @pytest.fixture(params=["folder", "file", pytest.param("postgresql", marks=pytest.mark.slow)])
@@ -28,7 +28,7 @@ def shared(request, tmp_path, monkeypatch):
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.setenv("MESHKIT_CHAOS_ARTIFACTS", str(tmp_path / "artifacts"))
     if request.param == "postgresql":
-        with server() as url:
+        with run_postgres() as url:
             monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", url)
             yield
     else:
@@ -43,7 +43,7 @@ def enter(tmp_path, monkeypatch):
     """Return a function that changes to a project's checkout, with a name in its routes file, a git remote, or both."""
 
     def entered(folder, *, name="", origin=""):
-        write_documents(tmp_path / folder)
+        write_scenario_files(tmp_path / folder)
         monkeypatch.chdir(tmp_path / folder)
         if name:
             Path("chaos-notify.yaml").write_text(ROUTES % name)
@@ -54,12 +54,12 @@ def enter(tmp_path, monkeypatch):
     return entered
 
 
-def run(commit):
+def run_for_commit(commit):
     assert command("run", "--out", commit, "--subject", f"commit={commit}").code == 0
     return commit
 
 
-def commits(*more):
+def listed_commits(*more):
     return sorted(one["subject"]["commit"] for one in json.loads(command("history", "list", "--format", "json", *more).out))
 
 
@@ -69,12 +69,12 @@ def test_each_project_has_its_own_results(enter, by):
     """Each project lists only its own results, and pruning one project leaves the others intact."""
     for project in ("alpha", "beta", "gamma"):
         enter(project, **{by: f"git@forge.invalid:team/{project}.git" if by == "origin" else project})
-        assert command("history", "import", run(project)).code == 0
+        assert command("history", "import", run_for_commit(project)).code == 0
     enter("alpha")
     assert command("history", "prune", "--keep", "0s", "--keep-last", "0", "--yes").code == 0
     for project in ("alpha", "beta", "gamma"):
         enter(project)
-        assert (commits(), command("history", "verify").code) == ([project], 0)
+        assert (listed_commits(), command("history", "verify").code) == ([project], 0)
 
 
 @pytest.mark.usefixtures("shared")
@@ -82,7 +82,7 @@ def test_each_project_has_its_own_outbox_and_dashboard(enter):
     """Two projects with a channel of the same id have separate messages. Outside a checkout, ``--project`` selects one."""
     for project in ("alpha", "beta"):
         enter(project, name=project)
-        command("notify", "send", run(f"{project}-commit"), "--wait", "0s")
+        command("notify", "send", run_for_commit(f"{project}-commit"), "--wait", "0s")
     rows = command("notify", "status", "--all").out
     assert ("beta" in rows, "alpha" in rows) == (True, False)
     enter("operator")
@@ -97,11 +97,11 @@ def test_a_project_that_never_wrote_reads_nothing_but_shares_leases(enter):
     channels.
     """
     enter("alpha", name="alpha")
-    command("notify", "send", run("a"), "--wait", "0s")
+    command("notify", "send", run_for_commit("a"), "--wait", "0s")
     enter("beta", name="beta")
     flushed = command("notify", "flush", "--wait", "0s")
     assert (flushed.code, "has no project beta" in flushed.err) == (2, True)
-    assert command("notify", "preview", run("b")).code == 0
+    assert command("notify", "preview", run_for_commit("b")).code == 0
     assert command("history", "lease", "list").code == 0
 
 
@@ -110,8 +110,8 @@ def test_a_project_keeps_its_history_when_its_name_or_its_repository_changes(ent
     """A project is still recognised if either its name or its repository stays the same."""
     for number, (name, repository) in enumerate([("alpha", "one"), ("Alpha 2", "one"), ("Alpha 2", "two"), ("", "two")]):
         enter(f"checkout-{number}", name=name, origin=f"https://forge.invalid/team/{repository}")
-        command("history", "import", run(f"c{number}"))
-    assert commits() == ["c0", "c1", "c2", "c3"]
+        command("history", "import", run_for_commit(f"c{number}"))
+    assert listed_commits() == ["c0", "c1", "c2", "c3"]
 
 
 @pytest.mark.parametrize("remote", ["folder", "git"])
@@ -122,12 +122,12 @@ def test_projects_share_a_remote(enter, tmp_path, remote):
     for project in ("alpha", "beta"):
         enter(project, name=project)
         assert command("history", "pull", place).code == 0
-        command("history", "import", run(project))
+        command("history", "import", run_for_commit(project))
         assert command("history", "push", place).code == 0
     for project in ("alpha", "beta"):
         enter(project)
         assert command("history", "pull", place, "--history", "fresh").code == 0
-        assert commits("--history", "fresh") == [project]
+        assert listed_commits("--history", "fresh") == [project]
 
 
 @pytest.mark.slow
@@ -135,10 +135,10 @@ def test_projects_share_a_remote(enter, tmp_path, remote):
 def test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_names(enter, tmp_path):
     """Records of an earlier release go to the project that the operator names, even after another project has joined."""
     archive = subprocess.run(
-        ["git", "archive", RELEASE, "src"], cwd=Path(__file__).parents[2], capture_output=True, check=False
+        ["git", "archive", EARLIER_RELEASE, "src"], cwd=Path(__file__).parents[2], capture_output=True, check=False
     )
     if archive.returncode:
-        pytest.skip(f"git has no {RELEASE} here: the checkout is shallow, or there is none")
+        pytest.skip(f"git has no {EARLIER_RELEASE} here: the checkout is shallow, or there is none")
     (tmp_path / "src.tar").write_bytes(archive.stdout)
     untar(tmp_path / "src.tar", tmp_path)
 
@@ -149,17 +149,17 @@ def test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_n
     enter("alpha", name="alpha")
     earlier("run", "--out", "old", "--subject", "commit=old")
     earlier("history", "import", "old")
-    assert commits() == ["old"]
+    assert listed_commits() == ["old"]
     assert command("history", "project", "alpha").code == 0
     enter("beta", name="beta")
-    command("history", "import", run("beta"))
+    command("history", "import", run_for_commit("beta"))
     assert command("history", "project", "beta").code == 4
     enter("alpha")
-    earlier("history", "import", run("new"))
+    earlier("history", "import", run_for_commit("new"))
     earlier("history", "verify")
-    assert (commits(), command("history", "verify").code) == (["new", "old"], 0)
+    assert (listed_commits(), command("history", "verify").code) == (["new", "old"], 0)
     enter("beta")
-    assert commits() == ["beta"]
+    assert listed_commits() == ["beta"]
 
 
 @pytest.mark.parametrize(
@@ -171,12 +171,12 @@ def test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_n
         "ssh://git@forge.invalid:22/team/a",
     ],
 )
-def test_all_addresses_of_a_repository_are_one(url):
+def test_all_urls_of_a_repository_normalise_to_one(url):
     """HTTPS and SSH URLs of a repository normalise to the same value, without credentials."""
     assert normalise_repository_url(url) == "forge.invalid/team/a"
 
 
-def test_the_operator_takes_the_main_area_away_from_the_first_writer():
+def test_operator_can_reassign_the_main_area():
     """The project that the operator names gets the main area, and the first writer then needs an area of its own."""
     registered = [Project(name="beta", repository="b"), Project(name="alpha", by_operator=True)]
     assert (area_of(Project(name="alpha", repository="a"), registered), area_of(registered[0], registered)) == (MAIN_AREA, None)
@@ -188,8 +188,8 @@ def test_the_starter_routes_file_does_not_join_two_repositories(enter):
     for project in ("alpha", "beta", "gamma", "delta"):
         enter(project, origin=f"https://forge.invalid/team/{project}", name="the mesh" * (project in {"alpha", "beta"}))
         command("notify", "init")
-        command("history", "import", run(project))
-        assert commits() == [project]
+        command("history", "import", run_for_commit(project))
+        assert listed_commits() == [project]
     assert 'project: "team/delta"' in Path("chaos-notify.yaml").read_text()
 
 
@@ -200,25 +200,25 @@ def test_a_directory_without_a_project_writes_nothing_to_a_history_of_several(en
     """
     for project in ("alpha", "beta"):
         enter(project, name=project)
-        command("history", "import", run(project))
+        command("history", "import", run_for_commit(project))
     enter("elsewhere")
-    assert command("history", "import", run("stray")).code == 2
+    assert command("history", "import", run_for_commit("stray")).code == 2
     monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", "beta")
     assert command("history", "import", "stray").code == 0
-    assert commits() == ["beta", "stray"]
+    assert listed_commits() == ["beta", "stray"]
 
 
 @pytest.mark.parametrize("name", ["alpha", ""])
-def test_a_second_project_does_not_take_over_the_branch_of_the_first_repository(enter, tmp_path, name):
+def test_second_project_does_not_take_over_the_first_ones_branch(enter, tmp_path, name):
     """Two projects on one git branch stay separate, and the first keeps its results when its repository moves."""
     subprocess.run(["git", "init", "-q", "--bare", str(tmp_path / "alpha.git")], check=True)
     for project, named, place in (("alpha", name, "git:origin"), ("beta", "beta", f"git:{tmp_path}/alpha.git")):
         enter(project, name=named, origin=str(tmp_path / f"{project}.git"))
         assert command("history", "pull", place).code == 0
-        command("history", "import", run(project))
-        assert (command("history", "push", place).code, commits()) == (0, [project])
+        command("history", "import", run_for_commit(project))
+        assert (command("history", "push", place).code, listed_commits()) == (0, [project])
     enter("moved", name=name, origin=str((tmp_path / "alpha.git").rename(tmp_path / "moved.git")))
-    assert (command("history", "pull", "git:origin").code, commits()) == (0, ["alpha"])
+    assert (command("history", "pull", "git:origin").code, listed_commits()) == (0, ["alpha"])
 
 
 @pytest.mark.usefixtures("shared")
@@ -226,11 +226,11 @@ def test_a_second_project_does_not_take_over_the_branch_of_the_first_repository(
 def test_a_name_is_not_assumed_to_be_that_of_an_unnamed_project(enter, monkeypatch, first_is_called, expected):
     """A project name is not matched to an unnamed project until the operator names that first project."""
     enter("checkout", origin="https://forge.invalid/team/alpha")
-    command("history", "import", run("a"))
+    command("history", "import", run_for_commit("a"))
     monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", "beta")
-    assert (command("history", "import", run("b")).code, command("history", "list").code) == (2, 2)
+    assert (command("history", "import", run_for_commit("b")).code, command("history", "list").code) == (2, 2)
     assert command("history", "project", first_is_called).code == 0
-    assert (command("history", "import", "b").code, commits()) == (0, expected)
+    assert (command("history", "import", "b").code, listed_commits()) == (0, expected)
 
 
 @pytest.mark.usefixtures("shared")
@@ -242,7 +242,7 @@ def test_the_gate_of_a_project_that_never_wrote_does_not_open_on_another_one(ent
         policy = 'version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ["*"]}]\n'
         Path("chaos-gate.yaml").write_text(policy)
         if project == "alpha":
-            command("history", "import", run("c1"))
+            command("history", "import", run_for_commit("c1"))
             assert command("gate", "check", "--subject", "commit=c1").code == 0
     monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", variable)
     assert command("gate", "check", "--subject", "commit=c1").code == 2

@@ -29,7 +29,7 @@ def index() -> Iterator[Path]:
 
 
 @contextlib.contextmanager
-def unprivileged(index: Path) -> Iterator[ReadOnlyHistory | None]:
+def open_as_unprivileged_user(index: Path) -> Iterator[ReadOnlyHistory | None]:
     user = os.geteuid()
     with contextlib.ExitStack() as held:
         os.seteuid(user or NOBODY)
@@ -40,14 +40,14 @@ def unprivileged(index: Path) -> Iterator[ReadOnlyHistory | None]:
         yield history
 
 
-def test_it_is_read(index: Path) -> None:
+def test_read_only_history_can_be_read(index: Path) -> None:
     """The history can be read, although SQLite cannot create its lock files there."""
-    with unprivileged(index) as history:
+    with open_as_unprivileged_user(index) as history:
         assert history is not None
         assert history.invocations() == ()
 
 
-def test_what_was_read_while_its_owner_wrote_is_refused(index: Path) -> None:
+def test_read_during_a_write_is_rejected(index: Path) -> None:
     """If the file changes during a read without locks, the result could mix two states, so it is an error."""
-    with pytest.raises(HistoryProblem, match="changed while it was being read"), unprivileged(index):
+    with pytest.raises(HistoryProblem, match="changed while it was being read"), open_as_unprivileged_user(index):
         os.utime(index, ns=(0, 0))

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from history_builder import opened
+from history_builder import open_test_history
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
@@ -36,7 +36,7 @@ VERDICTS: tuple[VerdictName, ...] = ("pass", "fail", "inconclusive", "invalid", 
 SUBJECTS = ({}, {"version": "1"}, {"version": "2", "branch": "main"}, {"branch": "main"})
 
 
-def plain(everything: Sequence[PastScenario], ask: ResultQuery) -> tuple[PastScenario, ...]:
+def reference_query(everything: Sequence[PastScenario], ask: ResultQuery) -> tuple[PastScenario, ...]:
     """Apply a ``ResultQuery`` in the simplest possible way, as a reference for the index."""
     found: list[PastScenario] = []
     taken: dict[str, int] = {}
@@ -90,7 +90,7 @@ def past_scenarios(draw: st.DrawFn, invocation: PastInvocation, scenario: str) -
     )  # fmt: skip
 
 
-ASKS = st.builds(
+QUERIES = st.builds(
     ResultQuery,
     scenarios=st.lists(st.sampled_from((*SCENARIOS, "none")), max_size=3).map(tuple),
     environment_class=st.sampled_from(["", "", "lab"]),
@@ -103,65 +103,67 @@ ASKS = st.builds(
 )
 
 
-def fill(history: History, pasts: Sequence[tuple[PastInvocation, tuple[PastScenario, ...]]]) -> None:
+def fill_index(history: History, pasts: Sequence[tuple[PastInvocation, tuple[PastScenario, ...]]]) -> None:
     with history.database.writing() as connection:
         for invocation, scenarios in pasts:
             index_writes.put_invocation(connection, invocation, scenarios, bundle="b")
 
 
-def empty(history: History) -> None:
+def clear_index(history: History) -> None:
     with history.database.writing() as connection:
         for invocation in history.bundles():
             index_writes.delete_invocation(connection, invocation)
 
 
 @pytest.mark.parametrize("few", [1000, 1])
-def test_answers_are_those_of_a_plain_filter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, few: int) -> None:
+def test_queries_match_the_reference_filter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, few: int) -> None:
     """For any history and query, the index returns the same results as the reference, newest first, with either query plan."""
     monkeypatch.setattr(result_queries, "_RARE_SUBJECT_LIMIT", few)
-    with opened(tmp_path / "history") as history:
+    with open_test_history(tmp_path / "history") as history:
 
         @settings(max_examples=examples(30), deadline=None)
-        @given(pasts=past_invocations(), asks=st.lists(ASKS, min_size=1, max_size=5))
+        @given(pasts=past_invocations(), asks=st.lists(QUERIES, min_size=1, max_size=5))
         def law(pasts: list[tuple[PastInvocation, tuple[PastScenario, ...]]], asks: list[ResultQuery]) -> None:
-            empty(history)
-            fill(history, pasts)
+            clear_index(history)
+            fill_index(history, pasts)
             every = [one for _, scenarios in pasts for one in scenarios]
             for ask in asks:
                 found = history.results(ask)
-                assert sorted(found, key=key) == sorted(plain(every, ask), key=key), ask
+                assert sorted(found, key=sort_key) == sorted(reference_query(every, ask), key=sort_key), ask
                 assert [(one.at, one.invocation) for one in found] == sorted(
                     ((one.at, one.invocation) for one in found), reverse=True
                 )
             with history.database.reading() as connection:
                 assert list(map(LazyReader(connection).results, asks)) == list(map(history.results, asks))
-            newest = plain(every, ResultQuery(newest=1, invalidated=True))
-            assert sorted(history.known(), key=key) == sorted((structs.replace(one, runs=()) for one in newest), key=key)
+            newest = reference_query(every, ResultQuery(newest=1, invalidated=True))
+            assert sorted(history.known(), key=sort_key) == sorted(
+                (structs.replace(one, runs=()) for one in newest), key=sort_key
+            )
 
         law()
 
 
-def key(past: PastScenario) -> tuple[int, str, str]:
+def sort_key(past: PastScenario) -> tuple[int, str, str]:
     return past.at, past.invocation, past.scenario
 
 
-def test_invocations_come_newest_first_and_bounded(tmp_path: Path) -> None:
+def test_invocations_are_listed_newest_first_within_bounds(tmp_path: Path) -> None:
     """Invocations are listed newest first. ``since`` is inclusive and ``before`` is exclusive."""
-    with opened(tmp_path / "history") as history:
+    with open_test_history(tmp_path / "history") as history:
         for at in range(4):
             invocation = PastInvocation(
                 invocation=f"{at:026d}", at=at, subject={}, verdict="pass", environment="clean", sentence="", tool="",
                 file_digest="", announced=(),
             )  # fmt: skip
-            fill(history, [(invocation, ())])
+            fill_index(history, [(invocation, ())])
         assert [one.at for one in history.invocations()] == [3, 2, 1, 0]
         assert [one.at for one in history.invocations(since=1, before=3)] == [2, 1]
 
 
-def test_whoever_reads_for_others_answers_every_question() -> None:
+def test_every_reader_implements_every_method() -> None:
     """Each reader overrides every ``HistoryReader`` method, because an inherited stub would silently return None."""
-    asked = {name for name in vars(HistoryReader) if not name.startswith("_")}
+    methods = {name for name in vars(HistoryReader) if not name.startswith("_")}
     readers = [IndexReader, MemoryHistory, HistoryAsOf, YieldingReader, CachedReader, RenamingReader]
     assert {one for one in HistoryReader.__subclasses__() if one is not OverviewReader} <= {*readers, *IndexReader.__mro__}
     for reader in readers:
-        assert [name for name in asked if getattr(reader, name) is getattr(HistoryReader, name)] == [], reader
+        assert [name for name in methods if getattr(reader, name) is getattr(HistoryReader, name)] == [], reader

@@ -17,7 +17,7 @@ RULES = RetentionRules(keep=Duration(90 * DAY), keep_failing=Duration(365 * DAY)
 Pair = tuple[PastInvocation, PastScenario]
 
 
-def past(name: str, days: int, verdict: VerdictName = "pass", subject: dict[str, str] | None = None) -> Pair:
+def past_result(name: str, days: int, verdict: VerdictName = "pass", subject: dict[str, str] | None = None) -> Pair:
     """Build an invocation with one scenario that ran ``days`` days ago."""
     at, about = NOW - days * DAY, subject or {}
     invocation = PastInvocation(
@@ -31,55 +31,67 @@ def past(name: str, days: int, verdict: VerdictName = "pass", subject: dict[str,
     return invocation, scenario
 
 
-def said(pasts: list[Pair], rules: RetentionRules = RULES) -> dict[str, str]:
+def retention_reasons(pasts: list[Pair], rules: RetentionRules = RULES) -> dict[str, str]:
     """Return why each expired invocation is kept, by id. An empty reason means that it is pruned."""
     newest = sorted(pasts, key=lambda pair: -pair[0].at)
-    told = decide_retention([one for one, _ in newest], [one for _, one in newest], rules, now=NOW)
-    return {fate.invocation.invocation: fate.kept for fate in told}
+    decisions = decide_retention([one for one, _ in newest], [one for _, one in newest], rules, now=NOW)
+    return {fate.invocation.invocation: fate.kept for fate in decisions}
 
 
-def test_young_ones_and_failures_stay() -> None:
+def test_recent_passes_and_older_failures_are_kept() -> None:
     """Passes are pruned after 90 days, and all other verdicts after a year."""
-    pasts = [past(f"new-{day}", day) for day in (1, 2, 3)]
-    pasts += [past("pass", 91), past("fail", 91, "fail"), past("old fail", 366, "fail"), past("invalid", 300, "invalid")]
-    assert said(pasts) == {"pass": "", "old fail": ""}
+    pasts = [past_result(f"new-{day}", day) for day in (1, 2, 3)]
+    pasts += [
+        past_result("pass", 91),
+        past_result("fail", 91, "fail"),
+        past_result("old fail", 366, "fail"),
+        past_result("invalid", 300, "invalid"),
+    ]
+    assert retention_reasons(pasts) == {"pass": "", "old fail": ""}
 
 
-def test_the_last_good_one_stays_and_is_said() -> None:
+def test_last_passing_result_is_kept() -> None:
     """The last passing result, which the gate reports as last good, is kept at any age, with that reason."""
-    pasts = [past(f"bad-{day}", day, "fail") for day in (1, 2, 3)] + [past("good", 500), past("older good", 501)]
-    assert said(pasts) == {"good": "the last passing result of s", "older good": ""}
+    pasts = [past_result(f"bad-{day}", day, "fail") for day in (1, 2, 3)] + [
+        past_result("good", 500),
+        past_result("older good", 501),
+    ]
+    assert retention_reasons(pasts) == {"good": "the last passing result of s", "older good": ""}
 
 
-def test_the_last_few_stay() -> None:
+def test_newest_results_of_a_scenario_are_kept() -> None:
     """A scenario that rarely runs keeps its newest results."""
-    assert said([past("a", 500), past("b", 600), past("c", 700)]) == {
+    assert retention_reasons([past_result("a", 500), past_result("b", 600), past_result("c", 700)]) == {
         "a": "one of the last 2 results of s",
         "b": "one of the last 2 results of s",
         "c": "",
     }
 
 
-def test_named_subjects_stay() -> None:
+def test_results_with_a_listed_subject_are_kept() -> None:
     """``keep_subjects`` keeps the releases that baselines are made of."""
     rules = RetentionRules(
         keep=RULES.keep, keep_failing=RULES.keep_failing, keep_last=0, keep_subjects={"version": "", "branch": "main"}
     )
-    pasts = [past("newer", 1), past("release", 500, subject={"version": "1"}), past("other", 500, subject={"branch": "x"})]
-    assert said(pasts, rules) == {"release": "its subject has version=1", "other": ""}
+    pasts = [
+        past_result("newer", 1),
+        past_result("release", 500, subject={"version": "1"}),
+        past_result("other", 500, subject={"branch": "x"}),
+    ]
+    assert retention_reasons(pasts, rules) == {"release": "its subject has version=1", "other": ""}
 
 
-def test_what_a_gate_compares_with_stays(golden) -> None:
+def test_baseline_runs_are_kept(golden) -> None:
     """Exactly the runs of a current or future baseline are kept at any age. Inconclusive runs are not part of a baseline."""
     frozen = BaselineRetention(subject={"branch": "main"}, before=NOW - 450 * DAY, newest=2)
     rules = RetentionRules(keep=RULES.keep, keep_failing=RULES.keep, keep_last=0, compared=frozen)
     main = {"branch": "main"}
-    pasts = [past("newest", 1), past("later", 400, subject=main), past("x", 500, subject={"branch": "x"})]
-    pasts += [past(f"base-{day}", day, subject=main) for day in (500, 510, 520)]
-    pasts += [past("nothing", 501, "inconclusive", subject=main), past("bad", 505, "fail", subject=main)]
-    told = said(pasts, rules)
-    assert {name for name, why in told.items() if why} == {"base-500", "bad"}
-    assert told["bad"] == golden
+    pasts = [past_result("newest", 1), past_result("later", 400, subject=main), past_result("x", 500, subject={"branch": "x"})]
+    pasts += [past_result(f"base-{day}", day, subject=main) for day in (500, 510, 520)]
+    pasts += [past_result("nothing", 501, "inconclusive", subject=main), past_result("bad", 505, "fail", subject=main)]
+    reasons = retention_reasons(pasts, rules)
+    assert {name for name, why in reasons.items() if why} == {"base-500", "bad"}
+    assert reasons["bad"] == golden
 
 
 @given(past_invocations(), st.integers(0, 3), st.integers(0, 6))
@@ -99,12 +111,12 @@ def test_every_scenario_keeps_its_last_good_result(
     assert not gone & set(good.values())
 
 
-def test_each_cluster_keeps_its_own() -> None:
+def test_each_cluster_keeps_its_own_last_results() -> None:
     """Each cluster keeps its newest results and its last pass, but a cluster name that was used only once keeps nothing."""
-    pasts = [past(f"us-{day}", day, subject={"cluster": "us"}) for day in (1, 2)]
-    pasts += [past(f"bad-{day}", day, "fail", {"cluster": "eu"}) for day in (3, 400)]
-    pasts += [past("good", 500, subject={"cluster": "eu"}), past("once", 501, subject={"cluster": "kind-7"})]
-    assert said(pasts) == {
+    pasts = [past_result(f"us-{day}", day, subject={"cluster": "us"}) for day in (1, 2)]
+    pasts += [past_result(f"bad-{day}", day, "fail", {"cluster": "eu"}) for day in (3, 400)]
+    pasts += [past_result("good", 500, subject={"cluster": "eu"}), past_result("once", 501, subject={"cluster": "kind-7"})]
+    assert retention_reasons(pasts) == {
         "bad-400": "one of the last 2 results of s in eu",
         "good": "the last passing result of s in eu",
         "once": "",
@@ -116,6 +128,6 @@ def test_the_baseline_of_each_compared_cluster_stays(golden) -> None:
     compared = BaselineRetention(subject={}, before=NOW - 450 * DAY, newest=1, clusters={"eu": 1})
     rules = RetentionRules(keep=RULES.keep, keep_failing=RULES.keep, keep_last=0, compared=compared)
     days = ((1, "eu"), (500, "us"), (501, "eu"), (502, "eu"))
-    kept = said([past(str(day), day, subject={"cluster": name}) for day, name in days], rules)
+    kept = retention_reasons([past_result(str(day), day, subject={"cluster": name}) for day, name in days], rules)
     assert kept["502"] == ""
     assert kept["501"] == golden

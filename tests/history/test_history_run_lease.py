@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from command_lines import command, write_documents
-from history_builder import opened
-from virtual_runs import Staged, at, invoke
+from history_builder import open_test_history
+from in_process_cli import command, write_scenario_files
+from virtual_runs import Staged, invoke, on_nth_event
 
 from meshkit_chaos.campaign.invocation_log import InvocationStarted, read_invocation_log
 from meshkit_chaos.campaign.result_loader import read_results
@@ -30,9 +30,9 @@ def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-def test_a_run_holds_its_lease_and_says_so(tmp_path: Path) -> None:
+def test_run_records_its_lease_and_releases_it(tmp_path: Path) -> None:
     """The invocation log has the lease and its fencing token, and the lease is free afterwards."""
-    documents = write_documents(tmp_path / "docs")
+    documents = write_scenario_files(tmp_path / "docs")
     for token in (1, 2):
         out = tmp_path / f"out-{token}"
         assert command("run", "--file", documents, "--out", out, "--lease", "lab", "--history", "h").code == 0
@@ -42,17 +42,17 @@ def test_a_run_holds_its_lease_and_says_so(tmp_path: Path) -> None:
     assert command("history", "lease", "list", "--history", "h").out == ""
 
 
-def test_a_held_lease_refuses_a_run(tmp_path: Path, golden) -> None:
+def test_held_lease_prevents_a_run(tmp_path: Path, golden) -> None:
     """Trap 20: if the lease is held, the command names the holder, exits with code 2 and creates no results directory."""
     command("history", "lease", "take", "lab", "--holder", "another pipeline", "--history", "h")
-    documents = write_documents(tmp_path / "docs")
+    documents = write_scenario_files(tmp_path / "docs")
     ended = command("run", "--file", documents, "--out", tmp_path / "out", "--lease", "lab", "--history", "h")
     assert ended.code == 2
     assert ended.err == golden
     assert not (tmp_path / "out").exists()
 
 
-class Held:
+class RunLosingItsLease:
     """A staged run whose lease is taken by someone else once the fault is injected."""
 
     def __init__(self, leases: Leases, lose: Callable[[], None]) -> None:
@@ -65,12 +65,12 @@ class Held:
             lose()
             self.held.renew()
 
-        self.execute = self.held.guard(Staged(interfere=at(ev.FaultInjected, taken_away)).execute)
+        self.execute = self.held.guard(Staged(interfere=on_nth_event(ev.FaultInjected, taken_away)).execute)
 
 
 def test_a_lost_lease_aborts_the_run(tmp_path: Path, caplog: pytest.LogCaptureFixture, golden) -> None:
     """A run that loses its lease rolls back and is recorded as aborted, and no further run starts."""
-    with opened(tmp_path / "h") as history:
+    with open_test_history(tmp_path / "h") as history:
         leases = Leases(history.database)
 
         def lose() -> None:
@@ -78,7 +78,7 @@ def test_a_lost_lease_aborts_the_run(tmp_path: Path, caplog: pytest.LogCaptureFi
                 connection.execute(sa.update(t.leases).values(until=1))
             assert leases.take("lab", holder="the lease is still held by someone else", lasting=MINUTE) is not None
 
-        staged = Held(leases, lose)
+        staged = RunLosingItsLease(leases, lose)
         ended = invoke(tmp_path / "out", staged=staged)  # type: ignore[arg-type]  # only its execute method is used
         assert ended.code == 2
         (run,) = read_results(tmp_path / "out").verdict.runs
@@ -88,18 +88,18 @@ def test_a_lost_lease_aborts_the_run(tmp_path: Path, caplog: pytest.LogCaptureFi
             staged.execute(None, None)  # type: ignore[arg-type]  # it raises before using the arguments
 
 
-class Silent:
+class UnavailableLeases:
     """A stand-in for ``Leases`` whose database is unavailable."""
 
     def renew(self, name: str, *, token: int, lasting: Duration) -> Lease | None:
         raise HistoryProblem(f"{name} {token} {lasting}: the database is away")
 
 
-def test_a_silent_database_is_borne_until_the_lease_ends() -> None:
+def test_failed_renewals_are_tolerated_until_the_lease_ends() -> None:
     """Failed renewals are retried, and the lease counts as lost shortly before it would expire."""
     clock = ManualClock()
     lease = Lease(name="lab", holder="me", token=1, left=MINUTE.ns)
-    held = HeldLease(Silent(), lease, lasting=MINUTE, clock=clock)  # type: ignore[arg-type]  # the fake has the methods that are used
+    held = HeldLease(UnavailableLeases(), lease, lasting=MINUTE, clock=clock)  # type: ignore[arg-type]  # the fake has the methods that are used
     lost = []
     for second in range(0, 60, 10):
         clock.advance_to(second * 10**9)
@@ -108,11 +108,11 @@ def test_a_silent_database_is_borne_until_the_lease_ends() -> None:
     assert lost == [False, False, False, False, False, True]
 
 
-def test_a_database_that_never_answers_does_not_keep_the_lease(golden) -> None:
+def test_lease_is_lost_by_the_clock_if_renewal_hangs(golden) -> None:
     """If a renewal hangs, the local clock marks the lease as lost before anyone else can take it."""
     clock = ManualClock()
     lease = Lease(name="lab", holder="me", token=1, left=MINUTE.ns)
-    held = HeldLease(Silent(), lease, lasting=MINUTE, clock=clock)  # type: ignore[arg-type]  # the fake has the methods that are used
+    held = HeldLease(UnavailableLeases(), lease, lasting=MINUTE, clock=clock)  # type: ignore[arg-type]  # the fake has the methods that are used
     lost = []
     for second in (0, 30, 49, 50):
         clock.advance_to(second * 10**9)
@@ -132,5 +132,5 @@ def test_the_lease_is_renewed_while_it_is_held(tmp_path: Path) -> None:
             time.sleep(0.05)
         assert held._expires_at > first
         assert not held.lost
-    with opened(tmp_path / "h") as history:
+    with open_test_history(tmp_path / "h") as history:
         assert Leases(history.database).list_held() == ()

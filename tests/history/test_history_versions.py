@@ -10,13 +10,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from crowd import writer
 from fake_github import FakeGitHub
 from fake_slack import FakeSlack
-from history_builder import RENAMED, SPREAD, crashed, everything, evidence_of, variant, written
-from pipeline_storm import CAUSES, ROUTES, TOKENS, prepare
-from postgres_server import server
-from served import served
+from history_builder import RENAMED, SPREAD, all_results, evidence_of, make_variant, simulate_crash, write_results_dir
+from pipeline_storm import CAUSES, ROUTES, TOKENS, write_failed_results
+from postgres_server import run_postgres
+from threaded_server import serve_in_thread
+from writer_processes import start_writer
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.history.injection_windows import distinct_windows
@@ -26,7 +26,7 @@ from unpacking import untar
 
 pytestmark = pytest.mark.slow
 
-FIRST = "debb4f9"
+FIRST_RELEASE = "debb4f9"
 ROOT = Path(__file__).parents[2]
 
 
@@ -34,10 +34,10 @@ ROOT = Path(__file__).parents[2]
 def first(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Extract the first release's source from git and return its directory."""
     packed = subprocess.run(
-        ["git", "archive", "--format=tar", FIRST, "src"], cwd=ROOT, capture_output=True, check=False, timeout=60
+        ["git", "archive", "--format=tar", FIRST_RELEASE, "src"], cwd=ROOT, capture_output=True, check=False, timeout=60
     )
     if packed.returncode != 0:
-        pytest.skip(f"git has no {FIRST} here: the checkout is shallow, or there is none")
+        pytest.skip(f"git has no {FIRST_RELEASE} here: the checkout is shallow, or there is none")
     folder = tmp_path_factory.mktemp("first")
     (folder / "src.tar").write_bytes(packed.stdout)
     untar(folder / "src.tar", folder)
@@ -49,11 +49,11 @@ def location(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     if request.param == "sqlite":
         yield str(tmp_path / "h")
     else:
-        with server() as url:
+        with run_postgres() as url:
             yield url
 
 
-def said_by(source: Path, folder: Path, location: str, *arguments: str) -> str:
+def run_with_version(source: Path, folder: Path, location: str, *arguments: str) -> str:
     """Run a command with the version whose code is in ``source``, and return its stdout."""
     given = ["--history", location, "--artifacts", str(folder / "artifacts")]
     done = subprocess.run(
@@ -65,58 +65,58 @@ def said_by(source: Path, folder: Path, location: str, *arguments: str) -> str:
     return done.stdout
 
 
-def both_write(location: str, folder: Path, first: Path, outs: Sequence[Path]) -> None:
+def import_with_both_versions(location: str, folder: Path, first: Path, outs: Sequence[Path]) -> None:
     """Import half of the directories with each version, concurrently."""
-    crowds = [writer(location, folder / "artifacts", outs[0::2], threads=4, source=first)]
-    crowds += [writer(location, folder / "artifacts", outs[1::2], threads=4)]
-    for process in crowds:
+    writers = [start_writer(location, folder / "artifacts", outs[0::2], threads=4, source=first)]
+    writers += [start_writer(location, folder / "artifacts", outs[1::2], threads=4)]
+    for process in writers:
         out, error = process.communicate(timeout=300)
         assert (process.returncode, error, set(out.split())) == (0, b"", {b"new"})
 
 
 def test_the_first_release_and_this_one_write_one_index(location: str, tmp_path: Path, first: Path) -> None:
     """Each version sees what the other wrote, but only the current one records former ids and injection offsets."""
-    states = [variant(evidence_of(RENAMED if number < 8 else SPREAD), number) for number in range(12)]
-    outs = [written(state, tmp_path / "outs" / f"{number:02d}") for number, state in enumerate(states)]
-    said_by(first, tmp_path, location, "history", "import", str(outs[0]))
-    both_write(location, tmp_path, first, outs[1:])
+    states = [make_variant(evidence_of(RENAMED if number < 8 else SPREAD), number) for number in range(12)]
+    outs = [write_results_dir(state, tmp_path / "outs" / f"{number:02d}") for number, state in enumerate(states)]
+    run_with_version(first, tmp_path, location, "history", "import", str(outs[0]))
+    import_with_both_versions(location, tmp_path, first, outs[1:])
     with open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
-        known = {one.invocation: one.was for one in everything(history)}
+        known = {one.invocation: one.was for one in all_results(history)}
         assert sorted(known.values()) == [""] * 9 + ["leader-crashed"] * 3
-        assert sorted(distinct_windows([one]) for one in everything(history)) == [(0,)] * 10 + [(10**10,)] * 2
-        told = said_by(first, tmp_path, location, "history", "list", "--format", "json")
-        assert all(name in told for name in known)
+        assert sorted(distinct_windows([one]) for one in all_results(history)) == [(0,)] * 10 + [(10**10,)] * 2
+        listing = run_with_version(first, tmp_path, location, "history", "list", "--format", "json")
+        assert all(name in listing for name in known)
         assert verify_history(history).problems == ()
 
 
-def test_what_one_version_writes_anew_or_throws_away_holds_for_the_other(location: str, tmp_path: Path, first: Path) -> None:
+def test_updates_and_prunes_of_one_version_hold_for_the_other(location: str, tmp_path: Path, first: Path) -> None:
     """A run that the first release updates keeps its former id, and a failure that it prunes leaves no summary, as before."""
     whole = evidence_of(RENAMED)
-    before, after = written(crashed(whole), tmp_path / "before"), written(whole, tmp_path / "after")
+    before, after = write_results_dir(simulate_crash(whole), tmp_path / "before"), write_results_dir(whole, tmp_path / "after")
     rules = ("--keep", "0s", "--keep-failing", "0s", "--keep-last", "0", "--yes")
     with open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts"), create=True) as history:
         history.add(before)
-        said_by(first, tmp_path, location, "history", "import", str(after))
-        assert [(one.verdict, one.was) for one in everything(history)] == [("fail", "leader-crashed")]
-        said_by(first, tmp_path, location, "history", "prune", *rules)
-        assert (everything(history), history.pruned_failures()) == ((), ())
+        run_with_version(first, tmp_path, location, "history", "import", str(after))
+        assert [(one.verdict, one.was) for one in all_results(history)] == [("fail", "leader-crashed")]
+        run_with_version(first, tmp_path, location, "history", "prune", *rules)
+        assert (all_results(history), history.pruned_failures()) == ((), ())
         history.add(after)
-        assert [one.was for one in everything(history)] == ["leader-crashed"]
-        said_by(ROOT / "src", tmp_path, location, "history", "prune", *rules)
+        assert [one.was for one in all_results(history)] == ["leader-crashed"]
+        run_with_version(ROOT / "src", tmp_path, location, "history", "prune", *rules)
         assert [one.verdict for one in history.pruned_failures()] == ["fail"]
-        said_by(first, tmp_path, location, "history", "import", str(after))
+        run_with_version(first, tmp_path, location, "history", "import", str(after))
         assert history.pruned_failures() == ()
 
 
-def test_both_versions_tell_of_the_same_causes_once(location: str, tmp_path: Path, first: Path) -> None:
+def test_both_versions_notify_each_cause_once(location: str, tmp_path: Path, first: Path) -> None:
     """When both versions decide and send concurrently from one outbox, each cause gets one ticket and one message."""
-    outs = [str(out) for out in prepare(tmp_path / "outs", 6 * len(CAUSES))]
+    outs = [str(out) for out in write_failed_results(tmp_path / "outs", 6 * len(CAUSES))]
     tracker, chat = FakeGitHub(token=TOKENS["TRACKER_TOKEN"]), FakeSlack(token=TOKENS["CHAT_TOKEN"])
-    said_by(first, tmp_path, location, "history", "import", outs[0])
-    with served(tracker) as tracker_url, served(chat) as chat_url, ThreadPoolExecutor() as pool:
+    run_with_version(first, tmp_path, location, "history", "import", outs[0])
+    with serve_in_thread(tracker) as tracker_url, serve_in_thread(chat) as chat_url, ThreadPoolExecutor() as pool:
         (tmp_path / "chaos-notify.yaml").write_text(ROUTES.format(tracker=tracker_url, chat=chat_url))
-        older = pool.submit(said_by, first, tmp_path, location, "notify", "send", *outs[0::2])
-        said_by(ROOT / "src", tmp_path, location, "notify", "send", *outs[1::2])
+        older = pool.submit(run_with_version, first, tmp_path, location, "notify", "send", *outs[0::2])
+        run_with_version(ROOT / "src", tmp_path, location, "notify", "send", *outs[1::2])
         older.result()
     assert (len(tracker.issues), len(chat.messages)) == (len(CAUSES), len(CAUSES))
     with open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent))
 
-from kept import EXPECTED, folders, judged
+from archived_records import EXPECTED, archived_record_folders, encoded_verdict
 
 if __name__ == "__main__":
-    for folder in folders():
-        (folder / EXPECTED).write_bytes(judged(folder))
+    for folder in archived_record_folders():
+        (folder / EXPECTED).write_bytes(encoded_verdict(folder))

@@ -13,13 +13,13 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent))
 
-from kept import EXPECTED, judged
+from archived_records import EXPECTED, encoded_verdict
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import JOURNAL, SAMPLES, read_journal
 
 HERE = Path(__file__).parent
-LARGEST = 60_000
+MAX_BYTES = 60_000
 
 
 def keep(run: Path, name: str, why: str) -> Path:
@@ -35,11 +35,11 @@ def keep(run: Path, name: str, why: str) -> Path:
     size = sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
     places = (b"/home/", b"/root/", b"/Users/", str(HERE.parents[1]).encode())
     private = [text for text in places if text in (folder / JOURNAL).read_bytes()]
-    if size > LARGEST or private:
+    if size > MAX_BYTES or private:
         shutil.rmtree(folder)
-        reason = f"it names {private}" if private else f"{size} bytes, at most {LARGEST} are kept: make a shorter run"
+        reason = f"it names {private}" if private else f"{size} bytes, at most {MAX_BYTES} are kept: make a shorter run"
         raise SystemExit(f"{name} was not kept: {reason}")
-    (folder / EXPECTED).write_bytes(judged(folder))
+    (folder / EXPECTED).write_bytes(encoded_verdict(folder))
     return folder
 
 

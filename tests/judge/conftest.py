@@ -1,4 +1,4 @@
-"""Indicators are compared with the real Prometheus that the PromQL tests start."""
+"""Makes the PromQL tests' Prometheus server importable, so that indicators can be compared with it."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 import pytest
-from staged_run import ERRORS, MS, S, Staged
+from synthetic_run import ERRORS, MS, S, SyntheticRun
 
 from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
 from meshkit_chaos.journal.sample_recorder import Recorder
@@ -67,7 +67,7 @@ def test_a_restarted_member_may_have_kept_its_counter(before: int, after: int, s
     def errors(member: str, at: int) -> float:
         return 0 if member != "m1" else before if at < 5 * S else after
 
-    record = Staged(objectives=(), indicators=(ERRORS,), series={"errors_total": errors}, verify=()).record()
+    record = SyntheticRun(objectives=(), indicators=(ERRORS,), series={"errors_total": errors}, verify=()).record()
     assert {point.state for point in series_of(record, ERRORS)} == {"good", state}
 
 
@@ -81,6 +81,6 @@ def test_a_restart_between_two_scrapes_hides_no_increase(good: str, before: int,
     assert [point.state for point in points if point.state != "good"] == ["unknown"]
 
 
-class AlwaysScraped(Staged):
+class AlwaysScraped(SyntheticRun):
     def _silent(self, member: str, at: int) -> str:
         return ""

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from msgspec import structs
-from staged_run import CONVERGE, DESCRIBED, ONE_LEADER, T0, S, Staged, numbered, with_events
+from synthetic_run import CONVERGE, ONE_LEADER, SERVER_DESCRIBED, T0, S, SyntheticRun, to_entries, with_events
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.run_record import Record
@@ -20,7 +20,7 @@ from meshkit_chaos.slo import Band, Indicator
 WARNING = "the metrics source warns that its response may be incomplete: No StoreAPIs matched"
 
 
-def doubted(record: Record, since: int, until: int) -> Record:
+def with_warning(record: Record, since: int, until: int) -> Record:
     """Return the record with a warning on every round in the given period."""
     rounds = {
         source: tuple(
@@ -34,40 +34,40 @@ def doubted(record: Record, since: int, until: int) -> Record:
 @pytest.mark.parametrize(("since", "until"), [(0, 60 * S), (3 * S, 14 * S), (4 * S, 8 * S)])
 def test_a_warning_is_never_a_pass_and_is_quoted(since: int, until: int) -> None:
     """Rounds with a warning are unknown, even if every missing member is under a fault."""
-    record = Staged().record()
+    record = SyntheticRun().record()
     assert judge(record).verdict == "pass"
-    verdict = judge(doubted(record, since, until))
+    verdict = judge(with_warning(record, since, until))
     assert verdict.verdict != "pass"
-    told = " ".join(f"{finding.sentence} {finding.hint}" for finding in verdict.findings if finding.verdict != "pass")
-    assert "No StoreAPIs matched" in told
+    messages = " ".join(f"{finding.sentence} {finding.hint}" for finding in verdict.findings if finding.verdict != "pass")
+    assert "No StoreAPIs matched" in messages
 
 
 def test_a_warning_counts_although_a_fault_holds_the_member() -> None:
     """A fault explains missing data from its member, but not incomplete data from the source."""
-    points = series_of(doubted(Staged().record(), 3 * S, 7 * S), ONE_LEADER)
+    points = series_of(with_warning(SyntheticRun().record(), 3 * S, 7 * S), ONE_LEADER)
     assert {point.state for point in points if point.reason} == {"unknown"}
     assert sum(point.reason == WARNING for point in points) >= 15
 
 
 def test_the_servers_version_decides_how_queries_are_evaluated() -> None:
     """The recorded range boundaries are used again when an old run is judged."""
-    staged = Staged()
-    record = Record(entries=numbered([*staged.events(), (14 * S, DESCRIBED)]), samples=staged.samples())
+    staged = SyntheticRun()
+    record = Record(entries=to_entries([*staged.events(), (14 * S, SERVER_DESCRIBED)]), samples=staged.samples())
     assert evaluation_settings(record, "scrape").range_boundaries == "closed"
     assert evaluation_settings(record, "writes").range_boundaries == "left-open"
     assert evaluation_settings(staged.record(), "scrape").range_boundaries == "left-open"
 
 
-def test_near_names_of_the_server_are_suggested(golden) -> None:
+def test_similar_metric_names_from_the_server_are_suggested(golden) -> None:
     """For a metric that was never recorded, the hint lists similar names that the server has (trap 8)."""
-    staged = Staged()
+    staged = SyntheticRun()
     missing = ev.MetricMissing(source="scrape", metric="is_leadr", near=("etcd_server_is_leader",))
-    record = Record(entries=numbered([*staged.events(), (14 * S, missing)]), samples=staged.samples())
+    record = Record(entries=to_entries([*staged.events(), (14 * S, missing)]), samples=staged.samples())
     assert missing_metrics_hint(record, "sum(is_leadr)") == golden
     assert CONVERGE.indicator == "one-leader"
 
 
-def test_what_a_rule_says_is_as_old_as_the_scrapes_behind_it() -> None:
+def test_rule_value_is_as_old_as_the_scrapes_behind_it() -> None:
     """A recording rule's point starts one interval plus the scrape duration earlier. Directly scraped values do not."""
     recorder = Recorder()
     for number in range(1, 5):
@@ -78,7 +78,7 @@ def test_what_a_rule_says_is_as_old_as_the_scrapes_behind_it() -> None:
         ]
         own = {"m1": [(make_labels("leads", {"member": "m1"}), 1.0)]}
         recorder.add(Round(source="scrape", tick=tick, start=tick, end=tick, failed={}), {"": samples, **own})
-    record = replace(with_events(Staged().record(), (0, DESCRIBED)), samples=recorder.samples())
+    record = replace(with_events(SyntheticRun().record(), (0, SERVER_DESCRIBED)), samples=recorder.samples())
     ruled = Indicator(name="ruled", query="mesh:leads:sum", band=Band.parse("== 1"))
     counted = Indicator(name="counted", query="mesh:leads:sum", band=Band.parse("== 0"), kind="event")
     scraped = Indicator(name="scraped", query="sum(leads)", band=Band.parse("== 1"))

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from staged_queries import in_hold, record_of, states
-from staged_run import S, Value
+from synthetic_queries import point_in_hold, query_states, record_of
+from synthetic_run import S, Value
 
-BORN: dict[str, Value] = {
+NEW_COUNTER_PAGE: dict[str, Value] = {
     'errors_total{why="auth"}': lambda member, at: 0.0,
     'errors_total{why="lost"}': lambda member, at: 250.0 if member == "m2" and at >= 5 * S else None,
     "requests_total": lambda member, at: 100 * at / S,
@@ -29,12 +29,12 @@ BORN: dict[str, Value] = {
 )
 def test_the_first_value_of_a_new_counter_counts(query: str, good: str) -> None:
     """A counter that a member creates during the run has risen from zero."""
-    assert states(record_of(BORN), query, good) == {"good", "bad"}
+    assert query_states(record_of(NEW_COUNTER_PAGE), query, good) == {"good", "bad"}
 
 
 def test_a_new_counter_is_named_and_fires_an_alert() -> None:
     """The reason names the series, so that the difference from Prometheus can be understood."""
-    point = in_hold(record_of(BORN), "increase(errors_total[2s]) > 0", alert=True)
+    point = point_in_hold(record_of(NEW_COUNTER_PAGE), "increase(errors_total[2s]) > 0", alert=True)
     assert point.state == "bad"
     assert 'why="lost"' in point.reason
 
@@ -82,14 +82,16 @@ def test_a_new_counter_is_named_and_fires_an_alert() -> None:
 )
 def test_only_a_real_increase_is_added(value: Value, query: str, good: str, expected: set[str]) -> None:
     """Old counters, counters that start at zero and steady rates stay good; what was counted during a gap does not."""
-    assert states(record_of({"x_total": value}), query, good) == expected
+    assert query_states(record_of({"x_total": value}), query, good) == expected
 
 
 def test_an_increase_that_cannot_be_placed_is_unknown() -> None:
     """After failed scrapes, the time of an increase is unknown. With ``missing: skip``, a new series may really be old."""
-    gap = record_of(BORN, failed=lambda member, at: "timeout" if member == "m2" and 3 * S < at < 5 * S else "")
-    assert in_hold(gap, "sum(increase(errors_total[1s]))", "== 0").state == "unknown"
-    assert in_hold(record_of(BORN), "sum(increase(errors_total[1s]))", "== 0", missing="skip").state == "unknown"
+    gap = record_of(NEW_COUNTER_PAGE, failed=lambda member, at: "timeout" if member == "m2" and 3 * S < at < 5 * S else "")
+    assert point_in_hold(gap, "sum(increase(errors_total[1s]))", "== 0").state == "unknown"
+    assert (
+        point_in_hold(record_of(NEW_COUNTER_PAGE), "sum(increase(errors_total[1s]))", "== 0", missing="skip").state == "unknown"
+    )
 
 
 SLOW: dict[str, Value] = {
@@ -122,6 +124,6 @@ P99 = "histogram_quantile(0.99, sum by (le) (rate(took_bucket[1s])))"
 )
 def test_a_quantile_in_the_inf_bucket_is_a_lower_bound(query: str, good: str, expected: str) -> None:
     """The round is decided only if every value above the highest bucket gives the same answer."""
-    point = in_hold(record_of(SLOW), query, good, alert=not good)
+    point = point_in_hold(record_of(SLOW), query, good, alert=not good)
     assert point.state == expected
     assert expected != "unknown" or "+Inf" in point.reason

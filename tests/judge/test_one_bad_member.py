@@ -9,7 +9,7 @@ import math
 
 import pytest
 from msgspec import structs
-from staged_run import CONVERGE, ONE_LEADER, T0, S, Staged, Value, leader_killed
+from synthetic_run import CONVERGE, ONE_LEADER, T0, S, SyntheticRun, Value, leader_killed
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.indicator_series import series_of
@@ -21,22 +21,22 @@ BACK = 10 * S  # all faults are over, and their members are back
 GONE = "m3 responds but no longer exports health; set `missing: skip` if that is expected"
 
 
-def healthy(odd: float | None, *, since: int = BACK) -> Value:
+def healthy_except_m3(odd: float | None, *, since: int = BACK) -> Value:
     """Return a metric that is 1 on every member, except that m3 exports ``odd`` (None: nothing) from ``since`` on."""
     return lambda member, at: odd if member == "m3" and at >= since else 1.0
 
 
 def points(query: str, *, band: str = "== 1", missing: Missing = "unknown", **series: Value) -> tuple[IndicatorPoint, ...]:
     indicator = Indicator(name="health", query=query, band=Band.parse(band), missing=missing)
-    staged = Staged(indicators=(ONE_LEADER, indicator), series={"is_leader": leader_killed(), **series})
+    staged = SyntheticRun(indicators=(ONE_LEADER, indicator), series={"is_leader": leader_killed(), **series})
     return series_of(staged.record(), indicator)
 
 
-def late(found: tuple[IndicatorPoint, ...]) -> IndicatorPoint:
+def point_after_faults(found: tuple[IndicatorPoint, ...]) -> IndicatorPoint:
     """Return the last point, and assert that all rounds after the faults agree with it."""
-    said = [point for point in found if point.tick >= T0 + BACK + S]
-    assert len({(point.state, point.value, point.reason) for point in said}) == 1
-    return said[-1]
+    tail = [point for point in found if point.tick >= T0 + BACK + S]
+    assert len({(point.state, point.value, point.reason) for point in tail}) == 1
+    return tail[-1]
 
 
 @pytest.mark.parametrize(
@@ -55,12 +55,12 @@ def late(found: tuple[IndicatorPoint, ...]) -> IndicatorPoint:
         "max(health and on (member) health)",
     ],
 )
-def test_a_member_that_is_not_a_number_does_not_hide_behind_the_others(query: str) -> None:
+def test_nan_on_one_member_does_not_hide_in_an_aggregation(query: str) -> None:
     """Prometheus skips NaN in many places. Here it makes the round unknown, and the reason names the skipped series."""
-    found = points(query, health=healthy(math.nan))
+    found = points(query, health=healthy_except_m3(math.nan))
     assert {point.state for point in found if 2 * S < point.tick - T0 < BACK} == {"good"}
-    assert late(found).state == "unknown"
-    assert late(found).reason in {
+    assert point_after_faults(found).state == "unknown"
+    assert point_after_faults(found).reason in {
         'health{instance="m3"} is NaN',
         'health{instance="m3",member="m3"} is NaN',
         "the query returned NaN",
@@ -70,39 +70,42 @@ def test_a_member_that_is_not_a_number_does_not_hide_behind_the_others(query: st
 
 def test_nan_that_no_selector_matches_does_not_count() -> None:
     """A summary's quantiles are NaN while it is idle, and only the selected quantile matters."""
-    idle = {'took{quantile="0.5"}': healthy(1.0), 'took{quantile="0.99"}': healthy(math.nan)}
-    assert late(points('max(took{quantile="0.5"})', **idle)).state == "good"
-    assert late(points('max(took{quantile="0.99"})', **idle)).state == "unknown"
+    idle = {'took{quantile="0.5"}': healthy_except_m3(1.0), 'took{quantile="0.99"}': healthy_except_m3(math.nan)}
+    assert point_after_faults(points('max(took{quantile="0.5"})', **idle)).state == "good"
+    assert point_after_faults(points('max(took{quantile="0.99"})', **idle)).state == "unknown"
 
 
 @pytest.mark.parametrize("query", ["count(health)", "group(health)", "max(count_over_time(health[200ms]))"])
 def test_where_presence_alone_is_read_nan_is_present(query: str) -> None:
     """``count(x)`` depends on which series exist, not on their values."""
-    assert late(points(query, band=">= 1", health=healthy(math.nan))).state == "good"
+    assert point_after_faults(points(query, band=">= 1", health=healthy_except_m3(math.nan))).state == "good"
 
 
-def test_nan_that_comes_up_on_the_way_is_no_number_either() -> None:
+def test_intermediate_nan_makes_the_round_unknown() -> None:
     """An idle member's error ratio is 0/0, so it is unknown whether its requests would have failed."""
-    found = points("max(errors / requests)", band="== 0", errors=lambda member, at: 0.0, requests=healthy(0.0))
+    found = points("max(errors / requests)", band="== 0", errors=lambda member, at: 0.0, requests=healthy_except_m3(0.0))
     assert found[0].state == "good"
-    assert (late(found).state, late(found).reason) == ("unknown", "{instance=\"m3\"} is NaN, from '/'")
+    assert (point_after_faults(found).state, point_after_faults(found).reason) == (
+        "unknown",
+        "{instance=\"m3\"} is NaN, from '/'",
+    )
 
 
-def test_a_limit_that_is_not_there_is_no_limit(golden) -> None:
+def test_comparison_with_a_missing_scalar_is_unknown(golden) -> None:
     """A comparison with ``scalar()`` of nothing is false for every member, which does not prove that none is over the limit."""
-    found = points("sum(health > bool scalar(limit))", band="== 0", health=healthy(1.0))
-    assert late(found).state == "unknown"
-    assert late(found).reason == golden
+    found = points("sum(health > bool scalar(limit))", band="== 0", health=healthy_except_m3(1.0))
+    assert point_after_faults(found).state == "unknown"
+    assert point_after_faults(found).reason == golden
 
 
-def test_a_series_that_a_free_member_leaves_out_makes_the_round_unknown() -> None:
+def test_series_dropped_by_an_untargeted_member_is_unknown() -> None:
     """The round is unknown if a responding member without a fault stops exporting a metric that it had in the baseline."""
-    found = points("min(health)", health=healthy(None))
+    found = points("min(health)", health=healthy_except_m3(None))
     assert found[0].state == "good"
-    assert (late(found).state, late(found).reason) == ("unknown", GONE)
+    assert (point_after_faults(found).state, point_after_faults(found).reason) == ("unknown", GONE)
 
 
-def test_of_a_member_that_a_fault_holds_absence_is_a_fact() -> None:
+def test_missing_series_of_a_killed_member_is_expected() -> None:
     """While the fault lasts, the killed member's series is absent and the other members decide."""
     found = points("min(health)", health=lambda member, at: None if member == "m1" and 3 * S < at < 7 * S else 1.0)
     assert {point.state for point in found} == {"good"}
@@ -121,14 +124,16 @@ def test_a_restarted_member_need_not_have_counted_yet(query: str) -> None:
     """Counters often appear with their first event, so a new process may legitimately have none."""
     name = "fails" if "fails[" in query else "fails_total"
     found = points(query, band="== 0", **{name: lambda member, at: None if member == "m1" and at > 3 * S else 0.0})
-    assert late(found).state == "good"
+    assert point_after_faults(found).state == "good"
 
 
 def test_a_counter_of_a_member_that_was_not_restarted_must_stay(golden) -> None:
     """A running process does not lose its counters, so a missing one makes the round unknown."""
-    found = points("sum(rate(fails_total[1s]))", band="== 0", fails_total=lambda member, at: healthy(None)(member, at) and 0.0)
-    assert late(found).state == "unknown"
-    assert late(found).reason == golden
+    found = points(
+        "sum(rate(fails_total[1s]))", band="== 0", fails_total=lambda member, at: healthy_except_m3(None)(member, at) and 0.0
+    )
+    assert point_after_faults(found).state == "unknown"
+    assert point_after_faults(found).reason == golden
 
 
 def test_labels_may_come_and_go() -> None:
@@ -137,11 +142,11 @@ def test_labels_may_come_and_go() -> None:
         'leader_info{leader="m1"}': lambda member, at: None if at >= 4 * S else 1.0,
         'leader_info{leader="m2"}': lambda member, at: 1.0 if at >= 4 * S else None,
     }
-    assert late(points("count(count by (leader) (leader_info))", **series)).state == "good"
-    assert late(points('min(leader_info{leader="m2"})', **series)).state == "good"
+    assert point_after_faults(points("count(count by (leader) (leader_info))", **series)).state == "good"
+    assert point_after_faults(points('min(leader_info{leader="m2"})', **series)).state == "good"
 
 
-def test_what_was_not_in_the_baseline_is_not_demanded() -> None:
+def test_series_absent_from_the_baseline_is_not_required() -> None:
     """A metric that only a leader exports may appear on the new leader and disappear again."""
     found = points(
         "max(queue)", queue=lambda member, at: 1.0 if member == "m2" or (member == "m3" and 8 * S < at < 9 * S) else None
@@ -154,19 +159,19 @@ def test_what_was_not_in_the_baseline_is_not_demanded() -> None:
 )
 def test_where_presence_is_measured_its_loss_is_bad(query: str, band: str) -> None:
     """``count(x) == 3`` requires three series, so two are bad and not unknown."""
-    assert late(points(query, band=band, health=healthy(None))).state == "bad"
+    assert point_after_faults(points(query, band=band, health=healthy_except_m3(None))).state == "bad"
 
 
-def test_absent_speaks_of_absence() -> None:
+def test_absent_can_be_good_for_a_missing_series() -> None:
     """``absent(x)`` is 1 if no series is left, and that value is used as it is."""
-    found = points('absent(health{member="m3"})', health=healthy(None))
-    assert late(found).state == "good"
+    found = points('absent(health{member="m3"})', health=healthy_except_m3(None))
+    assert point_after_faults(found).state == "good"
 
 
-def test_skip_is_prometheus_own_way() -> None:
+def test_missing_skip_ignores_nan_and_missing_series() -> None:
     """With ``missing: skip``, both NaN and missing series are left out, as in Prometheus."""
     for odd in (math.nan, None):
-        assert late(points("min(health)", missing="skip", health=healthy(odd))).state == "good"
+        assert point_after_faults(points("min(health)", missing="skip", health=healthy_except_m3(odd))).state == "good"
 
 
 def test_a_series_that_flickers_in_the_baseline_is_no_steady_state() -> None:
@@ -180,15 +185,15 @@ def test_a_series_that_flickers_in_the_baseline_is_no_steady_state() -> None:
 
 
 @pytest.mark.parametrize("odd", [math.nan, None])
-def test_no_run_passes_by_the_members_that_can_be_seen(odd: float | None) -> None:
+def test_run_does_not_pass_on_the_visible_members_alone(odd: float | None) -> None:
     """An objective that looks met only because one member is skipped is inconclusive, unless ``missing: skip`` is set."""
     lowest = Indicator(name="one-leader", query="min(health) * sum(is_leader)", band=Band.parse("== 1"))
-    assert _verdict((lowest,), health=healthy(1.0)).verdict == "pass"
-    assert _verdict((lowest,), health=healthy(odd, since=5 * S)).verdict == "inconclusive"
+    assert _verdict((lowest,), health=healthy_except_m3(1.0)).verdict == "pass"
+    assert _verdict((lowest,), health=healthy_except_m3(odd, since=5 * S)).verdict == "inconclusive"
     skipping = structs.replace(lowest, missing="skip")
-    assert _verdict((skipping,), health=healthy(odd, since=5 * S)).verdict == "pass"
+    assert _verdict((skipping,), health=healthy_except_m3(odd, since=5 * S)).verdict == "pass"
 
 
 def _verdict(indicators: tuple[Indicator, ...], *, health: Value) -> Verdict:
     series = {"is_leader": leader_killed(), "health": health}
-    return judge(Staged(indicators=indicators, objectives=(CONVERGE,), series=series).record())
+    return judge(SyntheticRun(indicators=indicators, objectives=(CONVERGE,), series=series).record())

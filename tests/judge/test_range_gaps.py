@@ -7,7 +7,7 @@ from dataclasses import replace
 from random import Random
 
 import pytest
-from staged_run import MEMBERS, MS, T0, Staged
+from synthetic_run import MEMBERS, MS, T0, SyntheticRun
 
 from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
 from meshkit_chaos.journal import events as ev
@@ -79,7 +79,7 @@ def states(indicator, outage, trouble="", during=(0, 0)):
 
 @pytest.mark.parametrize("trouble", ["stall", "stall in a round", "failed scrapes"])
 @pytest.mark.parametrize("name", QUERIES)
-def test_a_round_is_unknown_or_as_it_would_have_been_without_the_gap(name, trouble):
+def test_gap_gives_unknown_or_the_true_state(name, trouble):
     """A round is unknown or has the state it would have had without the gap, and is known again once the gap
     leaves the range.
     """
@@ -126,7 +126,7 @@ def rounds_with(indicator, outage, schedule):
 @pytest.mark.parametrize("late", [15, 40, 70, 99])
 @pytest.mark.parametrize("query", ["rate(requests_total[600ms])", "irate(requests_total[1s])", "increase(requests_total[1s])"])
 @pytest.mark.parametrize("good", [">= 96", "<= 104", "<= 96", ">= 104"])
-def test_a_sample_that_was_read_a_little_late_does_not_change_a_steady_rate(query, good, late):
+def test_slightly_late_sample_does_not_change_a_steady_rate(query, good, late):
     """With exactly 100 requests per second, a late sample never gives the wrong state."""
     indicator = Indicator(name="i", query=f"min({query})", band=Band.parse(good))
     ticks = range(0, 8000, EVERY_MS)
@@ -148,7 +148,7 @@ def states_after_the_baseline(query, good, *, deployed):
     """Return the states for members that have counted 100 requests per second and no errors since long before the run."""
     indicator = Indicator(name="i", query=query, band=Band.parse(good or "== 0"), alert=not good)
     series = {"requests_total": lambda _, at: 1e6 + at / 1e7, "errors_total": lambda *_: 0.0, "ok": lambda *_: 1.0}
-    record = Staged(objectives=(), indicators=(indicator,), series=series, verify=(), fault="pause").record()
+    record = SyntheticRun(objectives=(), indicators=(indicator,), series=series, verify=(), fault="pause").record()
     entries = tuple(one for one in record.entries if deployed or not isinstance(one.event, ev.DeployIntended))
     return {one.state for one in series_of(replace(record, entries=entries), indicator) if one.tick > T0 + 10_000 * MS}
 
@@ -164,7 +164,7 @@ def states_after_the_baseline(query, good, *, deployed):
         ("sum(rate(requests_total[2s]))", ">= 150", "good"),
     ],
 )
-def test_a_range_that_reaches_back_before_the_run_is_unknown_for_a_mesh_that_was_up(query, good, state):
+def test_range_from_before_the_run_is_unknown_on_a_running_system(query, good, state):
     """The range is unknown unless the earlier samples cannot matter. A system that the run deployed has no earlier samples."""
     assert states_after_the_baseline(query, good, deployed=False) == {state}
     assert "unknown" not in states_after_the_baseline(query, good, deployed=True)

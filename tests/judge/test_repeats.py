@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
-from staged_run import Staged
+from synthetic_run import SyntheticRun
 
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.judge.host_overload_exemption import EXCUSED
@@ -58,7 +58,7 @@ def test_the_stated_chances_are_exact(plan: Repeats, p_fail: float) -> None:
     assert failure_probability(plan, p_fail) == pytest.approx(exact, rel=1e-12)
 
 
-def test_what_a_plan_sees_is_said(golden) -> None:
+def test_sensitivity_description_has_the_exact_numbers(golden) -> None:
     """The description gives the exact probabilities, for one objective and for a whole selection."""
     assert describe_sensitivity(Repeats(up_to=7, fail_at=2), objectives=30) == golden
     assert any_failure_probability(Repeats(up_to=7, fail_at=2), 0.02, objectives=30) == pytest.approx(0.21, abs=0.005)
@@ -81,7 +81,7 @@ def test_a_pass_has_enough_passes(plan: Repeats, runs: list[VerdictName]) -> Non
         assert "not-run" not in runs
 
 
-def test_runs_that_decide_nothing_have_a_budget_of_their_own() -> None:
+def test_inconclusive_runs_have_their_own_budget() -> None:
     """One inconclusive run ends a single-run plan. A repeat plan replaces two, and is inconclusive after the third."""
     assert decide_repeats(Repeats(), ["inconclusive"]).verdict == "inconclusive"
     assert decide_repeats(Repeats(), ["invalid"]).verdict == "invalid"
@@ -129,7 +129,7 @@ def test_objectives_are_decided_one_by_one() -> None:
 
 
 @dataclass(frozen=True)
-class Said:
+class AnnouncedScenario:
     """A minimal scenario as an invocation announces it."""
 
     id: str
@@ -146,20 +146,20 @@ def test_an_invocation_needs_everything_that_was_announced(golden) -> None:
     Missing, undecided or unannounced ones prevent that.
     """
     good = _run(1, a="pass")
-    assert build_invocation_verdict("i", [Said("s")], [good], subject={}).verdict == "pass"
-    missing = build_invocation_verdict("i", [Said("s"), Said("t")], [good], subject={})
+    assert build_invocation_verdict("i", [AnnouncedScenario("s")], [good], subject={}).verdict == "pass"
+    missing = build_invocation_verdict("i", [AnnouncedScenario("s"), AnnouncedScenario("t")], [good], subject={})
     assert missing.verdict == "inconclusive"
     assert missing.sentence == golden
     assert missing.scenarios[1].sentence == golden
     assert build_invocation_verdict("i", [], [], subject={}).verdict == "inconclusive"
     assert build_invocation_verdict("i", [], [good], subject={}).verdict == "inconclusive"
-    unfinished = Said("s", repeats=Repeats(up_to=3, fail_at=2))
+    unfinished = AnnouncedScenario("s", repeats=Repeats(up_to=3, fail_at=2))
     assert build_invocation_verdict("i", [unfinished], [good], subject={}).verdict == "inconclusive"
 
 
 def test_any_fail_is_a_fail_of_the_invocation(golden) -> None:
     """A failed scenario takes precedence over undecided ones."""
-    failed = build_invocation_verdict("i", [Said("t"), Said("s")], [_run(1, a="fail")], subject={})
+    failed = build_invocation_verdict("i", [AnnouncedScenario("t"), AnnouncedScenario("s")], [_run(1, a="fail")], subject={})
     assert failed.verdict == "fail"
     assert failed.sentence == golden
 
@@ -175,25 +175,28 @@ def test_exit_codes_follow_their_precedence() -> None:
     ]
     for environment, verdict, code in table:
         run = _run(1, environment=environment, a=verdict)
-        assert exit_code(build_invocation_verdict("i", [Said("s")], [run], subject={})) == code, (environment, verdict)
+        assert exit_code(build_invocation_verdict("i", [AnnouncedScenario("s")], [run], subject={})) == code, (
+            environment,
+            verdict,
+        )
     for said in ("inconclusive", "invalid", "not-run"):
-        assert exit_code(build_invocation_verdict("i", [Said("s")], [_run(1, a=said)], subject={})) == 2
-    no_run = not_run_verdict(Staged().scenario, run="r", reason="no lever kill", subject={})
+        assert exit_code(build_invocation_verdict("i", [AnnouncedScenario("s")], [_run(1, a=said)], subject={})) == 2
+    no_run = not_run_verdict(SyntheticRun().scenario, run="r", reason="no lever kill", subject={})
     assert exit_code(no_run) == 2
-    assert exit_code(judge(Staged().record())) == 0
+    assert exit_code(judge(SyntheticRun().record())) == 0
 
 
-def test_a_refused_scenario_is_not_run() -> None:
+def test_rejected_scenario_is_not_run() -> None:
     """A scenario that could not start appears as ``not-run`` in the invocation's verdict."""
-    no_run = not_run_verdict(Staged().scenario, run="r", reason="no lever kill", subject={"version": "1"})
-    joined = build_invocation_verdict("i", [Said("leader-killed")], [no_run], subject={})
+    no_run = not_run_verdict(SyntheticRun().scenario, run="r", reason="no lever kill", subject={"version": "1"})
+    joined = build_invocation_verdict("i", [AnnouncedScenario("leader-killed")], [no_run], subject={})
     assert joined.scenarios[0].verdict == "not-run"
     assert joined.verdict == "inconclusive"
 
 
-def test_a_scenario_that_was_not_run_says_why(golden) -> None:
+def test_not_run_scenario_states_the_reason(golden) -> None:
     """The reason is in the scenario's own sentence, because gates and summaries quote that and not the run's findings."""
-    scenario = Staged().scenario
+    scenario = SyntheticRun().scenario
     run = not_run_verdict(scenario, run="r1", reason="the native build failed: mesh-load", subject={})
     joined = combine_runs(scenario.id, [run], scenario.repeats)
     assert joined.verdict == "not-run"

@@ -26,7 +26,7 @@ TIMEOUT, REFUSED, PROMETHEUS = "no whole answer within 200ms", "connection refus
         (["partition"], REFUSED, False),
     ],
 )
-def test_a_missing_answer_is_a_fact_only_if_the_member_is_away(faults, cause, absent):
+def test_failed_scrape_is_expected_only_if_the_member_is_down(faults, cause, absent):
     """A failed scrape is expected only if a fault stopped or crashed the member. Otherwise, the round is unknown."""
     windows = tuple(FaultWindow(node=name, fault=name, members=("m1",), undo=(), deadline=9, intended=0) for name in faults)
     assert (

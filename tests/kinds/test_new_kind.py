@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from thread_mesh.driver import Member, marked
+from thread_mesh.driver import Member, find_member_threads
 
 import meshkit_chaos
 from meshkit_chaos.cli.app import run
@@ -38,7 +38,7 @@ def project(tmp_path, monkeypatch):
     Path("chaos-scenarios.yaml").write_text(SCENARIOS)
 
 
-def test_it_is_linted_planned_run_reported_and_recovered(capsys):
+def test_new_kind_works_with_every_command(capsys):
     """Lint, plan, run and report accept the kind. A record that ends mid-fault is recovered with or without the state."""
     for command in ("lint", "plan", "run --out out", "report out"):
         assert run(command.split()) == 0, capsys.readouterr()
@@ -46,25 +46,25 @@ def test_it_is_linted_planned_run_reported_and_recovered(capsys):
     (journal,) = Path("out").rglob("journal.jsonl")
     started = read_events(journal.parent).started
     assert started.plan.environment.settings == {"answer": "hello"}
-    assert not marked(started.run)
+    assert not find_member_threads(started.run)
 
     whole = journal.read_text()
     for _ in ("with its state", "without"):
         journal.write_text(whole[: whole.index("\n", whole.index('"fault.injected"')) + 1])
         Member(started.run + "a", "hello").start()
         assert run(["recover", "out"]) == 0, capsys.readouterr()
-        assert not marked(started.run)
+        assert not find_member_threads(started.run)
         shutil.rmtree(journal.parent / "environment", ignore_errors=True)
 
 
-def test_it_is_granted_nothing_that_it_did_not_say(capsys, golden):
+def test_undeclared_action_is_rejected(capsys, golden):
     """The kind declares no pause action, so a pause fault is rejected."""
     Path("chaos-scenarios.yaml").write_text(SCENARIOS.replace("fault: kill", "fault: pause"))
     assert run(["plan"]) == 2
     assert capsys.readouterr().out == golden
 
 
-def test_its_keys_are_its_own(capsys, golden):
+def test_keys_of_new_kind_belong_to_it_alone(capsys, golden):
     """The schema includes the kind's keys, and using one with another kind is an error that names their owner."""
     assert run(["schema", "environment"]) == 0
     keys = json.loads(capsys.readouterr().out)["properties"]
@@ -74,7 +74,7 @@ def test_its_keys_are_its_own(capsys, golden):
     assert "".join(capsys.readouterr()) == golden
 
 
-def test_nobody_asks_for_a_kind_by_name():
+def test_no_code_compares_a_kind_by_name():
     """No code outside the kind packages compares an environment's kind with a name."""
     names = "|".join(KINDS)
     asks = re.compile(rf'kind (==|!=|in|not in) [({{]?"({names})"|case "({names})"')

@@ -1,4 +1,4 @@
-"""No test reaches a cluster of whoever runs it, unless that one is named for it."""
+"""Fixtures that keep tests away from the developer's own cluster, unless a variable names that cluster."""
 
 from __future__ import annotations
 

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kube_world import in_loop, world_in
+from kube_test_cluster import async_test, fake_cluster_in
 
 from meshkit_chaos.environments.gateway_outage_detector import watch_gateway
 from meshkit_chaos.journal.events import ProblemNoted
 from meshkit_chaos.journal.gateway_outages import GATEWAY
 
 
-@in_loop
-async def test_an_api_server_that_stalls_is_noted(tmp_path: Path) -> None:
+@async_test
+async def test_stalled_api_server_is_recorded(tmp_path: Path) -> None:
     """A stalled API server is recorded as a problem, unless pods are reached directly."""
     noted: list[ProblemNoted] = []
-    async with world_in(tmp_path) as world:
+    async with fake_cluster_in(tmp_path) as world:
         world.cluster.behaviour.stalled = True
         await world.open(reach="direct").ping_gateway()
         await watch_gateway(world.open(), noted.append)

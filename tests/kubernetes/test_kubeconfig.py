@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 import yaml
-from kube_world import (
-    World,
-    in_loop,
-    world_in,
-    written,
+from kube_test_cluster import (
+    ClusterHarness,
+    async_test,
+    fake_cluster_in,
+    write_json,
 )
 
 from meshkit_chaos.clock import ManualClock, SystemClock
@@ -41,36 +41,38 @@ EXEC: KubeObject = {
 }
 
 
-def encoded(text: str) -> str:
+def to_base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def api_of(world: World, user: KubeObject, cluster: KubeObject | None = None, clock: ManualClock | None = None) -> KubeApi:
+def api_with_kubeconfig(
+    world: ClusterHarness, user: KubeObject, cluster: KubeObject | None = None, clock: ManualClock | None = None
+) -> KubeApi:
     path = world.cluster.write_kubeconfig()
     config = json.loads(path.read_bytes())
     config["users"][0]["user"] = user
     config["clusters"][0]["cluster"] |= cluster or {}
     path.write_text(yaml.safe_dump(config), encoding="utf-8-sig", newline="\r\n")
-    return opened(world, load_context("", os.environ), clock)
+    return open_api(world, load_context("", os.environ), clock)
 
 
-def opened(world: World, context: KubeContext, clock: ManualClock | None = None) -> KubeApi:
+def open_api(world: ClusterHarness, context: KubeContext, clock: ManualClock | None = None) -> KubeApi:
     api = KubeApi(lambda: context, clock or SystemClock())
     world.stack.push_async_callback(api.close)
     return api
 
 
-def plugin_gives(folder: Path, **status: str) -> None:
+def write_credential_plugin(folder: Path, **status: str) -> None:
     """Write an exec plugin that returns ``status`` as its credential."""
     (folder / "plugin").write_text(PLUGIN)
     (folder / "plugin").chmod(0o755)
-    written(folder / "answer", {"kind": "ExecCredential", "status": status})
+    write_json(folder / "answer", {"kind": "ExecCredential", "status": status})
 
 
-@in_loop
-async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
+@async_test
+async def test_every_kind_of_credential_authenticates(tmp_path: Path) -> None:
     """Tokens and certificates work inline, from files or from a plugin, as does each way of trusting the server."""
-    async with world_in(tmp_path, []) as world:
+    async with fake_cluster_in(tmp_path, []) as world:
         pair, token = world.cluster.issue_certificate("admin"), {"token": world.cluster.token()}
         for name, text in {
             "my cert": pair.cert,
@@ -79,16 +81,16 @@ async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
             "ca": world.cluster.authority.cert,
         }.items():
             (tmp_path / name).write_text(text)
-        plugin_gives(tmp_path, clientCertificateData=pair.cert, clientKeyData=pair.key)
+        write_credential_plugin(tmp_path, clientCertificateData=pair.cert, clientKeyData=pair.key)
         for user, cluster in (
             ({"tokenFile": "token", "token": "older"}, {}),
             ({"client-certificate": "my cert", "client-key": "key"}, {}),
-            ({"client-certificate-data": encoded(pair.cert), "client-key-data": encoded(pair.key)}, {}),
+            ({"client-certificate-data": to_base64(pair.cert), "client-key-data": to_base64(pair.key)}, {}),
             ({"exec": EXEC | {"env": None}}, {}),
             (token, {"certificate-authority-data": None, "certificate-authority": "ca", "tls-server-name": "kubernetes"}),
             (token, {"certificate-authority-data": None, "insecure-skip-tls-verify": True}),
         ):
-            assert await api_of(world, user, cluster).list_resource_types("v1")
+            assert await api_with_kubeconfig(world, user, cluster).list_resource_types("v1")
 
 
 @pytest.mark.parametrize(
@@ -98,7 +100,7 @@ async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
         ({"token": "hunter2\nhunter2"}, {}, "a line break"),
         ({"token": ["hunter2"]}, {}, "the user 'admin' .* cannot be used"),
         ({"tokenFile": "gone"}, {}, "the token in .*gone cannot be read"),
-        ({"client-certificate-data": encoded("hunter2")}, {}, "certificates cannot be used"),
+        ({"client-certificate-data": to_base64("hunter2")}, {}, "certificates cannot be used"),
         ({"auth-provider": {"name": "gcp"}}, {}, "auth-provider"),
         ({"exec": EXEC}, {}, "plugin .* cannot be run"),
         ({"exec": EXEC | {"command": "echo", "args": ["hunter2"]}}, {}, "printed no ExecCredential"),
@@ -107,43 +109,43 @@ async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
         ({}, {"proxy-url": "ftp://me:hunter2@127.0.0.1"}, "is not a valid URL"),
     ],
 )
-@in_loop
-async def test_what_does_not_get_in_is_told_without_the_secret(
+@async_test
+async def test_credential_errors_do_not_reveal_the_secret(
     tmp_path: Path, user: KubeObject, cluster: KubeObject, said: str
 ) -> None:
     """The error says what is wrong and where, and never includes the secret."""
-    async with world_in(tmp_path, []) as world:
+    async with fake_cluster_in(tmp_path, []) as world:
         with pytest.raises((CannotRun, EnvironmentProblem), match=said) as raised:
-            await api_of(world, user, cluster).list_resource_types("v1")
+            await api_with_kubeconfig(world, user, cluster).list_resource_types("v1")
         assert "hunter2" not in raised.value.message
 
 
-@in_loop
-async def test_a_plugin_is_asked_again_before_its_token_ends_and_after_a_401(tmp_path: Path) -> None:
+@async_test
+async def test_plugin_is_rerun_before_expiry_and_after_a_401(tmp_path: Path) -> None:
     """The plugin runs once per refresh, however many requests are waiting for it."""
-    async with world_in(tmp_path, []) as world:
+    async with fake_cluster_in(tmp_path, []) as world:
         clock = ManualClock()
-        api = api_of(world, {"exec": EXEC}, clock=clock)
+        api = api_with_kubeconfig(world, {"exec": EXEC}, clock=clock)
 
         async def asked() -> list[str]:
             await asyncio.gather(*(api.list_resource_types("v1") for _ in range(3)))
             return (tmp_path / "asked").read_text().splitlines()
 
-        plugin_gives(tmp_path, token=world.cluster.token(), expirationTimestamp="2026-01-01T00:01:00Z")
+        write_credential_plugin(tmp_path, token=world.cluster.token(), expirationTimestamp="2026-01-01T00:01:00Z")
         (first,) = await asked()
         assert json.loads(first.removeprefix("get-token eu "))["spec"]["cluster"]["server"] == world.cluster.url
         assert len(await asked()) == 1
         clock.advance_to(55 * 10**9)
         assert len(await asked()) == 2
         world.cluster.server.users.clear()
-        plugin_gives(tmp_path, token=world.cluster.token())
+        write_credential_plugin(tmp_path, token=world.cluster.token())
         assert len(await asked()) == 3
 
 
-@in_loop
-async def test_inside_a_pod_its_account_is_used(tmp_path: Path, golden) -> None:
+@async_test
+async def test_service_account_is_used_inside_a_pod(tmp_path: Path, golden) -> None:
     """The pod's service account is the default, but naming a context that does not exist is still an error."""
-    async with world_in(tmp_path, []) as world:
+    async with fake_cluster_in(tmp_path, []) as world:
         (tmp_path / "token").write_text(world.cluster.token())
         (tmp_path / "ca.crt").write_text(world.cluster.authority.cert)
         variables = {
@@ -153,13 +155,13 @@ async def test_inside_a_pod_its_account_is_used(tmp_path: Path, golden) -> None:
         }
         context = load_context("", variables, account=tmp_path)
         assert context.in_cluster
-        assert await opened(world, context).list_resource_types("v1")
+        assert await open_api(world, context).list_resource_types("v1")
         with pytest.raises(CannotRun) as raised:
             load_context("staging", variables, account=tmp_path)
         assert str(raised.value) == golden
 
 
-@in_loop
+@async_test
 async def test_a_request_goes_through_the_proxy_as_the_impersonated_user(tmp_path: Path) -> None:
     """The proxy and impersonation settings are honoured, and a throttled request is retried."""
     tunnels = []
@@ -175,14 +177,14 @@ async def test_a_request_goes_through_the_proxy_as_the_impersonated_user(tmp_pat
         writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
         await asyncio.gather(pipe(reader, forth), pipe(back, writer))
 
-    async with await asyncio.start_server(proxy, "127.0.0.1") as server, world_in(tmp_path, [], throttled=1) as world:
+    async with await asyncio.start_server(proxy, "127.0.0.1") as server, fake_cluster_in(tmp_path, [], throttled=1) as world:
         cluster = {"proxy-url": f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"}
         with pytest.raises(ApiRefusal, match='User "jo" cannot list'):
-            await api_of(world, {"token": world.cluster.token(), "as": "jo"}, cluster).items(PODS.path("mesh"))
+            await api_with_kubeconfig(world, {"token": world.cluster.token(), "as": "jo"}, cluster).items(PODS.path("mesh"))
         assert tunnels == [world.cluster.url.removeprefix("https://")]
 
 
-def test_of_several_files_the_first_to_say_something_wins(tmp_path: Path, golden) -> None:
+def test_first_kubeconfig_to_set_a_value_wins(tmp_path: Path, golden) -> None:
     """Missing files and unrelated broken entries are skipped. An unknown context is reported with the available ones."""
     first = {"current-context": "a", "clusters": [{"name": "one", "cluster": {"server": "first"}}, {"name": "broken"}]}
     second = {
@@ -190,7 +192,7 @@ def test_of_several_files_the_first_to_say_something_wins(tmp_path: Path, golden
         "contexts": [{"name": name, "context": {"cluster": "one"}} for name in "ab"],
         "clusters": [{"name": "one", "cluster": {"server": "second"}}],
     }
-    variables = {"KUBECONFIG": f"{tmp_path / 'gone'}::{written(tmp_path / '1', first)}:{written(tmp_path / '2', second)}"}
+    variables = {"KUBECONFIG": f"{tmp_path / 'gone'}::{write_json(tmp_path / '1', first)}:{write_json(tmp_path / '2', second)}"}
     context = load_context("", variables)
     assert (context.name, context.cluster.server) == ("a", "https://first")
     with pytest.raises(CannotRun) as raised:

@@ -7,7 +7,7 @@ import json
 from pathlib import Path
 
 import pytest
-from kube_world import document
+from kube_test_cluster import write_environment_file
 
 from meshkit_chaos.environments.kinds.kubernetes.environment_state import resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
@@ -25,10 +25,12 @@ SETTINGS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "backu
     ],
     ids=lambda files: next(iter(files)),
 )
-def test_an_ordinary_folder_gives_its_one_object(tmp_path: Path, files: dict[str, str]) -> None:
+def test_manifest_directory_is_parsed_like_kubectl(tmp_path: Path, files: dict[str, str]) -> None:
     """JSON may contain tabs, a time of day is not parsed as a number, and hidden files are skipped."""
     for name, text in files.items():
         (file := tmp_path / ".k8s" / name).parent.mkdir(exist_ok=True)
         file.write_text(text)
-    mesh = resolve_settings(load_environment_file(document(tmp_path, namespace=None, deploy={"manifests": [".k8s"]})))
+    mesh = resolve_settings(
+        load_environment_file(write_environment_file(tmp_path, namespace=None, deploy={"manifests": [".k8s"]}))
+    )
     assert [one.body for one in asyncio.run(read_manifests(mesh))] == [SETTINGS]

@@ -7,15 +7,15 @@ import json
 from pathlib import Path
 
 import pytest
-from kube_world import (
+from kube_test_cluster import (
     CUT,
     DEPLOYED,
     MINUTE,
-    in_loop,
-    manifests,
+    async_test,
+    example_manifests,
+    fake_cluster_in,
     plan_of,
-    world_in,
-    written,
+    write_json,
 )
 
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
@@ -35,7 +35,7 @@ from meshkit_chaos.faults import (
 )
 from meshkit_chaos.slo import Duration
 
-EVERYTHING = (
+ALL_ACTIONS = (
     CUT,
     Impose(member="etcd-0", condition=CpuLimit(share=0.1), layer="a", lasting=MINUTE),
     Pause("etcd-0"),
@@ -45,10 +45,10 @@ EVERYTHING = (
 
 
 @pytest.mark.parametrize("ahead_s", [0, -3600, 3600])
-@in_loop
-async def test_of_two_runs_that_come_at_once_one_gets_the_namespace(tmp_path: Path, ahead_s: int) -> None:
+@async_test
+async def test_only_one_of_two_concurrent_runs_gets_the_namespace(tmp_path: Path, ahead_s: int) -> None:
     """The other run gets an error that names the holder, and gets the namespace later, regardless of clock skew."""
-    async with world_in(tmp_path, ahead_s=ahead_s) as world:
+    async with fake_cluster_in(tmp_path, ahead_s=ahead_s) as world:
         both = world.open(), world.open()
         results = await asyncio.gather(*(one.quiesce() for one in both), return_exceptions=True)
         assert sorted(type(result).__name__ for result in results) == ["EnvironmentBusy", "tuple"]
@@ -59,11 +59,11 @@ async def test_of_two_runs_that_come_at_once_one_gets_the_namespace(tmp_path: Pa
         assert await second.quiesce() == ()
 
 
-@in_loop
+@async_test
 async def test_faults_end_by_themselves(tmp_path: Path) -> None:
     """Unattended, a kill, stop, pause and partition all end after their hold plus a margin. The Lease owns their objects."""
-    async with world_in(tmp_path) as world:
-        await world.open().pull_together((CUT, *EVERYTHING[2:]), lasting=Duration.parse("6s"))
+    async with fake_cluster_in(tmp_path) as world:
+        await world.open().pull_together((CUT, *ALL_ACTIONS[2:]), lasting=Duration.parse("6s"))
         assert {spec.get("duration") for spec in world.specs("PodChaos") + world.specs("NetworkChaos")} == {None, "26s", "66s"}
         world.cluster.behaviour.ahead_s = 66
         await world.until_only("Lease", "NetworkChaos", "Pod", "PodChaos", "PodChaos", "PodChaos")
@@ -71,13 +71,13 @@ async def test_faults_end_by_themselves(tmp_path: Path) -> None:
         await world.until_only()
 
 
-@in_loop
-async def test_a_successor_undoes_all_and_the_sleeper_can_do_nothing_more(tmp_path: Path, golden) -> None:
+@async_test
+async def test_successor_reverts_everything_and_old_holder_is_fenced(tmp_path: Path, golden) -> None:
     """The successor also reverts what garbage collection would not: a resize, a scaled workload and a remote helper."""
-    async with world_in(tmp_path, [*manifests(), NAMESPACES.new({"name": "tools"})]) as world:
+    async with fake_cluster_in(tmp_path, [*example_manifests(), NAMESPACES.new({"name": "tools"})]) as world:
         keys = {"stop_by": "scaling", "pause_helper": {"image": "busybox", "namespace": "tools"}}
         sleeper, successor = world.open(**keys), world.open(**keys)
-        await sleeper.pull_together(EVERYTHING, lasting=MINUTE)
+        await sleeper.pull_together(ALL_ACTIONS, lasting=MINUTE)
         world.outlive(sleeper)
         await successor.claim(plan_of(successor.state.description, "partition"))
         assert await world.cluster.find_leftovers() == ["Lease meshkit-chaos"]
@@ -91,38 +91,38 @@ async def test_a_successor_undoes_all_and_the_sleeper_can_do_nothing_more(tmp_pa
         assert (await successor.observe())["etcd-0"].layers == ("cut",)
 
 
-@in_loop
+@async_test
 async def test_a_watchdog_need_not_wait_for_its_runners_lease(tmp_path: Path) -> None:
     """The watchdog takes over the Lease immediately and leaves nothing behind."""
-    async with world_in(tmp_path) as world:
+    async with fake_cluster_in(tmp_path) as world:
         runner = world.open()
-        await runner.pull_together(EVERYTHING, lasting=MINUTE)
+        await runner.pull_together(ALL_ACTIONS, lasting=MINUTE)
         watchdog = DRIVER.open(runner.state, tmp_path / runner.marker)
         assert await watchdog.quiesce() == ()
         await watchdog.close()
         await world.until_only()
 
 
-@in_loop
+@async_test
 async def test_an_undo_never_goes_to_another_cluster(tmp_path: Path) -> None:
     """Changing the current context has no effect, and the same context with another server is rejected."""
-    async with world_in(tmp_path) as world:
+    async with fake_cluster_in(tmp_path) as world:
         first, second, path = world.open(), world.open(), world.cluster.write_kubeconfig()
         config = json.loads(path.read_bytes()) | {"current-context": "production"}
-        written(path, config)
+        write_json(path, config)
         assert (await first.observe())["etcd-0"].up
         config["clusters"][0]["cluster"]["server"] += "/other"
-        written(path, config)
+        write_json(path, config)
         with pytest.raises(EnvironmentProblem, match=r"now points to .*/other"):
             await second.pull(Start("etcd-0"))
         assert config["users"][0]["user"]["token"] not in (tmp_path / first.marker / "environment.json").read_text()
 
 
-@in_loop
+@async_test
 async def test_the_namespace_of_a_dead_run_is_deleted_by_the_next(tmp_path: Path) -> None:
     """A dead run's namespace is deleted, but not one that merely has the label or whose Lease is still live."""
     stranger = NAMESPACES.new({"name": "stranger", "labels": {"meshkit-chaos/lifetime": "run"}})
-    async with world_in(tmp_path, [stranger]) as world:
+    async with fake_cluster_in(tmp_path, [stranger]) as world:
         dead, following = world.open(**DEPLOYED), world.open(**DEPLOYED)
         await dead.deploy()
         world.outlive(dead)

@@ -13,7 +13,7 @@ WALL = 1_767_225_600 * S
 WAITING = {"waiting": {"reason": "PodInitializing"}}
 
 
-def since(state: str, second: int) -> dict[str, dict[str, str]]:
+def container_state(state: str, second: int) -> dict[str, dict[str, str]]:
     return {state: {"startedAt": format_iso(WALL + second * S)[:19] + "Z"}}
 
 
@@ -29,12 +29,12 @@ def pod(uid: str, init: object, main: object) -> MemberPod:
     ("seen", "earliest"),
     [
         (pod("new", WAITING, WAITING), None),
-        (pod("new", since("running", 18), WAITING), 18),
-        (pod("new", since("terminated", 17), since("running", 19)), 17),
-        (pod("old", since("terminated", 1), WAITING), None),
-        (pod("old", since("terminated", 1), since("running", 19)), 19),
-        (pod("new", since("running", -500), WAITING), 10),
-        (pod("new", since("running", 500), WAITING), 17),
+        (pod("new", container_state("running", 18), WAITING), 18),
+        (pod("new", container_state("terminated", 17), container_state("running", 19)), 17),
+        (pod("old", container_state("terminated", 1), WAITING), None),
+        (pod("old", container_state("terminated", 1), container_state("running", 19)), 19),
+        (pod("new", container_state("running", -500), WAITING), 10),
+        (pod("new", container_state("running", 500), WAITING), 17),
     ],
     ids=["pending", "init runs", "init done", "same pod waits", "same pod runs", "node behind", "node ahead"],
 )
@@ -43,7 +43,7 @@ def test_a_pod_starts_with_its_first_container(seen: MemberPod, earliest: int | 
     clock = ManualClock(wall_ns=WALL)
     starts = PodStartTimes(clock)
     clock.advance_to(10 * S)
-    starts.record_stopping("m", pod("old", since("terminated", 1), since("running", 2)))
+    starts.record_stopping("m", pod("old", container_state("terminated", 1), container_state("running", 2)))
     clock.advance_to(20 * S)
     assert starts.check_started("m", seen) == (earliest is not None)
     assert (starts.earliest.get("m"), starts.latest.get("m")) == ((earliest * S, 20 * S) if earliest else (None, None))

@@ -21,17 +21,17 @@ from typing import Any
 
 import pytest
 import yaml
-from kube_world import (
+from kube_test_cluster import (
     CUT,
     EXAMPLE,
     MINUTE,
     STEPS,
-    document,
+    async_test,
     environment_in,
-    in_loop,
-    manifests,
+    example_manifests,
     plan_of,
-    written,
+    write_environment_file,
+    write_json,
 )
 from msgspec import structs
 
@@ -83,7 +83,7 @@ class ControlPlane:
             "clusters": [{"name": "it", "cluster": {"server": self._url, "certificate-authority": "ca"}}],
             "users": [{"name": "it", "user": {"token": token}}],
         }
-        return written(self._folder / f"{secrets.token_hex(4)}.kubeconfig", config)
+        return write_json(self._folder / f"{secrets.token_hex(4)}.kubeconfig", config)
 
     def kubectl(self, *words: str, given: str = "", check: bool = True) -> str:
         argv = [BINARIES / "kubectl", "--kubeconfig", self.admin, "--cache-dir", self._folder, *words]
@@ -95,7 +95,7 @@ class ControlPlane:
         self.kubectl("create", "--filename", "-", *words, given=yaml.safe_dump_all(documents))
 
 
-def definition(plural: str, kind: str) -> KubeObject:
+def build_crd(plural: str, kind: str) -> KubeObject:
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     versions = [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}]
     spec = {"group": POD_CHAOS.group, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions}
@@ -137,7 +137,7 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
         )
         while plane.kubectl("get", "--raw", "/healthz", check=False) != "ok":
             time.sleep(1)
-        plane.create([definition(one.plural, one.kind) for one in (POD_CHAOS, NETWORK_CHAOS, POD_NETWORKS)])
+        plane.create([build_crd(one.plural, one.kind) for one in (POD_CHAOS, NETWORK_CHAOS, POD_NETWORKS)])
         start("kube-controller-manager", f"--kubeconfig={plane.admin.name} --secure-port=0 --leader-elect=false")
         yield plane
 
@@ -150,7 +150,7 @@ async def as_account(
     home = f"mesh-{secrets.token_hex(3)}"
     plane.create([NAMESPACES.new({"name": home}), *running], "--namespace", home)
     keys = {"namespace": home} | keys
-    plan = plan_of(load_environment_file(document(folder, **keys)), *STEPS)
+    plan = plan_of(load_environment_file(write_environment_file(folder, **keys)), *STEPS)
     plane.create(
         await asyncio.to_thread(DRIVER.build_permission_manifests, plan.environment, [plan.scenario], account=f"{home}:chaos")
     )
@@ -174,10 +174,10 @@ def pretend_running(plane: ControlPlane, mesh: KubernetesEnvironment, member: st
     plane.kubectl("patch", "pod", pod, "-n", mesh.scope.namespace, "--subresource=status", "-p", json.dumps({"status": status}))
 
 
-@in_loop
+@async_test
 async def test_the_policies_admit_our_objects_and_no_others(plane: ControlPlane, tmp_path: Path) -> None:
     """Each fault is admitted, and withdrawn when nothing injects it. Objects with a wider reach are denied in a dry run."""
-    async with as_account(plane, tmp_path, manifests(), lever_timeout="1s") as mesh:
+    async with as_account(plane, tmp_path, example_manifests(), lever_timeout="1s") as mesh:
         api, home = mesh.scope.api, mesh.scope.namespace
         await mesh.claim(plan_of(mesh.state.description, *STEPS.keys() - {"memory-pressure"}))
         pretend_running(plane, mesh, "etcd-0")
@@ -216,10 +216,10 @@ async def test_the_policies_admit_our_objects_and_no_others(plane: ControlPlane,
             await api.items(PODS.path("default"))
 
 
-@in_loop
-async def test_a_successor_undoes_what_the_lease_tells(plane: ControlPlane, tmp_path: Path) -> None:
+@async_test
+async def test_successor_reverts_what_the_lease_records(plane: ControlPlane, tmp_path: Path) -> None:
     """After the Lease expires, a resize and a scaling are reverted. The cluster deletes the old holder's later objects."""
-    async with as_account(plane, tmp_path, manifests(), stop_by="scaling") as dead:
+    async with as_account(plane, tmp_path, example_manifests(), stop_by="scaling") as dead:
         api, home, pods = dead.scope.api, dead.scope.namespace, dead.scope.pods
         before = pods.last["etcd-0"].spec["resources"]
         pretend_running(plane, dead, "etcd-2")
@@ -247,10 +247,10 @@ async def test_a_successor_undoes_what_the_lease_tells(plane: ControlPlane, tmp_
 
 
 @pytest.mark.parametrize("stop_by", ["deletion", "eviction"])
-@in_loop
+@async_test
 async def test_the_next_pod_of_a_deployment_takes_the_free_slot(plane: ControlPlane, tmp_path: Path, stop_by: str) -> None:
     """The replacement pod takes the free member slot, even if the selector uses match expressions."""
-    service, workload = manifests("Deployment")
+    service, workload = example_manifests("Deployment")
     workload["spec"]["template"]["spec"]["volumes"] = [{"name": "data", "emptyDir": {}}]
     terms = [{"key": "app", "operator": "In", "values": ["etcd", "b"]}, {"key": "canary", "operator": "DoesNotExist"}]
     workload["spec"]["selector"] = {"matchExpressions": terms}
@@ -263,14 +263,14 @@ async def test_the_next_pod_of_a_deployment_takes_the_free_slot(plane: ControlPl
         assert [name for name, pod in mesh.scope.pods.last.items() if pod.uid != before[name].uid] == ["etcd-1"]
 
 
-@in_loop
+@async_test
 async def test_a_kustomization_is_deployed_and_removed_by_a_confined_account(
     plane: ControlPlane, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The account's role is cluster-wide, and the admission policy keeps it out of all other namespaces."""
     monkeypatch.setenv("PATH", str(BINARIES))
     shutil.copytree(EXAMPLE / "k8s", tmp_path / "k8s")
-    written(
+    write_json(
         tmp_path / "k8s" / "kustomization.yaml",
         {"resources": ["etcd.yaml"], "images": [{"name": "quay.io/coreos/etcd", "newTag": "next"}]},
     )

@@ -14,19 +14,19 @@ from pathlib import Path
 
 import pytest
 import yaml
-from kube_world import (
+from kube_test_cluster import (
     EXAMPLE,
     STEPS,
-    assert_bitten_and_undone,
-    copy_of_pack,
-    document,
+    assert_faults_took_effect_and_reverted,
+    async_test,
+    copy_pack_file,
     environment_in,
-    in_loop,
-    manifests,
-    scenarios,
+    example_manifests,
+    run_cli,
     scenarios_of_pack,
-    typed,
-    written,
+    write_environment_file,
+    write_json,
+    write_scenario_file,
 )
 
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
@@ -37,8 +37,8 @@ from meshkit_chaos.faults import (
 )
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
-LACKS = r"sch_netem|(Chaos Mesh|metrics-server) is not installed|cannot resize pods|violates PodSecurity"
-OF_THE_PACK = [
+MISSING_FEATURE_PATTERN = r"sch_netem|(Chaos Mesh|metrics-server) is not installed|cannot resize pods|violates PodSecurity"
+PACK_SCENARIOS = [
     (file, name) for file in ("chaos-scenarios.yaml", "chaos-scenarios-network.yaml") for name in scenarios_of_pack(file)
 ]
 
@@ -47,35 +47,35 @@ OF_THE_PACK = [
 def keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> KubeObject:
     """The environment keys of the example's deployed etcd, adapted to this cluster."""
     monkeypatch.setenv("KUBECONFIG", str(Path(os.environ["MESHKIT_CHAOS_TEST_KUBECONFIG"]).absolute()))
-    service, workload = manifests()
+    service, workload = example_manifests()
     pod = workload["spec"]["template"]["spec"]
     pod["containers"][0]["image"] = os.environ.get("MESHKIT_CHAOS_TEST_ETCD_IMAGE", pod["containers"][0]["image"])
     if folder := os.environ.get("MESHKIT_CHAOS_TEST_HOST_PATH"):
         del workload["spec"]["volumeClaimTemplates"]
         pod["volumes"] = [{"name": "data", "hostPath": {"path": folder, "type": "DirectoryOrCreate"}}]
     (tmp_path / "k8s").mkdir()
-    written(tmp_path / "k8s" / "etcd.json", {"kind": "List", "items": [service, workload]})
+    write_json(tmp_path / "k8s" / "etcd.json", {"kind": "List", "items": [service, workload]})
     example = yaml.safe_load((EXAMPLE / "deployed.yaml").read_bytes())
     helper = {"image": os.environ.get("MESHKIT_CHAOS_TEST_HELPER_IMAGE", example["pause_helper"]["image"])}
     return example | {"namespace": None, "pause_helper": helper, "lever_timeout": "20s"}
 
 
-async def run_there(folder: Path, *words: str) -> None:
-    code, said = await typed(folder, "run", *words, "--env", "staging.yaml", "--out", "out")
-    sys.stdout.write(said)
+async def run_on_cluster(folder: Path, *words: str) -> None:
+    code, output = await run_cli(folder, "run", *words, "--env", "staging.yaml", "--out", "out")
+    sys.stdout.write(output)
     assert code in {0, 1, 2}, "something was left behind, or the command itself failed"
-    if lack := re.search(LACKS, " ".join(said.split())):
+    if lack := re.search(MISSING_FEATURE_PATTERN, " ".join(output.split())):
         pytest.xfail(f"this cluster: {lack[0]}")
-    assert_bitten_and_undone(folder / "out", runs=1)
+    assert_faults_took_effect_and_reverted(folder / "out", runs=1)
 
 
-@pytest.mark.parametrize(("file", "name"), OF_THE_PACK)
-@in_loop
-async def test_a_scenario_of_the_pack(tmp_path: Path, keys: KubeObject, file: str, name: str) -> None:
+@pytest.mark.parametrize(("file", "name"), PACK_SCENARIOS)
+@async_test
+async def test_pack_scenario_takes_effect_and_is_reverted(tmp_path: Path, keys: KubeObject, file: str, name: str) -> None:
     """The faults take effect and are reverted. The verdict is only printed, since etcd's speed there is not under test."""
-    document(tmp_path, **keys)
-    copy_of_pack(tmp_path, file)
-    await run_there(tmp_path, name, "--file", file)
+    write_environment_file(tmp_path, **keys)
+    copy_pack_file(tmp_path, file)
+    await run_on_cluster(tmp_path, name, "--file", file)
 
 
 @pytest.mark.parametrize(
@@ -88,19 +88,21 @@ async def test_a_scenario_of_the_pack(tmp_path: Path, keys: KubeObject, file: st
     ],
     ids=str,
 )
-@in_loop
-async def test_a_lever_that_the_pack_does_not_pull(tmp_path: Path, keys: KubeObject, fault: str, more: KubeObject) -> None:
+@async_test
+async def test_action_outside_the_pack_takes_effect_and_is_reverted(
+    tmp_path: Path, keys: KubeObject, fault: str, more: KubeObject
+) -> None:
     """Each action that the pack does not use also takes effect and is reverted."""
-    document(tmp_path, **keys | more)
+    write_environment_file(tmp_path, **keys | more)
     tight = {
         "cpu-pressure": {"with": {"share": "1%"}, "hold": "6s"},
         "memory-pressure": {"with": {"left": "512kb"}, "hold": "30s"},
     }
-    scenarios(tmp_path, trial=[STEPS[fault] | tight.get(fault, {})])
-    await run_there(tmp_path)
+    write_scenario_file(tmp_path, trial=[STEPS[fault] | tight.get(fault, {})])
+    await run_on_cluster(tmp_path)
 
 
-@in_loop
+@async_test
 async def test_a_run_on_a_running_mesh_cleans_up_after_a_dead_one(tmp_path: Path, keys: KubeObject) -> None:
     """The run waits for the Lease to expire, and finds the member restored that the dead run had stopped."""
     dead = environment_in(tmp_path, **keys | {"stop_by": "scaling"})
@@ -109,9 +111,9 @@ async def test_a_run_on_a_running_mesh_cleans_up_after_a_dead_one(tmp_path: Path
         await dead.pull(Stop("etcd-2"))
         assert dead.scope.lease._renewing is not None
         dead.scope.lease._renewing.cancel()
-        document(tmp_path, **keys | {"deploy": None, "namespace": dead.scope.namespace})
-        scenarios(tmp_path, trial=[STEPS["rolling-restart"]])
-        await run_there(tmp_path, "--wait", "2m")
+        write_environment_file(tmp_path, **keys | {"deploy": None, "namespace": dead.scope.namespace})
+        write_scenario_file(tmp_path, trial=[STEPS["rolling-restart"]])
+        await run_on_cluster(tmp_path, "--wait", "2m")
     finally:
         left = await dead.teardown()
         await dead.close()

@@ -21,9 +21,9 @@ class Http3(QuicConnectionProtocol):
         self.http, self.answered = H3Connection(self._quic), asyncio.get_running_loop().create_future()
 
     def quic_event_received(self, event):
-        for told in self.http.handle_event(event):
-            if isinstance(told, HeadersReceived) and not self.answered.done():
-                self.answered.set_result(dict(told.headers)[b":status"])
+        for http_event in self.http.handle_event(event):
+            if isinstance(http_event, HeadersReceived) and not self.answered.done():
+                self.answered.set_result(dict(http_event.headers)[b":status"])
 
     async def get(self):
         stream = self._quic.get_next_available_stream_id()
@@ -49,13 +49,13 @@ async def main():
     async with httpx2.AsyncClient(http2=True, verify=False, timeout=2, trust_env=False) as client:
         while True:
             try:
-                said = "HTTP/3" if await by_http3() else "-"
+                version = "HTTP/3" if await by_http3() else "-"
             except (TimeoutError, OSError):
                 try:
-                    said = await by_http2(client)
+                    version = await by_http2(client)
                 except httpx2.HTTPError as error:
-                    said = type(error).__name__
-            sys.stdout.write(f"answer {said}\n")
+                    version = type(error).__name__
+            sys.stdout.write(f"answer {version}\n")
             sys.stdout.flush()
             await asyncio.sleep(0.1)
 

@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner, LabRun
+from lab_runs import LabRun, Sandbox
 
 from meshkit_chaos.journal.store import JOURNAL
 
@@ -33,7 +33,7 @@ class SmallDisk:
         """The command prefix that runs a program in the disk's mount namespace."""
         return ("nsenter", "-m", "-t", str(self._keeper.pid), "--")
 
-    def run(self, corner: Corner, scenario: str, *arguments: str) -> LabRun:
+    def run(self, corner: Sandbox, scenario: str, *arguments: str) -> LabRun:
         """Start a run of ``scenario`` that writes its results to this disk."""
         file = str(corner.folder / "chaos-scenarios.yaml")
         words = ("run", scenario, "--file", file, "--out", str(self.folder / "out"), *arguments)

@@ -22,6 +22,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import TypeVar
 
+from command_stopping import stop_command
 from meshkit_chaos.environments.marked_processes import DATA_PREFIX, find_marked, read_process_stat
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record_reader import read_record
@@ -29,16 +30,15 @@ from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.store import JOURNAL, parse_lines
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Verdict
-from stopping import stop_command
 
 PROMISED_S = 1.0
 """The time within which a watchdog is promised to have rolled back."""
-PATIENCE_S = 60.0
+WAIT_TIMEOUT_S = 60.0
 """How long a test waits before it gives up. The actual time is printed but never asserted."""
-READ_BY_THEN_S = 1.0
+JOURNAL_READ_DELAY_S = 1.0
 """The age after which the watchdog, which polls ten times a second, has read a journal entry."""
-_LOOK_EVERY_S = 0.004
-_RUNNING_UP_S = 30.0
+_POLL_INTERVAL_S = 0.004
+_EVENT_TIMEOUT_S = 30.0
 
 E = TypeVar("E")
 T = TypeVar("T")
@@ -53,7 +53,7 @@ def wait_for(look: Callable[[], T | None], *, within: float, what: str | Callabl
         if found:
             return found
         assert time.monotonic() < until, f"not within {within:g} s: {what if isinstance(what, str) else what()}"
-        time.sleep(max(_LOOK_EVERY_S, 4 * (time.thread_time() - before)))  # polling must leave CPU time for the mesh
+        time.sleep(max(_POLL_INTERVAL_S, 4 * (time.thread_time() - before)))  # polling must leave CPU time for the mesh
 
 
 @lru_cache(maxsize=4)
@@ -68,7 +68,7 @@ def let_pass(seconds: float) -> None:
 
 
 @dataclass(frozen=True)
-class Seen:
+class LiveProcess:
     """A running process of a sandbox. ``words`` holds its command line and environment variables."""
 
     pid: int
@@ -99,7 +99,7 @@ class LabRun:
     ``talk`` is the file with its stderr, and ``data`` is the file with its stdout.
     """
 
-    corner: Corner
+    corner: Sandbox
     process: subprocess.Popen[bytes]
     out: Path
     scenario: str
@@ -126,7 +126,7 @@ class LabRun:
             assert self.process.poll() is None, f"the run ended before {kind.__name__} no. {number}:\n{self.said()}"
             return None
 
-        return wait_for(look, within=_RUNNING_UP_S, what=f"{kind.__name__} no. {number}")
+        return wait_for(look, within=_EVENT_TIMEOUT_S, what=f"{kind.__name__} no. {number}")
 
     def in_phase(self, phase: str) -> None:
         """Wait until the run has entered ``phase``."""
@@ -178,7 +178,7 @@ class LabRun:
 
 
 @dataclass
-class Corner:
+class Sandbox:
     """A directory with YAML files, results, a ``TMPDIR`` and a state directory for one test (the ``corner`` fixture)."""
 
     folder: Path
@@ -236,7 +236,7 @@ class Corner:
         done = self.start(*arguments)
         return done.ended(within=within), done.printed(), done.said()
 
-    def alive(self) -> list[Seen]:
+    def alive(self) -> list[LiveProcess]:
         """Return every running process that has this sandbox's ``TMPDIR`` in its environment or works inside it."""
         wanted = f"TMPDIR={self.temporary}".encode()
         found = []
@@ -252,10 +252,10 @@ class Corner:
             stat = read_process_stat(int(entry.name))
             if (inside or wanted in variables.split(b"\0")) and stat is not None and stat[0] not in "ZXx":
                 text = (words + b"\0" + variables).replace(b"\0", b" ").decode(errors="replace")
-                found.append(Seen(int(entry.name), stat[0], text))
+                found.append(LiveProcess(int(entry.name), stat[0], text))
         return found
 
-    def members(self) -> list[Seen]:
+    def members(self) -> list[LiveProcess]:
         return [seen for seen in self.alive() if seen.is_member]
 
     def data_folders(self) -> list[Path]:
@@ -265,7 +265,7 @@ class Corner:
         """Describe the remaining processes and data directories, or return an empty string if there are none."""
         return ", ".join([*(str(seen) for seen in self.alive()), *(folder.name for folder in self.data_folders())])
 
-    def gone(self, *, what: str, within: float = PATIENCE_S) -> float:
+    def gone(self, *, what: str, within: float = WAIT_TIMEOUT_S) -> float:
         """Wait until all members and data directories are gone and return the seconds taken. The watchdog must exit too."""
         began = time.monotonic()
         wait_for(lambda: not self.members() and not self.data_folders(), within=within, what=lambda: f"{what}: {self.left()}")

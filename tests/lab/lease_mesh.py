@@ -10,10 +10,10 @@ import sys
 from pathlib import Path
 from typing import Final
 
-_FASTER: Final = 4
+_SPEEDUP: Final = 4
 _NODE: Final = Path(__file__).with_name("lease_node.py")
-_TIMES: Final = [f"{seconds / _FASTER:g}" for seconds in (8, 3, 0.75)]
-WINDOW: Final = f"{10_000 // _FASTER}ms"
+_TIMES: Final = [f"{seconds / _SPEEDUP:g}" for seconds in (8, 3, 0.75)]
+WINDOW: Final = f"{10_000 // _SPEEDUP}ms"
 
 _ENVIRONMENT: Final = f"""\
 version: 1
@@ -45,7 +45,7 @@ scenarios:
 """
 
 
-_BY_THE_CLOCK: Final = """\
+_WALL_CLOCK_SCENARIOS: Final = """\
   - id: leader-killed-in-time
     title: By the time of day, too, a crashed leader is replaced in time
     steps: [{fault: kill, id: crash, target: {role: leader}, hold: 2500ms}]
@@ -64,7 +64,7 @@ _BY_THE_CLOCK: Final = """\
 """
 
 
-def write_lease_mesh_by_the_clock(folder: Path) -> None:
+def write_wall_clock_lease_mesh(folder: Path) -> None:
     """Write a variant of the mesh whose leases use the wall clock, with scenarios for clock faults."""
     text = _ENVIRONMENT.replace(f'"{_TIMES[-1]}"]', f'"{_TIMES[-1]}", wall]')
     assert text != _ENVIRONMENT
@@ -72,10 +72,10 @@ def write_lease_mesh_by_the_clock(folder: Path) -> None:
     (folder / "lease-mesh.yaml").write_text(text, encoding="utf-8")
     head, _, _ = _SCENARIOS.partition("scenarios:\n")
     usual = "defaults:\n  steady_state: {for: 700ms, indicators: [one-leader]}\n  rollback: {within: 10s}\n"
-    (folder / "chaos-scenarios.yaml").write_text(f"{head}{usual}scenarios:\n{_BY_THE_CLOCK}", encoding="utf-8")
+    (folder / "chaos-scenarios.yaml").write_text(f"{head}{usual}scenarios:\n{_WALL_CLOCK_SCENARIOS}", encoding="utf-8")
 
 
-def take_the_place_of_etcd(folder: Path) -> None:
+def replace_etcd_with_lease_mesh(folder: Path) -> None:
     """Use the lease mesh in the lab's YAML files. etcd is written in Go and so is immune to clock faults."""
     (folder / "etcd-lab.yaml").write_text(_ENVIRONMENT, encoding="utf-8")
     scenarios = folder / "chaos-scenarios.yaml"

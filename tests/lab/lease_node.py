@@ -26,7 +26,7 @@ from typing import Any
 
 
 @dataclass(frozen=True)
-class Terms:
+class LeaseTiming:
     """A lease's duration, the remaining time at which it is renewed, and the polling interval, all in seconds."""
 
     lasting: float
@@ -39,7 +39,7 @@ class Node:
 
     now = staticmethod(time.monotonic)
 
-    def __init__(self, name: str, folder: Path, *, nodes: int, terms: Terms) -> None:
+    def __init__(self, name: str, folder: Path, *, nodes: int, terms: LeaseTiming) -> None:
         self.who = f"{name}/{os.getpid()}"
         self.name, self.nodes, self.terms = name, nodes, terms
         self.store = folder / "lease.json"
@@ -79,7 +79,7 @@ class Node:
         return lease["holder"] if self.now() < lease["until"] else ""
 
 
-class TrustingNode(Node):
+class WallClockNode(Node):
     """A node that uses its own wall clock and trusts its lease until it expires, whatever the store says meanwhile."""
 
     now = staticmethod(time.time)  # noqa: TID251  # the bug that the tests must detect
@@ -121,8 +121,8 @@ def handler(node: Node) -> type[BaseHTTPRequestHandler]:
 
 def main() -> None:
     name, port, folder, nodes, lasting, left, look, *wall = sys.argv[1:]
-    terms = Terms(float(lasting), float(left), float(look))
-    node = (TrustingNode if wall else Node)(name, Path(folder), nodes=int(nodes), terms=terms)
+    terms = LeaseTiming(float(lasting), float(left), float(look))
+    node = (WallClockNode if wall else Node)(name, Path(folder), nodes=int(nodes), terms=terms)
     node.check_lease()
     server = ThreadingHTTPServer(("127.0.0.1", int(port)), handler(node))
     threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -14,24 +14,24 @@ from pathlib import Path
 
 from meshkit_chaos.network.namespaces import DEVICE
 
-LEFT = "lab leftovers"
+LEFTOVERS_PROPERTY = "lab leftovers"
 _PROC, _CGROUPS = Path("/proc"), Path("/sys/fs/cgroup")
 
 
 @dataclass(frozen=True)
-class Machine:
+class MachineSnapshot:
     """The machine's resources by kind, with one identifying line per resource."""
 
     things: Mapping[str, frozenset[str]]
 
     @classmethod
-    def now(cls) -> Machine:
+    def now(cls) -> MachineSnapshot:
         return cls(
             {
                 "namespaces": frozenset(_namespaces()),
                 "links": frozenset(link.name for link in Path("/sys/class/net").iterdir()),
-                "queueing disciplines": frozenset(_told("tc", "qdisc", "show")),
-                "nft tables": frozenset(_told("nft", "list", "tables")),
+                "queueing disciplines": frozenset(_command_output("tc", "qdisc", "show")),
+                "nft tables": frozenset(_command_output("nft", "list", "tables")),
                 "packet queues": frozenset(_lines(_PROC / "net" / "netfilter" / "nfnetlink_queue")),
                 "mounts": frozenset(_lines(_PROC / "self" / "mountinfo")),
                 "shared memory": frozenset(file.name for file in Path("/dev/shm").iterdir()),  # semaphores, too
@@ -43,7 +43,7 @@ class Machine:
     def counts(self) -> dict[str, int]:
         return {kind: len(found) for kind, found in self.things.items()}
 
-    def new_since(self, before: Machine, *, marks: tuple[str, ...]) -> list[str]:
+    def new_since(self, before: MachineSnapshot, *, marks: tuple[str, ...]) -> list[str]:
         """Return the resources that are new since ``before`` and contain one of ``marks`` or the tool's device name."""
         return [
             f"{kind}: {thing}"
@@ -80,7 +80,7 @@ def _lines(path: Path) -> list[str]:
         return []
 
 
-def _told(*words: str) -> list[str]:
+def _command_output(*words: str) -> list[str]:
     """Return a program's output lines, or an empty list if the program is not installed."""
     if shutil.which(words[0], path="/usr/sbin:/sbin:/usr/bin:/bin") is None:
         return []

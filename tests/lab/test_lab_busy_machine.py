@@ -8,12 +8,12 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from lab_runs import PATIENCE_S, Corner
+from lab_runs import WAIT_TIMEOUT_S, Sandbox
 
 from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 
-_A_PROCESSOR = 4
+_BURNERS_PER_CPU = 4
 """The number of busy-loop processes per CPU."""
 
 
@@ -21,7 +21,7 @@ _A_PROCESSOR = 4
 def busy(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Run busy-loop processes at slightly lower priority than everything else, and kill them afterwards."""
     monkeypatch.delenv(MACHINE_VARIABLE)
-    count = _A_PROCESSOR * len(os.sched_getaffinity(0))
+    count = _BURNERS_PER_CPU * len(os.sched_getaffinity(0))
     burners = [subprocess.Popen(["nice", "-n", "1", sys.executable, "-ISc", "while True: pass"]) for _ in range(count)]
     try:
         yield
@@ -33,12 +33,12 @@ def busy(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_what_others_burn_is_not_blamed_on_the_mesh(corner: Corner, busy: None) -> None:
+def test_cpu_shortage_is_not_blamed_on_the_mesh(corner: Sandbox, busy: None) -> None:
     """A healthy etcd does not fail, and the verdict reports that the machine was short of CPU."""
     run = corner.run("leader-killed")
-    run.ended(within=3 * PATIENCE_S)
+    run.ended(within=3 * WAIT_TIMEOUT_S)
     verdict = run.verdict()
-    told = next(one for one in verdict.findings if one.id == MACHINE_RESOURCES_ID)
-    assert "the machine was short of CPU" in told.sentence
+    finding = next(one for one in verdict.findings if one.id == MACHINE_RESOURCES_ID)
+    assert "the machine was short of CPU" in finding.sentence
     assert verdict.verdict != "fail", verdict.findings
     assert not corner.left()

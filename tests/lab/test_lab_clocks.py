@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner, as_json
-from lease_mesh import write_lease_mesh_by_the_clock
+from lab_runs import Sandbox, as_json
+from lease_mesh import write_wall_clock_lease_mesh
 
 from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 
@@ -17,16 +17,16 @@ pytestmark = [
 ]
 
 
-def test_a_wrong_clock_costs_a_lease_mesh_its_one_leader(tmp_path: Path) -> None:
+def test_clock_faults_break_a_wall_clock_lease(tmp_path: Path) -> None:
     """A leader set back leads alongside its successor, and a lease taken with a clock ahead lasts an hour too long."""
-    corner = Corner(tmp_path)
-    write_lease_mesh_by_the_clock(tmp_path)
+    corner = Sandbox(tmp_path)
+    write_wall_clock_lease_mesh(tmp_path)
     try:
-        code, printed, said = corner.command(
+        code, printed, stderr = corner.command(
             "run", "--out", str(tmp_path / "out"), "--seed", "1", "--format", "json", within=250
         )
         answer = as_json(printed)
-        assert isinstance(answer, dict), said
+        assert isinstance(answer, dict), stderr
         verdicts = {scenario["scenario"]: scenario["verdict"] for scenario in answer["scenarios"]}
         assert verdicts == {"leader-killed-in-time": "pass", "leader-behind": "fail", "follower-ahead": "fail"}
         assert code == 1

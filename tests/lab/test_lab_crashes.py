@@ -9,13 +9,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 import pytest
-from lab_runs import Corner, LabRun, assert_passed, assert_undone, let_pass
+from lab_runs import LabRun, Sandbox, assert_passed, assert_undone, let_pass
 
 from meshkit_chaos.journal import events as ev
 
 
 @dataclass(frozen=True)
-class Moment:
+class KillPoint:
     """When to kill the runner: a seeded delay of up to ``spread`` seconds after the first event of type ``kind``."""
 
     name: str
@@ -26,20 +26,20 @@ class Moment:
     slow: bool = False
 
 
-MOMENTS = (
-    Moment("before-deploy", "leader-paused", ev.WatchdogStarted, 0.01),
-    Moment("members-spawned", "leader-paused", ev.DeployIntended, 0.08, slow=True),
-    Moment("members-starting", "leader-killed", ev.DeployIntended, 1.5, slow=True),
-    Moment("deployed", "leader-paused", ev.DeployDone, 0.05, slow=True),
-    Moment("baseline", "leader-killed", ev.PhaseEntered, 0.4, phase="baseline", slow=True),
-    Moment("pause-intended", "leader-paused", ev.FaultIntended, 0.004, slow=True),
-    Moment("kill-intended", "leader-killed", ev.FaultIntended, 0.004, slow=True),
-    Moment("pause-held", "leader-paused", ev.FaultInjected, 1.2),
-    Moment("resuming", "leader-paused", ev.RevertIntended, 0.004, slow=True),
-    Moment("restarting", "leader-killed", ev.RevertIntended, 0.3, slow=True),
-    Moment("settling", "leader-killed", ev.PhaseEntered, 0.5, phase="settle", slow=True),
-    Moment("verifying", "leader-paused", ev.EnvironmentVerified, 0.003, slow=True),
-    Moment("tearing-down", "leader-paused", ev.TeardownIntended, 0.03, slow=True),
+KILL_POINTS = (
+    KillPoint("before-deploy", "leader-paused", ev.WatchdogStarted, 0.01),
+    KillPoint("members-spawned", "leader-paused", ev.DeployIntended, 0.08, slow=True),
+    KillPoint("members-starting", "leader-killed", ev.DeployIntended, 1.5, slow=True),
+    KillPoint("deployed", "leader-paused", ev.DeployDone, 0.05, slow=True),
+    KillPoint("baseline", "leader-killed", ev.PhaseEntered, 0.4, phase="baseline", slow=True),
+    KillPoint("pause-intended", "leader-paused", ev.FaultIntended, 0.004, slow=True),
+    KillPoint("kill-intended", "leader-killed", ev.FaultIntended, 0.004, slow=True),
+    KillPoint("pause-held", "leader-paused", ev.FaultInjected, 1.2),
+    KillPoint("resuming", "leader-paused", ev.RevertIntended, 0.004, slow=True),
+    KillPoint("restarting", "leader-killed", ev.RevertIntended, 0.3, slow=True),
+    KillPoint("settling", "leader-killed", ev.PhaseEntered, 0.5, phase="settle", slow=True),
+    KillPoint("verifying", "leader-paused", ev.EnvironmentVerified, 0.003, slow=True),
+    KillPoint("tearing-down", "leader-paused", ev.TeardownIntended, 0.03, slow=True),
 )
 
 
@@ -47,11 +47,11 @@ MOMENTS = (
     ("seed", "moment"),
     [
         pytest.param(seed, moment, id=moment.name, marks=[pytest.mark.slow] if moment.slow else [])
-        for seed, moment in enumerate(MOMENTS)
+        for seed, moment in enumerate(KILL_POINTS)
     ],
 )
-def test_nothing_is_left_of_a_run_whose_runner_was_killed(
-    corner: Corner, note_time: Callable[[str, float], None], seed: int, moment: Moment
+def test_killed_runner_leaves_nothing_behind(
+    corner: Sandbox, note_time: Callable[[str, float], None], seed: int, moment: KillPoint
 ) -> None:
     """After the runner dies, no member, data directory or watchdog is left, and the run counts as crashed."""
     run = corner.run(moment.scenario)
@@ -65,7 +65,7 @@ def test_nothing_is_left_of_a_run_whose_runner_was_killed(
     assert verdict.environment in ("clean", "untouched")
 
 
-def test_a_run_whose_watchdog_was_killed_aborts_and_rolls_back(corner: Corner) -> None:
+def test_a_run_whose_watchdog_was_killed_aborts_and_rolls_back(corner: Sandbox) -> None:
     """A run must not continue without its watchdog, so it rolls back, exits with code 2 and gives the reason."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
@@ -79,7 +79,7 @@ def test_a_run_whose_watchdog_was_killed_aborts_and_rolls_back(corner: Corner) -
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["leader-paused-long", "leader-killed-long"])
-def test_recover_ends_what_a_dead_runner_and_a_dead_watchdog_left(corner: Corner, scenario: str) -> None:
+def test_recover_cleans_up_after_dead_runner_and_watchdog(corner: Sandbox, scenario: str) -> None:
     """With both dead, members are left running, and new runs exit with code 3 until ``recover`` has cleaned up."""
     run = corner.run(scenario)
     run.reached(ev.FaultInjected)
@@ -90,11 +90,11 @@ def test_recover_ends_what_a_dead_runner_and_a_dead_watchdog_left(corner: Corner
     assert again.ended() == 3
     assert f"recover {run.out}" in again.said()
 
-    code, told, _ = corner.command("recover", str(run.out))
-    assert (code, "rolled back; the environment is clean" in told) == (0, True), told
+    code, stdout, _ = corner.command("recover", str(run.out))
+    assert (code, "rolled back; the environment is clean" in stdout) == (0, True), stdout
     assert_undone(run)
-    code, told, _ = corner.command("recover", str(run.out))
-    assert (code, "rolled back;" in told) == (0, False), "a second time there is nothing to do"
+    code, stdout, _ = corner.command("recover", str(run.out))
+    assert (code, "rolled back;" in stdout) == (0, False), "a second time there is nothing to do"
     again = corner.run(scenario)
     assert again.ended() == 4, "results are never mixed, recovered or not"
 
@@ -102,7 +102,7 @@ def test_recover_ends_what_a_dead_runner_and_a_dead_watchdog_left(corner: Corner
 @pytest.mark.parametrize(
     "seed", [pytest.param(0), pytest.param(1, marks=pytest.mark.slow), pytest.param(2, marks=pytest.mark.slow)]
 )
-def test_recover_finishes_what_a_watchdog_began_and_was_killed_at(corner: Corner, seed: int) -> None:
+def test_recover_finishes_an_interrupted_watchdog_rollback(corner: Sandbox, seed: int) -> None:
     """If the watchdog is killed during its rollback, ``recover`` can finish the rollback from the record."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
@@ -111,18 +111,18 @@ def test_recover_finishes_what_a_watchdog_began_and_was_killed_at(corner: Corner
     let_pass(random.Random(seed).uniform(0, 0.06))
     os.kill(watchdog, signal.SIGKILL)
     run.ended()
-    code, told, _ = corner.command("recover", str(run.out))
-    assert code == 0, told
+    code, stdout, _ = corner.command("recover", str(run.out))
+    assert code == 0, stdout
     assert_undone(run)
 
 
 @pytest.mark.slow
-def test_recover_leaves_a_living_run_alone(corner: Corner) -> None:
+def test_recover_leaves_an_active_run_alone(corner: Sandbox) -> None:
     """While the runner or watchdog is alive, ``recover`` reports that and changes nothing."""
     run = corner.run("leader-paused")
     run.reached(ev.FaultInjected)
-    code, told, _ = corner.command("recover", str(run.out))
-    assert (code, "the run is still in progress" in told) == (3, True), told
+    code, stdout, _ = corner.command("recover", str(run.out))
+    assert (code, "the run is still in progress" in stdout) == (3, True), stdout
     assert_passed(run)
     assert not corner.alive()
 

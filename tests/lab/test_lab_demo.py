@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from lab_runs import Corner, as_json
+from lab_runs import Sandbox, as_json
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 _WITHIN_S = 180.0
@@ -11,12 +11,12 @@ _MEANT_TO_FAIL = "leader-back-in-half-a-second"
 
 
 @pytest.mark.punctual
-def test_the_demo_twice_in_a_row(corner: Corner) -> None:
+def test_demo_runs_twice_in_a_row(corner: Sandbox) -> None:
     """Both times, every scenario has its expected verdict, including the deliberate failure, and nothing is left."""
     for out in ("first", "second"):
-        code, told, said = corner.command("demo", "--out", str(corner.folder / out), "--format", "json", within=_WITHIN_S)
-        assert code == 0, said
-        answer = as_json(told)
+        code, stdout, stderr = corner.command("demo", "--out", str(corner.folder / out), "--format", "json", within=_WITHIN_S)
+        assert code == 0, stderr
+        answer = as_json(stdout)
         assert isinstance(answer, dict)
         assert [scenario["verdict"] for scenario in answer["scenarios"]].count("fail") == 1
         assert not corner.left()
@@ -25,7 +25,7 @@ def test_the_demo_twice_in_a_row(corner: Corner) -> None:
     assert code == 1, "judged again, the demo's one failure is a failure"
 
 
-def test_two_demos_at_once_on_one_machine(corner: Corner) -> None:
+def test_two_demos_run_concurrently(corner: Sandbox) -> None:
     """Concurrent demos share no port, directory or process. Each ends clean and has no unexpected failure.
 
     Together they load two cores too much for 200 ms scrapes, so a scenario may be inconclusive.

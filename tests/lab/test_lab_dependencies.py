@@ -9,9 +9,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from lab_runs import PATIENCE_S, Corner, wait_for
+from lab_runs import WAIT_TIMEOUT_S, Sandbox, wait_for
 from test_lab_crashes import kill_both
-from test_lab_standing import status
+from test_lab_persistent_environment import read_env_status
 
 from meshkit_chaos.journal import events as ev
 
@@ -25,7 +25,7 @@ UP = {"node-1": "up", "node-2": "up", "node-3": "up", "store": "up"}
 
 
 @pytest.fixture
-def leased(corner: Corner) -> Corner:
+def leased(corner: Sandbox) -> Sandbox:
     """A sandbox with the YAML files of the redis-lease example."""
     for file in EXAMPLE.iterdir():
         shutil.copy(file, corner.folder)
@@ -34,35 +34,35 @@ def leased(corner: Corner) -> Corner:
 
 @pytest.mark.parametrize("scenario", ["store-away-for-less", "store-away-for-more"])
 @pytest.mark.parametrize("watchdog", ["lives", "dies"])
-def test_a_store_is_brought_back_when_its_runner_is_killed(leased: Corner, scenario: str, watchdog: str) -> None:
+def test_store_is_restored_when_the_runner_is_killed(leased: Sandbox, scenario: str, watchdog: str) -> None:
     """The watchdog restores the store, or ``recover`` does if the watchdog is dead too, and the environment is clean."""
-    code, _, said = leased.command(
+    code, _, stderr = leased.command(
         "env", "up", str(leased.folder / "redis-lease.yaml"), "--name", ID, "--var", f"python={sys.executable}"
     )
-    assert code == 0, said
+    assert code == 0, stderr
     try:
         run = leased.run(scenario, "--env", ID)
         assert run.reached(ev.FaultIntended).members == ("store",)
         run.reached(ev.FaultInjected)
         if watchdog == "dies":
             kill_both(run)
-            assert status(leased)[1]["members"]["store"] != "up"
-            code, told, said = leased.command("recover", ID)
-            assert code == 0, told + said
+            assert read_env_status(leased)[1]["members"]["store"] != "up"
+            code, stdout, stderr = leased.command("recover", ID)
+            assert code == 0, stdout + stderr
         else:
             run.strike()
             run.ended()
-        wait_for(lambda: status(leased)[1]["members"] == UP, within=PATIENCE_S, what="the store is back")
+        wait_for(lambda: read_env_status(leased)[1]["members"] == UP, within=WAIT_TIMEOUT_S, what="the store is back")
         wait_for(lambda: not any(seen.is_watchdog for seen in leased.alive()), within=60, what="the watchdog goes")
-        state = status(leased)[1]
+        state = read_env_status(leased)[1]
         assert (state["dirty"], state["needs_recover"]) == ([], False)
     finally:
-        code, _, said = leased.command("env", "down", ID)
-        assert code == 0, said
+        code, _, stderr = leased.command("env", "down", ID)
+        assert code == 0, stderr
     assert not leased.left()
 
 
-def test_a_store_that_dies_by_itself_is_no_pass(leased: Corner) -> None:
+def test_unexpected_store_death_prevents_a_pass(leased: Sandbox) -> None:
     """If the store dies without being a fault's target, the run names it and does not pass."""
     run = leased.run("leader-killed", "--env", str(leased.folder / "redis-lease.yaml"), "--var", f"python={sys.executable}")
     run.reached(ev.FaultInjected)

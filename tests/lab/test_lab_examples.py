@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner
+from lab_runs import Sandbox
 from test_lab_network import possible  # noqa: F401  # a fixture
 
 from meshkit_chaos.environments.kinds.process.conditions import describe_unsupported_faults
@@ -32,7 +32,7 @@ PROGRAMS = {
     "redis-keys": ("redis-server", "faketime"),
     "redis-lease": ("redis-server",),
 }
-FIVE = "../../../../examples/etcd/etcd-5.yaml"
+FIVE_MEMBER_ENVIRONMENT = "../../../../examples/etcd/etcd-5.yaml"
 _ROW = re.compile(r"^\| `(?P<scenario>[a-z0-9-]+)` \| (?P<verdict>[a-z-]+) \| ", re.MULTILINE)
 _ID = re.compile(r"^  - id: (\S+)$", re.MULTILINE)
 _ON_FIVE = re.compile(os.environ.get("MESHKIT_CHAOS_EXAMPLES_ON_FIVE", "isolated|cut|split|bridge|one-way"))
@@ -56,7 +56,7 @@ class Case:
         return f"{Path(self.example).name}/{Path(self.environment).name}/{self.scenario}"
 
 
-def promised(example: str) -> dict[str, str]:
+def documented_verdicts(example: str) -> dict[str, str]:
     found = _ROW.finditer((EXAMPLES / example / "README.md").read_text(encoding="utf-8"))
     return {row["scenario"]: row["verdict"] for row in found}
 
@@ -64,7 +64,7 @@ def promised(example: str) -> dict[str, str]:
 def cases() -> Iterator[Case]:
     places = [("redis-lease", "", ("redis-lease.yaml",)), ("redis-keys", "", ("redis-keys.yaml",))]
     places += [("redis-kept", "", ("redis-kept.yaml",))]
-    places += [(PACK, "-network", ("etcd-network.yaml", FIVE)), ("etcd", "-5", ("etcd-5.yaml",))]
+    places += [(PACK, "-network", ("etcd-network.yaml", FIVE_MEMBER_ENVIRONMENT)), ("etcd", "-5", ("etcd-5.yaml",))]
     places += [("etcd", "-members", ("etcd-members.yaml",)), ("etcd", "-pressed", ("etcd-pressed.yaml",))]
     places += [("etcd", "-links", ("etcd-links.yaml",))]
     places += [("etcd-tls", "", ("etcd-tls.yaml",)), ("nats-tls", "", ("nats-tls.yaml",))]
@@ -72,12 +72,12 @@ def cases() -> Iterator[Case]:
         file = f"chaos-scenarios{which}.yaml"
         for scenario in _ID.findall((EXAMPLES / example / file).read_text(encoding="utf-8")):
             for environment in environments:
-                if environment == FIVE and not _ON_FIVE.search(scenario):
+                if environment == FIVE_MEMBER_ENVIRONMENT and not _ON_FIVE.search(scenario):
                     continue
-                yield Case(example, file, environment, scenario, promised(example)[scenario])
+                yield Case(example, file, environment, scenario, documented_verdicts(example)[scenario])
 
 
-def refuse_lacking_here(case: Case) -> None:
+def skip_if_faults_unsupported(case: Case) -> None:
     """Skip the test if this machine cannot inject the scenario's faults."""
     file = load_environment_file(EXAMPLES / case.example / case.environment)
     scenarios = load_scenarios((EXAMPLES / case.example / case.file).read_bytes(), path=case.file, environment=file).value
@@ -87,7 +87,7 @@ def refuse_lacking_here(case: Case) -> None:
         pytest.skip(reasons)
 
 
-def judged(corner: Corner, case: Case, *more: str) -> str:
+def run_until_decided(corner: Sandbox, case: Case, *more: str) -> str:
     """Run the case, retrying if it is undecided, and return the last verdict. Each run must clean up completely."""
     for program in PROGRAMS[case.example]:
         if shutil.which(program, path="/usr/sbin:/usr/bin:/usr/local/bin") is None:
@@ -97,10 +97,10 @@ def judged(corner: Corner, case: Case, *more: str) -> str:
     for attempt in range(_ATTEMPTS):
         out = corner.folder / f"results-{attempt}"
         where = ("--file", str(folder / case.file), "--env", str(folder / case.environment), "--out", str(out))
-        code, _, said = corner.command("run", case.scenario, *where, "--seed", "7", *more, within=_WITHIN_S)
-        told = json.loads((out / "verdict.json").read_bytes())
-        verdict = str(told["scenarios"][0]["verdict"])
-        assert told["runs"][0]["environment"] == "clean", said
+        code, _, stderr = corner.command("run", case.scenario, *where, "--seed", "7", *more, within=_WITHIN_S)
+        summary = json.loads((out / "verdict.json").read_bytes())
+        verdict = str(summary["scenarios"][0]["verdict"])
+        assert summary["runs"][0]["environment"] == "clean", stderr
         assert not corner.left()
         assert code == {"pass": 0, "fail": 1}.get(verdict, 2)
         if verdict not in {"inconclusive", "invalid"}:
@@ -109,20 +109,20 @@ def judged(corner: Corner, case: Case, *more: str) -> str:
 
 
 @pytest.mark.parametrize("case", list(cases()), ids=str)
-def test_a_scenario_comes_to_what_its_readme_says(corner: Corner, case: Case, request: pytest.FixtureRequest) -> None:
+def test_scenario_gets_the_verdict_in_its_readme(corner: Sandbox, case: Case, request: pytest.FixtureRequest) -> None:
     """The verdict matches the README's table, the environment is clean, and no process is left."""
     if case.environment == "etcd-pressed.yaml":
-        refuse_lacking_here(case)
+        skip_if_faults_unsupported(case)
     elif case.example in {"etcd", PACK} and case.environment != "etcd-members.yaml":
         request.getfixturevalue("possible")
-    assert judged(corner, case) == case.verdict
+    assert run_until_decided(corner, case) == case.verdict
 
 
-def test_without_pre_vote_the_heal_costs_the_leader(corner: Corner, possible: None) -> None:  # noqa: F811  # the fixture
+def test_without_pre_vote_healing_changes_the_leader(corner: Sandbox, possible: None) -> None:  # noqa: F811  # the fixture
     """An isolated follower returns with a higher term, so the leader changes after the fault and the pack detects that."""
     case = Case(PACK, "chaos-scenarios-network.yaml", "etcd-network.yaml", "follower-isolated", "fail")
-    assert judged(corner, case, "--var", "pre_vote=false") == "fail"
-    (told,) = sorted(corner.folder.glob("results-*/verdict.json"))[-1:]
-    findings = {finding["id"]: finding for finding in json.loads(told.read_bytes())["runs"][-1]["findings"]}
+    assert run_until_decided(corner, case, "--var", "pre_vote=false") == "fail"
+    (verdict_file,) = sorted(corner.folder.glob("results-*/verdict.json"))[-1:]
+    findings = {finding["id"]: finding for finding in json.loads(verdict_file.read_bytes())["runs"][-1]["findings"]}
     assert findings["no-change-afterwards"]["verdict"] == "fail"
     assert findings["stay-same-leader"]["verdict"] == "pass"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from lab_runs import Corner, assert_passed
+from lab_runs import Sandbox, assert_passed
 from test_lab_network import networked, possible  # noqa: F401  # fixtures
 
 from meshkit_chaos.journal import events as ev
@@ -61,7 +61,7 @@ ROLLING = """
 """
 
 
-def with_scenarios(corner: Corner, scenarios: str) -> Corner:
+def with_scenarios(corner: Sandbox, scenarios: str) -> Sandbox:
     path = corner.folder / "chaos-scenarios.yaml"
     path.write_text(path.read_text(encoding="utf-8").rstrip() + scenarios, encoding="utf-8")
     return corner
@@ -69,7 +69,7 @@ def with_scenarios(corner: Corner, scenarios: str) -> Corner:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["every-link", "named-links", "sequences"])
-def test_what_links_suffer_is_counted_on_real_etcd(networked: Corner, scenario: str) -> None:  # noqa: F811  # the fixture
+def test_network_faults_take_effect_on_real_etcd(networked: Sandbox, scenario: str) -> None:  # noqa: F811  # the fixture
     """The switch counts affected packets for each fault, each fault is reverted, and the final fingerprint matches."""
     run = with_scenarios(networked, SCENARIOS).run(scenario)
     assert_passed(run)
@@ -79,7 +79,7 @@ def test_what_links_suffer_is_counted_on_real_etcd(networked: Corner, scenario: 
 
 
 @pytest.mark.slow
-def test_a_fault_that_etcd_cannot_feel_is_no_pass(networked: Corner) -> None:  # noqa: F811  # the fixture
+def test_fault_without_effect_makes_the_run_invalid(networked: Sandbox) -> None:  # noqa: F811  # the fixture
     """etcd sends no UDP, so blocking UDP affects no packet and the run is invalid."""
     run = with_scenarios(networked, SCENARIOS).run("udp-blocked")
     assert run.ended() == 2
@@ -88,7 +88,7 @@ def test_a_fault_that_etcd_cannot_feel_is_no_pass(networked: Corner) -> None:  #
 
 
 @pytest.mark.slow
-def test_real_members_stop_and_are_restarted_in_turn(corner: Corner) -> None:
+def test_stop_and_rolling_restart_work_on_real_etcd(corner: Sandbox) -> None:
     """Each member gets SIGTERM and is restarted, one at a time, without needing an isolated network."""
     run = with_scenarios(corner, ROLLING).run("rolling")
     assert_passed(run)

@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from lab_disk import SmallDisk, small_disk
-from lab_runs import Corner, assert_undone, wait_for
+from lab_runs import Sandbox, assert_undone, wait_for
 
 from meshkit_chaos.journal import events as ev
 
 
 @pytest.fixture
-def disk(corner: Corner) -> Iterator[SmallDisk]:
+def disk(corner: Sandbox) -> Iterator[SmallDisk]:
     small = small_disk(corner.folder / "disk")
     try:
         yield small
@@ -26,7 +26,7 @@ def disk(corner: Corner) -> Iterator[SmallDisk]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["leader-paused-long", "leader-killed-long"])
-def test_a_disk_that_fills_up_during_a_fault_ends_the_run_undone(corner: Corner, disk: SmallDisk, scenario: str) -> None:
+def test_disk_filling_during_a_fault_rolls_the_run_back(corner: Sandbox, disk: SmallDisk, scenario: str) -> None:
     """The run is rolled back as soon as its record cannot be written, and the error names the full disk."""
     run = disk.run(corner, scenario)
     run.reached(ev.FaultInjected)
@@ -40,7 +40,7 @@ def test_a_disk_that_fills_up_during_a_fault_ends_the_run_undone(corner: Corner,
 
 @pytest.mark.slow
 @pytest.mark.parametrize("phase", ["deploy", "baseline"])
-def test_nothing_is_injected_once_the_disk_is_full(corner: Corner, disk: SmallDisk, phase: str) -> None:
+def test_nothing_is_injected_once_the_disk_is_full(corner: Sandbox, disk: SmallDisk, phase: str) -> None:
     """A fault is never injected unless its intent has been written to disk."""
     run = disk.run(corner, "leader-paused")
     run.in_phase(phase)
@@ -52,7 +52,7 @@ def test_nothing_is_injected_once_the_disk_is_full(corner: Corner, disk: SmallDi
 
 
 @pytest.mark.slow
-def test_a_disk_that_is_full_from_the_start_is_refused_in_words(corner: Corner, disk: SmallDisk) -> None:
+def test_run_on_an_already_full_disk_fails_with_a_message(corner: Sandbox, disk: SmallDisk) -> None:
     """If the record cannot even be created, nothing is deployed."""
     disk.fill()
     run = disk.run(corner, "leader-paused")
@@ -61,9 +61,7 @@ def test_a_disk_that_is_full_from_the_start_is_refused_in_words(corner: Corner, 
     assert not corner.left()
 
 
-def test_a_runner_killed_on_a_full_disk_is_undone_all_the_same(
-    corner: Corner, disk: SmallDisk, note_time: Callable[[str, float], None]
-) -> None:
+def test_watchdog_rolls_back_on_a_full_disk(corner: Sandbox, disk: SmallDisk, note_time: Callable[[str, float], None]) -> None:
     """The watchdog needs no free space to roll back, and records its work in the space reserved for that."""
     run = disk.run(corner, "leader-paused-long")
     run.reached(ev.FaultInjected)
@@ -77,7 +75,7 @@ def test_a_runner_killed_on_a_full_disk_is_undone_all_the_same(
 
 
 @pytest.mark.slow
-def test_a_runner_killed_without_a_byte_left_is_undone_all_the_same(corner: Corner, disk: SmallDisk) -> None:
+def test_watchdog_rolls_back_without_reserved_space(corner: Sandbox, disk: SmallDisk) -> None:
     """Even without the reserved space, everything is rolled back, and ``recover`` completes the record later."""
     run = disk.run(corner, "leader-paused-long")
     run.reached(ev.FaultInjected)
@@ -95,10 +93,10 @@ def test_a_runner_killed_without_a_byte_left_is_undone_all_the_same(corner: Corn
 
 
 @pytest.mark.slow
-def test_a_standing_environment_is_undone_where_no_line_can_be_written(corner: Corner, disk: SmallDisk) -> None:
+def test_persistent_environment_is_restored_without_a_journal(corner: Sandbox, disk: SmallDisk) -> None:
     """The paused member of a persistent environment is resumed even though the journal is not writable."""
-    code, _, said = corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")
-    assert code == 0, said
+    code, _, stderr = corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")
+    assert code == 0, stderr
     run = disk.run(corner, "leader-paused-long", "--env", "lab")
     run.reached(ev.FaultInjected)
     run.strike(signal.SIGSTOP)
@@ -112,15 +110,15 @@ def test_a_standing_environment_is_undone_where_no_line_can_be_written(corner: C
 
 
 @pytest.mark.slow
-def test_a_run_that_cannot_be_begun_leaves_a_standing_environment_free(corner: Corner, disk: SmallDisk) -> None:
+def test_run_that_cannot_start_releases_the_environment(corner: Sandbox, disk: SmallDisk) -> None:
     """If the disk has space for the invocation's log but not for a record, the environment has no open run."""
-    code, _, said = corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")
-    assert code == 0, said
+    code, _, stderr = corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")
+    assert code == 0, stderr
     disk.fill()
     disk.leave(64 * 1024)
     run = disk.run(corner, "leader-paused", "--env", "lab")
     assert run.ended() == 2, run.said()
     assert "disk is full" in run.said() + run.printed()
-    code, told, _ = corner.command("env", "status", "lab")
-    assert (code, "open" in told) == (0, False), told
+    code, stdout, _ = corner.command("env", "status", "lab")
+    assert (code, "open" in stdout) == (0, False), stdout
     assert corner.command("env", "down", "lab")[0] == 0

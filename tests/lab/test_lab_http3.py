@@ -52,7 +52,7 @@ clients:
 _WITHIN_S = 20.0
 
 
-def needed(caddy: str | None) -> str:
+def require_http3_tools(caddy: str | None) -> str:
     """Return the path of Caddy, or skip the test if Caddy or a client library is missing."""
     missing = [name for name in ("aioquic", "h2") if importlib.util.find_spec(name) is None] + ([] if caddy else ["caddy"])
     if missing or caddy is None:
@@ -60,17 +60,17 @@ def needed(caddy: str | None) -> str:
     return caddy
 
 
-def answers(log: Path) -> list[str]:
+def read_http_versions(log: Path) -> list[str]:
     """Return the HTTP version of each response in the client's log, ignoring other output."""
     lines = log.read_text(encoding="utf-8").splitlines()
     return [line.removeprefix("answer ") for line in lines if line.startswith("answer ")]
 
 
-async def until_answers(log: Path, version: str) -> None:
+async def wait_for_http_version(log: Path, version: str) -> None:
     """Wait until the last three responses used ``version``."""
     last: list[str] = []
     for _ in range(round(_WITHIN_S / 0.05)):
-        last = answers(log)[-3:]
+        last = read_http_versions(log)[-3:]
         if last == [version] * 3:
             return
         await asyncio.sleep(0.05)
@@ -85,7 +85,7 @@ def test_http3_falls_back_while_udp_is_blocked(
     possible: None,  # noqa: F811  # the fixture
 ) -> None:
     """While the fault is active, HTTP/3 fails and service continues over HTTP/2. HTTP/3 returns after the revert."""
-    caddy = needed(shutil.which("caddy", path=str(Path(sys.executable).parent)) or shutil.which("caddy"))
+    caddy = require_http3_tools(shutil.which("caddy", path=str(Path(sys.executable).parent)) or shutil.which("caddy"))
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     (tmp_path / "Caddyfile").write_text(CADDYFILE, encoding="utf-8")
     browser = Path(__file__).with_name("http3_browser.py")
@@ -100,7 +100,7 @@ def test_http3_falls_back_while_udp_is_blocked(
         try:
             await environment.deploy()
             log = Path(environment.data_folder) / "browser" / "browser.log"
-            await until_answers(log, "HTTP/3")
+            await wait_for_http_version(log, "HTTP/3")
             before = await environment.observe()
             fault = CATALOGUE["udp-blocked"]
             aim = Aim(
@@ -113,13 +113,13 @@ def test_http3_falls_back_while_udp_is_blocked(
             )
             for call in fault.inject(aim):
                 await environment.pull(call)
-            await until_answers(log, "HTTP/2")
+            await wait_for_http_version(log, "HTTP/2")
             held = await environment.observe()
             assert fault.effect(aim, "edge", before, held) is None
             assert fault.toll is not None
             assert fault.toll(aim, "edge", before, held) is None
             assert await run_undo_calls(environment, fault.revert(aim), 5 * 10**9) == ""
-            await until_answers(log, "HTTP/3")
+            await wait_for_http_version(log, "HTTP/3")
             assert diff_fingerprints(before, await environment.observe()) == ()
         finally:
             assert await environment.teardown() == ()

@@ -10,12 +10,12 @@ import sysconfig
 from pathlib import Path
 
 import pytest
-from lab_runs import READ_BY_THEN_S, Corner, LabRun, assert_undone, let_pass
+from lab_runs import JOURNAL_READ_DELAY_S, LabRun, Sandbox, assert_undone, let_pass
 
 from meshkit_chaos.journal import events as ev
 
 _ROOT = Path(__file__).parents[2]
-_HOSTILE = ("json", "meshkit_chaos", "msgspec", "signal", "select", "asyncio", "sitecustomize", "usercustomize")
+_SHADOWING_MODULES = ("json", "meshkit_chaos", "msgspec", "signal", "select", "asyncio", "sitecustomize", "usercustomize")
 
 
 @pytest.fixture(scope="module")
@@ -35,41 +35,41 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def elsewhere(corner: Corner, installed: Path) -> Corner:
+def elsewhere(corner: Sandbox, installed: Path) -> Sandbox:
     """A sandbox that runs the installed package."""
     corner.python = str(installed)
     return corner
 
 
-def killed_during_a_fault(run: LabRun) -> None:
+def kill_runner_during_fault(run: LabRun) -> None:
     run.reached(ev.FaultInjected)
-    let_pass(READ_BY_THEN_S)
+    let_pass(JOURNAL_READ_DELAY_S)
     run.strike()
     run.ended()
     run.corner.gone(what="runner of the installed package killed")
 
 
-def words_of(pid: int) -> list[str]:
+def read_cmdline(pid: int) -> list[str]:
     return Path(f"/proc/{pid}/cmdline").read_bytes().decode().split("\0")
 
 
 @pytest.mark.slow
-def test_the_watchdog_of_an_installed_package_undoes_among_hostile_modules(elsewhere: Corner) -> None:
+def test_installed_watchdog_ignores_shadowing_modules(elsewhere: Sandbox) -> None:
     """Neither the command nor its watchdog imports files in the working directory that are named like modules."""
     here = elsewhere.folder / "here"
     here.mkdir()
-    for name in _HOSTILE:
+    for name in _SHADOWING_MODULES:
         (here / f"{name}.py").write_text(f"open({str(elsewhere.folder / 'was-run')!r}, 'a').write({name!r})\n")
     run = elsewhere.run("leader-paused-long", cwd=here)
     run.reached(ev.FaultInjected)
-    assert words_of(run.watchdog)[0] == elsewhere.python
-    killed_during_a_fault(run)
+    assert read_cmdline(run.watchdog)[0] == elsewhere.python
+    kill_runner_during_fault(run)
     assert_undone(run)
     assert not (elsewhere.folder / "was-run").exists()
 
 
 @pytest.mark.slow
-def test_a_working_folder_that_is_deleted_before_anything_begins_changes_nothing(elsewhere: Corner) -> None:
+def test_rollback_works_from_a_deleted_working_directory(elsewhere: Sandbox) -> None:
     """The command and watchdog can start in a deleted directory, because they use only absolute paths."""
     gone = elsewhere.folder / "gone"
     gone.mkdir()
@@ -79,30 +79,30 @@ def test_a_working_folder_that_is_deleted_before_anything_begins_changes_nothing
         f'rmdir "{gone}" && exec "{elsewhere.python}" -P -m meshkit_chaos run leader-paused-long --file "{file}" --out "{out}"'
     )
     talk = elsewhere.folder / "talk"
-    with talk.open("wb") as said:
+    with talk.open("wb") as output:
         process = subprocess.Popen(
             ["sh", "-c", words],
             cwd=gone,
             env=elsewhere.variables(),
             stdin=subprocess.DEVNULL,
-            stdout=said,
-            stderr=said,
+            stdout=output,
+            stderr=output,
             start_new_session=True,
         )
     run = LabRun(elsewhere, process, out, "leader-paused-long", talk, talk)
-    killed_during_a_fault(run)
+    kill_runner_during_fault(run)
     assert_undone(run)
 
 
 @pytest.mark.slow
-def test_a_working_folder_that_is_deleted_with_the_results_changes_nothing(elsewhere: Corner) -> None:
+def test_rollback_works_after_cwd_and_results_are_deleted(elsewhere: Sandbox) -> None:
     """If the working directory is deleted with the results in it, the watchdog rolls back from what it has already read."""
     here = elsewhere.folder / "here"
     here.mkdir()
     words = ("run", "leader-paused-long", "--file", str(elsewhere.folder / "chaos-scenarios.yaml"), "--out", "out")
     run = elsewhere.start(*words, scenario="leader-paused-long", out=here / "out", cwd=here)
     run.reached(ev.FaultInjected)
-    let_pass(READ_BY_THEN_S)
+    let_pass(JOURNAL_READ_DELAY_S)
     run.strike(signal.SIGSTOP)
     shutil.rmtree(here)
     run.strike()
@@ -111,10 +111,10 @@ def test_a_working_folder_that_is_deleted_with_the_results_changes_nothing(elsew
 
 
 @pytest.mark.slow
-def test_an_installed_package_brings_its_packs(elsewhere: Corner) -> None:
+def test_installed_package_includes_its_packs(elsewhere: Sandbox) -> None:
     """``init`` writes exactly the pack files of the checkout, and no bytecode that the installer compiled."""
-    code, listed, said = elsewhere.command("init", "--mesh")
-    assert (code, "meshkit" in listed) == (0, True), said
+    code, listed, stderr = elsewhere.command("init", "--mesh")
+    assert (code, "meshkit" in listed) == (0, True), stderr
     assert elsewhere.command("init", str(elsewhere.folder / "mesh"), "--mesh", "meshkit")[0] == 0
     pack = _ROOT / "src/meshkit_chaos/packs/meshkit"
     written = {path.name: path.read_bytes() for path in (elsewhere.folder / "mesh").iterdir()}

@@ -7,16 +7,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from lab_runs import Corner, as_json
+from lab_runs import Sandbox, as_json
 from lease_mesh import WINDOW, write_lease_mesh
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 @pytest.fixture
-def leased(tmp_path: Path) -> Iterator[Corner]:
+def leased(tmp_path: Path) -> Iterator[Sandbox]:
     """A sandbox with the YAML files of the lease mesh, which does not need etcd."""
-    place = Corner(tmp_path)
+    place = Sandbox(tmp_path)
     write_lease_mesh(tmp_path)
     try:
         yield place
@@ -24,25 +24,25 @@ def leased(tmp_path: Path) -> Iterator[Corner]:
         place.sweep()
 
 
-def repeated(corner: Corner, name: str, *options: str) -> tuple[int, dict[str, Any]]:
+def run_leader_kills(corner: Sandbox, name: str, *options: str) -> tuple[int, dict[str, Any]]:
     """Run the leader-kill scenario with ``options``, and return the exit code and the scenario's JSON result."""
     out = str(corner.folder / name)
     words = ("run", "leader-killed", "--seed", "1", "--out", out, "--format", "json", *options)
-    code, printed, said = corner.command(*words, within=200)
+    code, printed, stderr = corner.command(*words, within=200)
     answer = as_json(printed)
-    assert isinstance(answer, dict), said
+    assert isinstance(answer, dict), stderr
     (scenario,) = answer["scenarios"]
     assert not corner.left()
     return code, scenario
 
 
-def test_a_fixed_moment_passes_and_spread_strikes_find_the_failure(leased: Corner) -> None:
+def test_spread_injections_find_what_a_fixed_offset_misses(leased: Sandbox) -> None:
     """Three crashes at the default offset all pass. Of the crashes spread over a lease cycle, one takes too long."""
-    code, usual = repeated(leased, "usual", "--repeat", "3")
+    code, usual = run_leader_kills(leased, "usual", "--repeat", "3")
     assert code == 0, usual
     assert "3 of 3 runs passed" in usual["sentence"]
     assert usual["struck"] is None
-    code, spread = repeated(leased, "spread", "--repeat", "8", "--spread", WINDOW)
+    code, spread = run_leader_kills(leased, "spread", "--repeat", "8", "--spread", WINDOW)
     assert code == 1, spread
     struck = spread["struck"]
     assert [strike["verdict"] for strike in struck["strikes"]].count("fail") == 1

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner, LabRun
+from lab_runs import LabRun, Sandbox
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record_reader import read_record
@@ -19,7 +19,7 @@ _WITHIN_S = 300.0
 
 
 @pytest.fixture
-def example(corner: Corner) -> Path:
+def example(corner: Sandbox) -> Path:
     """A copy of the example's YAML files and sources in the sandbox."""
     if shutil.which("cargo") is None:
         pytest.skip("needs cargo: .ci/run installs it")
@@ -28,7 +28,7 @@ def example(corner: Corner) -> Path:
     return folder
 
 
-def build(corner: Corner, example: Path) -> tuple[int, Path]:
+def build(corner: Sandbox, example: Path) -> tuple[int, Path]:
     out = example / "native-build"
     junit = str(example / "native.xml")
     words = ("native", "build", "--env", str(example / "etcd-load.yaml"), "--out", str(out), "--junit", junit)
@@ -36,7 +36,7 @@ def build(corner: Corner, example: Path) -> tuple[int, Path]:
     return code, out
 
 
-def run(corner: Corner, example: Path, built: Path) -> tuple[int, LabRun]:
+def run(corner: Sandbox, example: Path, built: Path) -> tuple[int, LabRun]:
     out = corner.folder / "out"
     file = str(example / "chaos-scenarios.yaml")
     words = ("run", "leader-killed-under-load", "--file", file, "--built", str(built), "--out", str(out), "--seed", "7")
@@ -45,7 +45,7 @@ def run(corner: Corner, example: Path, built: Path) -> tuple[int, LabRun]:
 
 
 @pytest.mark.punctual
-def test_availability_as_a_client_sees_it_is_judged(corner: Corner, example: Path) -> None:
+def test_client_side_availability_is_evaluated(corner: Sandbox, example: Path) -> None:
     """The client is the native binary that was built, it notices the leader's death, and the report plots that."""
     code, built = build(corner, example)
     assert code == 0
@@ -68,7 +68,7 @@ def test_availability_as_a_client_sees_it_is_judged(corner: Corner, example: Pat
     assert not corner.left()
 
 
-def test_a_broken_build_is_red_and_named_in_every_result(corner: Corner, example: Path) -> None:
+def test_broken_build_fails_and_is_named_in_every_report(corner: Sandbox, example: Path) -> None:
     """A compile error makes the build exit with code 1 and fail in JUnit. A later run deploys nothing and says why."""
     source = example / "mesh-load" / "src" / "main.rs"
     source.write_text(source.read_text(encoding="utf-8") + "\nfn broken( {\n", encoding="utf-8")
@@ -85,7 +85,7 @@ def test_a_broken_build_is_red_and_named_in_every_result(corner: Corner, example
     assert not corner.left()
 
 
-def test_a_binary_swapped_after_the_build_is_not_run(corner: Corner, example: Path) -> None:
+def test_a_binary_swapped_after_the_build_is_not_run(corner: Sandbox, example: Path) -> None:
     """If another program replaces the built binary, deployment fails with both digests and nothing is left."""
     code, built = build(corner, example)
     assert code == 0
@@ -100,7 +100,7 @@ def test_a_binary_swapped_after_the_build_is_not_run(corner: Corner, example: Pa
     assert not corner.left()
 
 
-def test_the_load_generators_own_tests(example: Path) -> None:
+def test_load_generator_unit_tests_pass(example: Path) -> None:
     """The load generator's own tests pass: schedule, failover, histogram, windows and truncated responses."""
     words = ["cargo", "test", "--locked", "--offline", "--manifest-path", "mesh-load/Cargo.toml"]
     done = subprocess.run(words, cwd=example, capture_output=True, text=True, check=False)

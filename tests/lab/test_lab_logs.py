@@ -5,21 +5,21 @@ from __future__ import annotations
 import re
 
 import pytest
-from lab_runs import Corner
+from lab_runs import Sandbox
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(120)]
 _SOON_S = 1.0
 
 
-def test_what_etcd_said_stands_on_the_time_line_of_its_run(corner: Corner) -> None:
+def test_etcd_logs_appear_on_the_run_timeline(corner: Sandbox) -> None:
     """Every member has a lane, survivors log the leader's loss right away, and every line has a timestamp."""
     run = corner.run("leader-killed")
     assert run.ended() in (0, 2), run.said()  # a busy machine may leave it undecided, but never fail it
     place = ("--history", str(corner.folder / "history"))
-    code, _, said = corner.command("history", "import", str(run.out), *place)
-    assert code == 0, said
-    code, _, said = corner.command("dashboard", "export", str(corner.folder / "site"), *place)
-    assert code == 0, said
+    code, _, stderr = corner.command("history", "import", str(run.out), *place)
+    assert code == 0, stderr
+    code, _, stderr = corner.command("dashboard", "export", str(corner.folder / "site"), *place)
+    assert code == 0, stderr
     (page,) = (file.read_text(encoding="utf-8") for file in (corner.folder / "site/run").glob("*.html"))
     lanes = re.search(r'aria-label="Member logs: ([^"]*)"', page)
     assert lanes is not None

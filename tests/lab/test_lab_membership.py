@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner, assert_undone, let_pass
+from lab_runs import Sandbox, assert_undone, let_pass
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
@@ -53,28 +53,28 @@ def real(tmp_path: Path, etcd: None, monkeypatch: pytest.MonkeyPatch) -> kit.Cas
     return kit.Case(open=opened, elsewhere=elsewhere, fault=fault, targets=("etcd-2",))
 
 
-async def _nobody(environment: Environment, calls: tuple[LeverCall, ...]) -> None:
+async def _undo_nothing(environment: Environment, calls: tuple[LeverCall, ...]) -> None:
     """Stand in for the other process in a case that is only used to list the conformance checks."""
     del environment, calls
 
 
 @asynccontextmanager
-async def _nothing() -> AsyncIterator[Environment]:
+async def _open_nothing() -> AsyncIterator[Environment]:
     raise AssertionError("only the names of the rules are asked")
     yield  # makes this function a generator
 
 
-RULES = kit.checks(kit.Case(open=_nothing, fault=CATALOGUE["membership-surge"], elsewhere=_nobody))
+CONFORMANCE_CHECKS = kit.checks(kit.Case(open=_open_nothing, fault=CATALOGUE["membership-surge"], elsewhere=_undo_nothing))
 
 
-@pytest.mark.parametrize("check", RULES, ids=str)
-def test_a_surge_of_real_members_keeps_the_rules(real: kit.Case, check: kit.Check) -> None:
+@pytest.mark.parametrize("check", CONFORMANCE_CHECKS, ids=str)
+def test_membership_surge_passes_conformance_checks(real: kit.Case, check: kit.Check) -> None:
     """etcd's member list shows who left and returned, the fault is idempotent, and another process can revert it."""
     kit.hold(check, real)
 
 
 @pytest.mark.parametrize(("seed", "kind"), list(enumerate([ev.FaultIntended, ev.FaultInjected, ev.RevertIntended])))
-def test_nothing_is_left_when_the_runner_dies_while_members_move(corner: Corner, seed: int, kind: type) -> None:
+def test_runner_killed_during_membership_change_leaves_nothing(corner: Sandbox, seed: int, kind: type) -> None:
     """If the runner is killed while a member leaves, is out or rejoins, nothing is left and the run does not pass."""
     shutil.copy(EXAMPLE / ENVIRONMENT, corner.folder)
     shutil.copy(EXAMPLE / SCENARIOS, corner.folder / "chaos-scenarios.yaml")

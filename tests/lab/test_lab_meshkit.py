@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from lab_runs import Corner
+from lab_runs import Sandbox
 from test_lab_network import possible  # noqa: F401  # a fixture
 
 from meshkit_chaos.authoring.packs import find_pack
@@ -42,9 +42,9 @@ FAULTS = [
 
 
 @pytest.fixture
-def meshkit(tmp_path: Path) -> Iterator[Corner]:
+def meshkit(tmp_path: Path) -> Iterator[Sandbox]:
     """A sandbox with the files that ``init --mesh meshkit`` writes."""
-    place = Corner(tmp_path)
+    place = Sandbox(tmp_path)
     code, _, said = place.command("init", str(tmp_path / "chaos"), "--mesh", "meshkit")
     assert code == 0, said
     try:
@@ -53,15 +53,15 @@ def meshkit(tmp_path: Path) -> Iterator[Corner]:
         place.sweep()
 
 
-def came_to(corner: Corner, file: str, scenario: str, *more: str) -> dict[str, Any]:
+def run_until_decided(corner: Sandbox, file: str, scenario: str, *more: str) -> dict[str, Any]:
     """Run a scenario, retrying if it is undecided, and return the run's JSON verdict. Each run must clean up."""
     run: dict[str, Any] = {}
     for attempt in range(_ATTEMPTS):
         out = corner.folder / f"results-{attempt}"
         words = ("run", scenario, "--file", str(corner.folder / "chaos" / file), "--out", str(out), "--seed", "3")
-        _, _, said = corner.command(*words, "--spread", "0s", *more, within=_WITHIN_S)
+        _, _, stderr = corner.command(*words, "--spread", "0s", *more, within=_WITHIN_S)
         (run,) = json.loads((out / "verdict.json").read_bytes())["runs"]
-        assert run["environment"] == "clean", said
+        assert run["environment"] == "clean", stderr
         assert not corner.left()
         if run["verdict"] in {"pass", "fail"}:
             break
@@ -69,26 +69,26 @@ def came_to(corner: Corner, file: str, scenario: str, *more: str) -> dict[str, A
 
 
 @pytest.mark.parametrize(("file", "scenario"), SCENARIOS, ids=[name for _, name in SCENARIOS])
-def test_a_mesh_that_keeps_its_promises_passes(
-    meshkit: Corner, file: str, scenario: str, request: pytest.FixtureRequest
+def test_stand_in_without_bugs_passes_every_scenario(
+    meshkit: Sandbox, file: str, scenario: str, request: pytest.FixtureRequest
 ) -> None:
     """The stand-in passes every scenario of the pack when none of its bugs is enabled."""
     if file == NETWORK:
         request.getfixturevalue("possible")
-    run = came_to(meshkit, file, scenario)
+    run = run_until_decided(meshkit, file, scenario)
     assert run["verdict"] == "pass", [finding["sentence"] for finding in run["findings"] if finding["verdict"] != "pass"]
 
 
 @pytest.mark.parametrize(
     ("file", "scenario", "fault", "objective", "said"), FAULTS, ids=[f"{one[1]}-{one[2]}" for one in FAULTS]
 )
-def test_a_fault_that_is_switched_on_is_found(
-    meshkit: Corner, file: str, scenario: str, fault: str, objective: str, said: str, request: pytest.FixtureRequest
+def test_enabled_bug_is_detected(
+    meshkit: Sandbox, file: str, scenario: str, fault: str, objective: str, said: str, request: pytest.FixtureRequest
 ) -> None:
     """The scenario that covers the bug fails, with an objective and a message that point to the cause."""
     if file == NETWORK:
         request.getfixturevalue("possible")
-    run = came_to(meshkit, file, scenario, "--var", f"faults={fault}")
+    run = run_until_decided(meshkit, file, scenario, "--var", f"faults={fault}")
     findings = {finding["id"]: finding for finding in run["findings"]}
     assert (run["verdict"], findings[objective]["verdict"]) == ("fail", "fail")
     assert said in findings[objective]["sentence"]

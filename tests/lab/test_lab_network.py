@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from lab_runs import PATIENCE_S, Corner, LabRun, as_json, assert_passed, assert_undone, wait_for
+from lab_runs import WAIT_TIMEOUT_S, LabRun, Sandbox, as_json, assert_passed, assert_undone, wait_for
 from test_lab_crashes import kill_both
 
 from meshkit_chaos.environments.loader import open_environment
@@ -22,7 +22,7 @@ from meshkit_chaos.network.host_support import require_network_support
 from meshkit_chaos.scenario.environment import NetworkSettings
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "network"))
-from traces import Traces  # the tests of the network look for the same traces
+from network_traces import NetworkTraces  # the tests of the network look for the same traces
 
 ID = "standing-network"
 SCENARIOS = """
@@ -53,7 +53,7 @@ def possible() -> None:
 
 
 @pytest.fixture
-def networked(corner: Corner, possible: None) -> Corner:
+def networked(corner: Sandbox, possible: None) -> Sandbox:
     """The lab's YAML files, extended with an isolated network and network fault scenarios."""
     environment, scenarios = corner.folder / "etcd-lab.yaml", corner.folder / "chaos-scenarios.yaml"
     text = environment.read_text(encoding="utf-8")
@@ -62,7 +62,7 @@ def networked(corner: Corner, possible: None) -> Corner:
     return corner
 
 
-def switch_of(corner: Corner) -> int:
+def find_switch_pid(corner: Sandbox) -> int:
     """Return the pid of the sandbox's only network switch."""
     (found,) = [seen.pid for seen in corner.alive() if f"MESHKIT_CHAOS_MEMBER={SWITCH}" in seen.words]
     return found
@@ -70,11 +70,11 @@ def switch_of(corner: Corner) -> int:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["leader-isolated", "leader-slow"])
-def test_etcd_copes_with_its_network(networked: Corner, scenario: str) -> None:
+def test_etcd_survives_network_faults(networked: Sandbox, scenario: str) -> None:
     """An isolated leader is replaced and a slow one stays. Each fault takes effect, is reverted and leaves nothing."""
     run = networked.run(scenario)
     run.reached(ev.FaultInjected)
-    traces = Traces.of(run.marker)
+    traces = NetworkTraces.of(run.marker)
     assert_passed(run)
     assert all(effect.bit for effect in run.events(ev.EffectObserved))
     assert run.events(ev.RevertDone)
@@ -82,24 +82,24 @@ def test_etcd_copes_with_its_network(networked: Corner, scenario: str) -> None:
     assert not networked.left()
 
 
-def moment(kind: type, phase: str = "", **marks: Any) -> Any:
+def kill_point(kind: type, phase: str = "", **marks: Any) -> Any:
     return pytest.param(kind, phase, id=phase or kind.__name__, **marks)
 
 
 @pytest.mark.parametrize(
     ("kind", "phase"),
     [
-        moment(ev.FaultInjected),
-        moment(ev.DeployIntended, marks=pytest.mark.slow),
-        moment(ev.DeployDone, marks=pytest.mark.slow),
-        moment(ev.FaultIntended, marks=pytest.mark.slow),
-        moment(ev.RevertIntended, marks=pytest.mark.slow),
-        moment(ev.PhaseEntered, "settle", marks=pytest.mark.slow),
-        moment(ev.TeardownIntended, marks=pytest.mark.slow),
+        kill_point(ev.FaultInjected),
+        kill_point(ev.DeployIntended, marks=pytest.mark.slow),
+        kill_point(ev.DeployDone, marks=pytest.mark.slow),
+        kill_point(ev.FaultIntended, marks=pytest.mark.slow),
+        kill_point(ev.RevertIntended, marks=pytest.mark.slow),
+        kill_point(ev.PhaseEntered, "settle", marks=pytest.mark.slow),
+        kill_point(ev.TeardownIntended, marks=pytest.mark.slow),
     ],
 )
-def test_nothing_is_left_of_a_network_whose_runner_was_killed(
-    networked: Corner, note_time: Callable[[str, float], None], kind: type, phase: str
+def test_killed_runner_leaves_no_network_behind(
+    networked: Sandbox, note_time: Callable[[str, float], None], kind: type, phase: str
 ) -> None:
     """The watchdog kills the members and the switch, which removes the namespaces, and the run counts as crashed."""
     run = networked.run("leader-isolated")
@@ -111,12 +111,12 @@ def test_nothing_is_left_of_a_network_whose_runner_was_killed(
 
 
 @pytest.mark.slow
-def test_a_run_whose_switch_was_killed_aborts(networked: Corner) -> None:
+def test_a_run_whose_switch_was_killed_aborts(networked: Sandbox) -> None:
     """If the network switch dies, the run aborts immediately as dirty and names the switch."""
     run = networked.run("leader-isolated-long")
     run.reached(ev.FaultInjected)
-    traces = Traces.of(run.marker)
-    os.kill(switch_of(networked), signal.SIGKILL)
+    traces = NetworkTraces.of(run.marker)
+    os.kill(find_switch_pid(networked), signal.SIGKILL)
     assert run.ended() == 3
     verdict = assert_undone(run)
     assert (verdict.outcome, verdict.environment) == ("aborted", "dirty")
@@ -129,29 +129,29 @@ def test_a_run_whose_switch_was_killed_aborts(networked: Corner) -> None:
 
 
 @pytest.mark.slow
-def test_with_everybody_dead_recover_ends_what_is_left(networked: Corner) -> None:
+def test_recover_cleans_up_after_runner_watchdog_and_switch_die(networked: Sandbox) -> None:
     """With runner, watchdog and switch all dead, ``recover`` finds the members by their marker and removes everything."""
     run = networked.run("leader-isolated-long")
     run.reached(ev.FaultInjected)
-    traces = Traces.of(run.marker)
-    switch = switch_of(networked)
+    traces = NetworkTraces.of(run.marker)
+    switch = find_switch_pid(networked)
     kill_both(run)
     os.kill(switch, signal.SIGKILL)
     assert networked.members()
-    code, told, said = networked.command("recover", str(run.folder))
-    assert code == 0, told + said
+    code, stdout, stderr = networked.command("recover", str(run.folder))
+    assert code == 0, stdout + stderr
     traces.assert_gone()
     assert_undone(run)
 
 
 @pytest.fixture
-def standing(networked: Corner, monkeypatch: pytest.MonkeyPatch) -> Iterator[Corner]:
+def standing(networked: Sandbox, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sandbox]:
     """A persistent environment of three members and their network."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(networked.state))
     code, _, said = networked.command("env", "up", str(networked.folder / "etcd-lab.yaml"), "--name", ID)
     assert code == 0, said
     assert len(networked.members()) == 4
-    traces = Traces.of(marker_of(networked))
+    traces = NetworkTraces.of(marker_of(networked))
     yield networked
     code, _, said = networked.command("env", "down", ID)
     assert code == 0, said
@@ -159,31 +159,31 @@ def standing(networked: Corner, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cor
     traces.assert_gone()
 
 
-def marker_of(corner: Corner) -> str:
+def marker_of(corner: Sandbox) -> str:
     environment = open_environment(environment_folder(ID))
     assert environment is not None
     return environment.marker
 
 
-def run_on(corner: Corner, scenario: str, out: str) -> LabRun:
+def run_on(corner: Sandbox, scenario: str, out: str) -> LabRun:
     return corner.run(scenario, "--env", ID, out=out)
 
 
-def status(corner: Corner) -> dict[str, Any]:
-    _, told, _ = corner.command("env", "status", ID, "--format", "json")
-    answer = as_json(told)
+def read_env_status(corner: Sandbox) -> dict[str, Any]:
+    _, stdout, _ = corner.command("env", "status", ID, "--format", "json")
+    answer = as_json(stdout)
     assert isinstance(answer, list)
     return dict(answer[0])
 
 
 @pytest.mark.slow
-def test_a_cut_whose_runner_was_killed_is_lifted_at_once(standing: Corner, note_time: Callable[[str, float], None]) -> None:
+def test_watchdog_lifts_partition_in_persistent_environment(standing: Sandbox, note_time: Callable[[str, float], None]) -> None:
     """The watchdog removes the partition, the fingerprint matches, and the next run is accepted."""
     run = run_on(standing, "leader-isolated-long", "first")
     run.reached(ev.FaultInjected)
     run.strike()
     run.ended()
-    wait_for(lambda: run.events(ev.EnvironmentVerified), within=PATIENCE_S, what="the watchdog has undone")
+    wait_for(lambda: run.events(ev.EnvironmentVerified), within=WAIT_TIMEOUT_S, what="the watchdog has undone")
     wait_for(lambda: not any(seen.is_watchdog for seen in standing.alive()), within=60, what="the watchdog goes")
     assert run.events(ev.EnvironmentVerified)[-1].clean
     assert (run.verdict().outcome, run.verdict().environment) == ("crashed", "clean")
@@ -191,46 +191,46 @@ def test_a_cut_whose_runner_was_killed_is_lifted_at_once(standing: Corner, note_
 
 
 @pytest.mark.slow
-def test_with_both_dead_recover_lifts_the_cut(standing: Corner) -> None:
+def test_recover_lifts_partition_when_both_are_dead(standing: Sandbox) -> None:
     """With runner and watchdog dead, runs are rejected until ``recover`` has removed the partition."""
     run = run_on(standing, "leader-isolated-long", "first")
     run.reached(ev.FaultInjected)
     kill_both(run)
-    assert status(standing)["needs_recover"]
+    assert read_env_status(standing)["needs_recover"]
     assert run_on(standing, "leader-slow", "second").ended() == 3
-    code, told, said = standing.command("recover", ID)
-    assert code == 0, told + said
-    assert not status(standing)["needs_recover"]
+    code, stdout, stderr = standing.command("recover", ID)
+    assert code == 0, stdout + stderr
+    assert not read_env_status(standing)["needs_recover"]
     assert_passed(run_on(standing, "leader-slow", "third"))
 
 
 @pytest.mark.slow
-def test_a_standing_network_whose_switch_died_is_dirty(standing: Corner) -> None:
+def test_persistent_network_with_a_dead_switch_is_dirty(standing: Sandbox) -> None:
     """Only a new deployment can fix this: ``recover`` reports the dead switch, and ``env down`` removes the rest."""
     run = run_on(standing, "leader-isolated-long", "first")
     run.reached(ev.FaultInjected)
-    switch = switch_of(standing)
+    switch = find_switch_pid(standing)
     kill_both(run)
     os.kill(switch, signal.SIGKILL)
-    code, told, said = standing.command("recover", ID)
+    code, stdout, stderr = standing.command("recover", ID)
     assert code == 3
-    assert f"{SWITCH} is down" in told + said
+    assert f"{SWITCH} is down" in stdout + stderr
 
 
 @pytest.mark.slow
-def test_pages_of_a_standing_network_are_read_from_inside(standing: Corner) -> None:
+def test_lint_scrapes_members_from_inside_their_network(standing: Sandbox) -> None:
     """Lint queries the members inside their network, because the same addresses may mean other hosts outside it."""
-    code, told, said = standing.command("lint", "--target", "--env", ID, str(standing.folder / "chaos-scenarios.yaml"))
-    assert code == 0, told + said
+    code, stdout, stderr = standing.command("lint", "--target", "--env", ID, str(standing.folder / "chaos-scenarios.yaml"))
+    assert code == 0, stdout + stderr
     text = (standing.folder / "chaos-scenarios.yaml").read_text(encoding="utf-8")
     (standing.folder / "wrong.yaml").write_text(text.replace("etcd_server_is_leader", "etcd_server_is_lader"), encoding="utf-8")
-    code, told, said = standing.command("lint", "--target", "--env", ID, str(standing.folder / "wrong.yaml"))
-    assert code == 4, told + said
-    assert "etcd_server_is_leader" in told + said
+    code, stdout, stderr = standing.command("lint", "--target", "--env", ID, str(standing.folder / "wrong.yaml"))
+    assert code == 4, stdout + stderr
+    assert "etcd_server_is_leader" in stdout + stderr
 
 
 @pytest.mark.slow
-def test_two_labs_at_once_do_not_meet(networked: Corner) -> None:
+def test_two_concurrent_networks_do_not_interfere(networked: Sandbox) -> None:
     """Each run has its own members, addresses and switch, and both pass."""
     runs = [networked.run("leader-isolated", out=f"out-{number}") for number in range(2)]
     for run in runs:
@@ -245,7 +245,7 @@ def test_two_labs_at_once_do_not_meet(networked: Corner) -> None:
 
 
 @pytest.mark.slow
-def test_where_no_network_can_be_made_nothing_is_run(networked: Corner) -> None:
+def test_scenario_is_not_run_if_no_network_can_be_created(networked: Sandbox) -> None:
     """The scenario is reported as not-run with the reason and exit code 2, and nothing is deployed."""
     if os.geteuid() != 0:
         pytest.skip("needs root: the device is taken away in a mount namespace of the run's own")

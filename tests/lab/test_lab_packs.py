@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner
+from lab_runs import Sandbox
 
 from meshkit_chaos.authoring.packs import find_pack, list_packs
 from meshkit_chaos.judge.exit_code import UNDECIDED
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
-WHICH = os.environ.get("MESHKIT_CHAOS_PACKS", "smoke")
+SCENARIO_TAG = os.environ.get("MESHKIT_CHAOS_PACKS", "smoke")
 """The tag of the scenarios to run. ``all`` runs all of ``chaos-scenarios.yaml``, which takes minutes per pack."""
 _FAILS = re.compile(r"^\| `([a-z0-9-]+)` \| fail \| ", re.MULTILINE)
 _WITHIN_S = 1500.0
@@ -24,40 +24,40 @@ _ATTEMPTS = 3
 
 
 @pytest.fixture
-def empty(tmp_path: Path) -> Iterator[Corner]:
+def empty(tmp_path: Path) -> Iterator[Sandbox]:
     """A sandbox without YAML files. Any leftover process is killed afterwards, even if the test failed."""
-    place = Corner(tmp_path)
+    place = Sandbox(tmp_path)
     try:
         yield place
     finally:
         place.sweep()
 
 
-def verdicts(corner: Corner) -> dict[str, str]:
+def run_pack(corner: Sandbox) -> dict[str, str]:
     """Run the pack in the sandbox and return each scenario's verdict. Each attempt must clean up completely."""
     found: dict[str, str] = {}
     for attempt in range(_ATTEMPTS):
         out = corner.folder / f"results-{attempt}"
-        tags = () if WHICH == "all" else ("--tag", WHICH)
+        tags = () if SCENARIO_TAG == "all" else ("--tag", SCENARIO_TAG)
         ran = corner.start("run", *tags, "--out", str(out), cwd=corner.folder / "chaos")
         ran.ended(within=_WITHIN_S)
         if "there is no executable" in ran.said():
             pytest.skip(f"a program is missing, .ci/run installs it: {ran.said()}")
-        told = json.loads((out / "verdict.json").read_bytes())
-        assert {run["environment"] for run in told["runs"]} == {"clean"}, ran.said()
+        summary = json.loads((out / "verdict.json").read_bytes())
+        assert {run["environment"] for run in summary["runs"]} == {"clean"}, ran.said()
         assert not corner.left()
-        found = {one["scenario"]: one["verdict"] for one in told["scenarios"]}
+        found = {one["scenario"]: one["verdict"] for one in summary["scenarios"]}
         if set(found.values()) <= {"pass", "fail"}:
             break
     return found
 
 
 @pytest.mark.parametrize("name", [pack.name for pack in list_packs()])
-def test_a_pack_runs_as_it_is_laid_down(empty: Corner, name: str) -> None:
+def test_unedited_pack_gets_its_documented_verdicts(empty: Sandbox, name: str) -> None:
     """The unedited scenarios get the verdicts in the pack's README, and no process or directory is left."""
-    code, _, said = empty.command("init", str(empty.folder / "chaos"), "--mesh", name)
-    assert code == 0, said
-    found = verdicts(empty)
+    code, _, stderr = empty.command("init", str(empty.folder / "chaos"), "--mesh", name)
+    assert code == 0, stderr
+    found = run_pack(empty)
     fails = set(_FAILS.findall(find_pack(name).read_files()["README.md"]))
     assert found
     assert found == {scenario: "fail" if scenario in fails else "pass" for scenario in found}
@@ -73,11 +73,11 @@ def _scenario_files() -> Iterator[object]:
 
 
 @pytest.mark.parametrize(("name", "file"), list(_scenario_files()))
-def test_a_pack_has_no_blind_indicator(empty: Corner, name: str, file: str) -> None:
+def test_a_pack_has_no_blind_indicator(empty: Sandbox, name: str, file: str) -> None:
     """`calibrate` passes on the real program, and leaves no process or folder behind."""
     folder = empty.folder / "chaos"
-    code, _, said = empty.command("init", str(folder), "--mesh", name)
-    assert code == 0, said
+    code, _, stderr = empty.command("init", str(folder), "--mesh", name)
+    assert code == 0, stderr
     for _ in range(_ATTEMPTS):
         ran = empty.start("calibrate", "--file", file, "--allow-commands", cwd=folder)
         code = ran.ended(within=_WITHIN_S)

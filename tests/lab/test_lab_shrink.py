@@ -6,7 +6,7 @@ import json
 import re
 
 import pytest
-from lab_runs import Corner
+from lab_runs import Sandbox
 
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.campaign.shrink_attempts import TRIES, read_shrink_log
@@ -25,7 +25,7 @@ SCENARIO = """
 """
 
 
-def test_the_kill_of_the_leader_is_what_is_left(corner: Corner) -> None:
+def test_shrink_reduces_the_scenario_to_the_leader_kill(corner: Sandbox) -> None:
     """With a limit that no election can meet, only the kill remains of the four steps, and it still fails."""
     environment, path = corner.folder / "etcd-lab.yaml", corner.folder / "chaos-scenarios.yaml"
     text = environment.read_text(encoding="utf-8")
@@ -36,9 +36,9 @@ def test_the_kill_of_the_leader_is_what_is_left(corner: Corner) -> None:
     assert failed.ended(within=60) == 1, failed.said()
     out = corner.folder / "small"
     words = ("shrink", str(failed.folder), "--out", str(out), "--confirm", "4", "--runs", "40", "--format", "json")
-    code, told, said = corner.command(*words, within=540)
-    assert code in {0, 2}, said
-    found = json.loads(told)
+    code, stdout, stderr = corner.command(*words, within=540)
+    assert code in {0, 2}, stderr
+    found = json.loads(stdout)
     assert re.findall(r"^  - fault: (\S+)", found["document"], re.MULTILINE) == ["kill"], found["document"]
     assert found["failures"] >= 2
     assert found["interval"][0] > found["test"]["seldom"] / 2

@@ -7,8 +7,8 @@ import signal
 from collections.abc import Callable
 
 import pytest
-from lab_documents import hurry_documents
-from lab_runs import Corner, assert_undone, wait_for
+from lab_runs import Sandbox, assert_undone, wait_for
+from lab_yaml_files import shorten_deadlines
 
 from meshkit_chaos.journal import events as ev
 
@@ -18,7 +18,7 @@ from meshkit_chaos.journal import events as ev
     [signal.SIGTERM, *(pytest.param(one, marks=pytest.mark.slow) for one in (signal.SIGINT, signal.SIGHUP))],
     ids=lambda number: number.name,
 )
-def test_one_signal_aborts_and_rolls_back(corner: Corner, number: signal.Signals) -> None:
+def test_one_signal_aborts_and_rolls_back(corner: Sandbox, number: signal.Signals) -> None:
     """A signal from CI, Ctrl-C or a closed terminal stops further faults, rolls back and gives exit code 2."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
@@ -31,7 +31,7 @@ def test_one_signal_aborts_and_rolls_back(corner: Corner, number: signal.Signals
 
 
 @pytest.mark.parametrize("phase", ["deploy", *(pytest.param(one, marks=pytest.mark.slow) for one in ("baseline", "settle"))])
-def test_a_signal_in_any_phase_ends_the_run_clean(corner: Corner, phase: str) -> None:
+def test_signal_in_any_phase_leaves_the_environment_clean(corner: Sandbox, phase: str) -> None:
     """A signal also aborts the run cleanly before the fault is injected and after it is reverted."""
     run = corner.run("leader-paused")
     run.in_phase(phase)
@@ -45,7 +45,7 @@ def test_a_signal_in_any_phase_ends_the_run_clean(corner: Corner, phase: str) ->
 
 
 @pytest.mark.slow
-def test_a_second_ctrl_c_says_that_rollback_goes_on_and_how_to_force_it(corner: Corner) -> None:
+def test_second_ctrl_c_explains_that_rollback_continues(corner: Sandbox) -> None:
     """A second SIGINT prints how to force an exit, and neither interrupts the rollback nor starts another."""
     run = corner.run("leader-killed-long")
     run.reached(ev.FaultInjected)
@@ -61,11 +61,11 @@ def test_a_second_ctrl_c_says_that_rollback_goes_on_and_how_to_force_it(corner: 
 
 
 @pytest.mark.slow
-def test_a_runner_that_hangs_is_killed_at_the_deadline_and_undone(
-    corner: Corner, note_time: Callable[[str, float], None]
+def test_hung_runner_is_killed_at_its_deadline_and_rolled_back(
+    corner: Sandbox, note_time: Callable[[str, float], None]
 ) -> None:
     """A stopped runner cannot roll back, so the watchdog kills it and rolls back when its intent's deadline passes."""
-    hurry_documents(corner.folder)
+    shorten_deadlines(corner.folder)
     run = corner.run("leader-paused")
     deadline = run.reached(ev.FaultIntended).deadline
     run.reached(ev.FaultInjected)
@@ -80,7 +80,7 @@ def test_a_runner_that_hangs_is_killed_at_the_deadline_and_undone(
 
 
 @pytest.mark.slow
-def test_a_member_that_dies_by_itself_is_noticed_and_is_no_pass(corner: Corner) -> None:
+def test_unexpected_member_death_prevents_a_pass(corner: Sandbox) -> None:
     """If a member that is not under a fault is killed from outside, the journal names it and the run does not pass."""
     run = corner.run("leader-paused")
     held = run.reached(ev.FaultIntended).members[0]

@@ -10,23 +10,23 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 import pytest
+from disruptions import DISK_SIZE, DisruptedRun, Disruption, DisruptionResult
 from lab_disk import small_disk
-from lab_documents import hurry_documents
-from lab_runs import Corner
-from storm import DISK_SIZE, Aftermath, Blow, Storm
+from lab_runs import Sandbox
+from lab_yaml_files import shorten_deadlines
 
 _SEEDS = "MESHKIT_CHAOS_STORM"
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(int(os.environ.get(_SEEDS, "30"))))
-def test_nothing_is_left_and_nothing_passes_wherever_a_run_is_struck(
-    corner: Corner, note_blow: Callable[[Aftermath], None], seed: int
+def test_disrupted_run_leaves_nothing_and_never_falsely_passes(
+    corner: Sandbox, note_blow: Callable[[DisruptionResult], None], seed: int
 ) -> None:
     """The watchdog cleans up, or ``recover`` does if it died too, and the record never evaluates to a false pass."""
-    blow = Blow.drawn(seed)
+    blow = Disruption.drawn(seed)
     if blow.kind == "SIGSTOP runner":
-        hurry_documents(corner.folder)
+        shorten_deadlines(corner.folder)
     with ExitStack() as after:
         disk = None
         if blow.kind == "full disk":
@@ -34,13 +34,13 @@ def test_nothing_is_left_and_nothing_passes_wherever_a_run_is_struck(
             after.callback(disk.close)
             after.callback(corner.sweep)
         try:
-            note_blow(Storm(blow, corner, disk).weather())
+            note_blow(DisruptedRun(blow, corner, disk).weather())
         except BaseException as error:
-            error.add_note(f"{blow}\nin {corner.folder}\nreplay: {replay(seed)}")
+            error.add_note(f"{blow}\nin {corner.folder}\nreplay: {replay_command(seed)}")
             raise
 
 
-def replay(seed: int) -> str:
+def replay_command(seed: int) -> str:
     """Return the command that repeats the disruption for ``seed``."""
-    name = test_nothing_is_left_and_nothing_passes_wherever_a_run_is_struck.__name__
+    name = test_disrupted_run_leaves_nothing_and_never_falsely_passes.__name__
     return f"{_SEEDS}={seed + 1} python -m pytest 'tests/lab/test_lab_storm.py::{name}[{seed}]'"

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lab_runs import Corner, LabRun, assert_undone, let_pass, wait_for
+from lab_runs import LabRun, Sandbox, assert_undone, let_pass, wait_for
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.syscalls import pidfd_open
@@ -55,7 +55,7 @@ os.wait()
 """
 
 
-def test_a_member_that_was_between_fork_and_exec_when_the_runner_died_is_found(corner: Corner) -> None:
+def test_member_between_fork_and_exec_is_found(corner: Sandbox) -> None:
     """Such a member has no marker yet, but it holds the journal's lock until exec, so the watchdog waits for it."""
     gate, folder = corner.folder / "gate", corner.folder / "out" / "runs" / "leader-paused" / "001"
     os.mkfifo(gate)
@@ -79,7 +79,7 @@ def test_a_member_that_was_between_fork_and_exec_when_the_runner_died_is_found(c
 
 
 @pytest.mark.slow
-def test_a_whole_process_group_killed_leaves_the_watchdog_to_undo(corner: Corner) -> None:
+def test_watchdog_survives_a_process_group_kill(corner: Sandbox) -> None:
     """CI kills the whole process group, but the watchdog has its own session and still rolls back."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
@@ -94,7 +94,7 @@ def test_a_whole_process_group_killed_leaves_the_watchdog_to_undo(corner: Corner
     [pytest.param(signal.SIGINT, marks=pytest.mark.slow), signal.SIGTERM, pytest.param(signal.SIGHUP, marks=pytest.mark.slow)],
     ids=lambda number: number.name,
 )
-def test_a_watchdog_heeds_no_signal_that_is_meant_for_the_runner(corner: Corner, number: signal.Signals) -> None:
+def test_watchdog_ignores_termination_signals(corner: Sandbox, number: signal.Signals) -> None:
     """SIGINT, SIGTERM and SIGHUP do not stop the watchdog, which still rolls back when the runner dies."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
@@ -106,7 +106,7 @@ def test_a_watchdog_heeds_no_signal_that_is_meant_for_the_runner(corner: Corner,
 
 
 @pytest.mark.slow
-def test_a_watchdog_that_comes_too_late_changes_nothing(corner: Corner) -> None:
+def test_late_watchdog_changes_nothing(corner: Sandbox) -> None:
     """A watchdog that is resumed after ``recover`` has already rolled back finds nothing to do and exits."""
     run = corner.run("leader-paused-long")
     run.reached(ev.FaultInjected)
@@ -114,8 +114,8 @@ def test_a_watchdog_that_comes_too_late_changes_nothing(corner: Corner) -> None:
     os.kill(watchdog, signal.SIGSTOP)
     run.strike()
     run.ended()
-    code, told, _ = corner.command("recover", str(run.out))
-    assert code == 0, told
+    code, stdout, _ = corner.command("recover", str(run.out))
+    assert code == 0, stdout
     lines = len(run.entries())
     os.kill(watchdog, signal.SIGCONT)
     wait_for(lambda: not corner.alive(), within=60, what=lambda: f"the watchdog goes: {corner.left()}")
@@ -124,7 +124,7 @@ def test_a_watchdog_that_comes_too_late_changes_nothing(corner: Corner) -> None:
 
 
 @pytest.mark.slow
-def test_a_runner_that_hangs_while_it_undoes_is_killed_soon(corner: Corner) -> None:
+def test_runner_hung_in_a_revert_is_killed_at_its_deadline(corner: Sandbox) -> None:
     """The revert's deadline applies, rather than the fault's, which may be much later."""
     scenarios = corner.folder / "chaos-scenarios.yaml"
     scenarios.write_text(scenarios.read_text().replace("within: 8s, verify", "within: 2s, verify"))
@@ -146,7 +146,7 @@ def test_a_runner_that_hangs_while_it_undoes_is_killed_soon(corner: Corner) -> N
 
 @pytest.mark.slow
 @pytest.mark.parametrize("standing", [False, True], ids=["deployed", "standing"])
-def test_the_next_run_starts_after_a_hung_run_was_killed(corner: Corner, standing: bool) -> None:
+def test_the_next_run_starts_after_a_hung_run_was_killed(corner: Sandbox, standing: bool) -> None:
     """The hung runner is killed before the rollback. The command reports that and runs the next scenario."""
     if standing:
         assert corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")[0] == 0
@@ -186,19 +186,19 @@ REVERT = ev.RevertIntended(node="a", members=("x",), calls=(Resume("x"),), deadl
         ((DEPLOY, ev.TeardownIntended(marker="m", deadline=30 * S), ev.TeardownDone(left=())), None),
     ],
 )
-def test_the_earliest_deadline_in_force_counts(events: tuple[ev.AnyEvent, ...], expected: int | None) -> None:
+def test_earliest_pending_deadline_applies(events: tuple[ev.AnyEvent, ...], expected: int | None) -> None:
     """Every unfinished intent has a deadline. Reverts and teardowns get a little longer to report their failure."""
     assert earliest_deadline(record_of(*events)) == expected
 
 
-def test_a_revert_that_came_back_to_life_is_watched_again() -> None:
+def test_retried_revert_has_a_new_deadline() -> None:
     """A second revert intent after a failure has its own deadline."""
     failed = ev.RevertFailed(node="a", reason="no")
     again = ev.RevertIntended(node="a", members=("x",), calls=(), deadline=40 * S)
     assert earliest_deadline(record_of(FAULT, REVERT, failed, again)) == 42 * S
 
 
-def test_a_watchdog_without_a_runner_says_so(tmp_path: Path) -> None:
+def test_watchdog_without_a_runner_exits_with_an_error(tmp_path: Path) -> None:
     """If neither the runner nor its journal exists, the watchdog exits by itself with a non-zero code."""
     words = [sys.executable, "-P", "-m", "meshkit_chaos.run.watchdog_main", str(tmp_path), "2147483646", "1", "--"]
     done = subprocess.run(words, capture_output=True, timeout=300, check=False)
@@ -206,7 +206,7 @@ def test_a_watchdog_without_a_runner_says_so(tmp_path: Path) -> None:
     assert done.returncode != 0
 
 
-class _DiesWhileRead:
+class _TailThatKillsRunner:
     """A fake journal tail that kills and reaps the runner while its deadline is being read."""
 
     finished = False
@@ -220,20 +220,20 @@ class _DiesWhileRead:
         return 0
 
 
-def test_a_runner_that_ends_in_the_instant_of_its_deadline_is_undone_too() -> None:
+def test_runner_that_exits_at_its_deadline_is_rolled_back() -> None:
     """The watchdog still decides to roll back, even though there is no process left to kill."""
     runner = subprocess.Popen(["/bin/sleep", "60"])
     descriptor = pidfd_open(runner.pid)
     reading, writing = os.pipe()
     try:
         signs = HeartbeatMonitor(reading, runner.pid)
-        assert _watch_runner(_DiesWhileRead(runner), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # the fake has all that is used
+        assert _watch_runner(_TailThatKillsRunner(runner), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # the fake has all that is used
     finally:
         for one in (descriptor, reading, writing):
             os.close(one)
 
 
-class Pulse:
+class HeartbeatPipe:
     """A runner's heartbeat pipe and its monitor, polled at times that the test chooses."""
 
     def __init__(self) -> None:
@@ -258,28 +258,28 @@ class Pulse:
 
 
 @pytest.fixture
-def pulse() -> Iterator[Pulse]:
-    made = Pulse()
+def pulse() -> Iterator[HeartbeatPipe]:
+    made = HeartbeatPipe()
     try:
         yield made
     finally:
         made.close()
 
 
-def test_a_runner_is_silent_for_too_long_after_half_a_minute_of_looking(pulse: Pulse) -> None:
+def test_heartbeat_is_missing_after_thirty_seconds(pulse: HeartbeatPipe) -> None:
     """The heartbeat counts as missing after 300 silent polls, a tenth of a second apart."""
     assert not pulse.missing(looks=300)
     assert pulse.missing(looks=2)
 
 
-def test_one_sign_of_life_is_enough(pulse: Pulse) -> None:
+def test_one_heartbeat_resets_the_timer(pulse: HeartbeatPipe) -> None:
     """Each heartbeat restarts the count, however rare heartbeats are on a busy machine."""
     for _ in range(20):
         assert not pulse.missing(looks=290)
         pulse.show_life()
 
 
-def test_a_machine_that_slept_proves_nothing(pulse: Pulse) -> None:
+def test_machine_suspend_does_not_count_as_silence(pulse: HeartbeatPipe) -> None:
     """Hours between two polls, in which neither process ran, count no more than one slow poll."""
     pulse.show_life()
     assert not pulse.missing(looks=10)
@@ -287,19 +287,19 @@ def test_a_machine_that_slept_proves_nothing(pulse: Pulse) -> None:
     assert not pulse.missing(looks=250)
 
 
-def test_a_watchdog_that_is_hardly_run_itself_is_patient(pulse: Pulse) -> None:
+def test_starved_watchdog_waits_longer(pulse: HeartbeatPipe) -> None:
     """If the watchdog itself runs only every five seconds, the runner may be silent for ten minutes."""
     assert not pulse.missing(looks=120, every=5 * S)
 
 
-def test_a_pipe_that_was_closed_is_not_missed(pulse: Pulse) -> None:
+def test_closed_heartbeat_pipe_is_not_a_missing_heartbeat(pulse: HeartbeatPipe) -> None:
     """The runner closes the pipe when its loop ends and it writes the report. Only deadlines apply after that."""
     os.close(pulse.writing)
     assert not pulse.missing(looks=1000)
     pulse.writing = os.open(os.devnull, os.O_WRONLY)
 
 
-LIVES = """
+HEARTBEAT_PROGRAM = """
 import os, sys, time
 for _ in range(20):
     os.write(1, b".")
@@ -308,7 +308,7 @@ time.sleep(60)
 """
 
 
-class _NothingDue:
+class _TailWithoutDeadline:
     """A fake journal tail that has no deadline and never finishes."""
 
     finished = False
@@ -317,16 +317,16 @@ class _NothingDue:
         return None
 
 
-def test_a_runner_that_is_stopped_is_killed_although_nothing_is_due() -> None:
+def test_stopped_runner_is_killed_without_a_deadline() -> None:
     """A runner that sent heartbeats and was then stopped is killed once it has been silent for the limit."""
-    runner = subprocess.Popen([sys.executable, "-I", "-S", "-c", LIVES], stdout=subprocess.PIPE)
+    runner = subprocess.Popen([sys.executable, "-I", "-S", "-c", HEARTBEAT_PROGRAM], stdout=subprocess.PIPE)
     assert runner.stdout is not None
     descriptor = pidfd_open(runner.pid)
     try:
         select.select([runner.stdout], [], [], 30)
         os.kill(runner.pid, signal.SIGSTOP)
         signs = HeartbeatMonitor(runner.stdout.fileno(), runner.pid, limit_ns=S // 2)
-        why = _watch_runner(_NothingDue(), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # the fake has all that is used
+        why = _watch_runner(_TailWithoutDeadline(), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # the fake has all that is used
         assert why is not None
         assert "no heartbeat" in why
         assert runner.wait(timeout=300) == -signal.SIGKILL
@@ -339,7 +339,7 @@ def test_a_runner_that_is_stopped_is_killed_although_nothing_is_due() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("phase", ["baseline", pytest.param("settle", marks=pytest.mark.nightly)])
-def test_a_runner_that_is_stopped_outside_of_any_fault_is_killed_and_undone(corner: Corner, phase: str) -> None:
+def test_runner_stopped_outside_a_fault_is_rolled_back(corner: Sandbox, phase: str) -> None:
     """With no deadline near, the missing heartbeat is noticed within half a minute, and nothing of the mesh is left."""
     run = corner.run("leader-paused")
     run.in_phase(phase)

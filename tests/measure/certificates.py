@@ -11,7 +11,7 @@ def _openssl(folder: Path, *arguments: str) -> None:
     subprocess.run(["openssl", *arguments], cwd=folder, check=True, capture_output=True)
 
 
-def made_certificates(folder: Path) -> Path:
+def create_certificates(folder: Path) -> Path:
     """Write ``ca.pem`` and the ``server`` and ``client`` certificates and keys to ``folder``, and return it."""
     key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2")
     usage = ("-addext", "keyUsage=critical,keyCertSign,cRLSign")
@@ -24,7 +24,7 @@ def made_certificates(folder: Path) -> Path:
     return folder
 
 
-def server_side(folder: Path, *, asks_for_client: bool) -> ssl.SSLContext:
+def server_tls_context(folder: Path, *, asks_for_client: bool) -> ssl.SSLContext:
     """Return the TLS context of a loopback server, which optionally requires a client certificate."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(folder / "server.pem", folder / "server.key")

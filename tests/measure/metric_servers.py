@@ -31,7 +31,7 @@ def is_installed(kind: Kind) -> bool:
 
 
 @contextmanager
-def scraping(
+def run_metric_server(
     kind: Kind,
     folder: Path,
     targets: list[str],
@@ -68,7 +68,7 @@ def scraping(
         process.wait(10)
 
 
-async def until_ready(kind: Kind, url: str) -> None:
+async def wait_until_server_ready(kind: Kind, url: str) -> None:
     async with httpx2.AsyncClient(trust_env=False) as client, asyncio.timeout(20):
         while True:
             try:
@@ -80,7 +80,7 @@ async def until_ready(kind: Kind, url: str) -> None:
 
 
 @asynccontextmanager
-async def members(page: Callable[[int], str | None], count: int = 3) -> AsyncIterator[list[str]]:
+async def serve_members(page: Callable[[int], str | None], count: int = 3) -> AsyncIterator[list[str]]:
     """Serve fake members and yield their ``host:port`` addresses. Member n serves ``page(n)``, or a 503 if that is None."""
 
     def handler(number: int) -> Callable[[Request], object]:

@@ -15,7 +15,9 @@ async def _request(reader: asyncio.StreamReader) -> bytes:
     return await reader.readuntil(b"\r\n\r\n")
 
 
-def answer(body: bytes, *, status: str = "200 OK", headers: str = "Content-Type: text/plain; version=0.0.4\r\n") -> Behaviour:
+def respond_with(
+    body: bytes, *, status: str = "200 OK", headers: str = "Content-Type: text/plain; version=0.0.4\r\n"
+) -> Behaviour:
     """Return a behaviour that sends a valid HTTP/1.1 response to every request on a keep-alive connection."""
 
     async def behave(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -27,7 +29,7 @@ def answer(body: bytes, *, status: str = "200 OK", headers: str = "Content-Type:
     return behave
 
 
-def raw(data: bytes) -> Behaviour:
+def send_raw(data: bytes) -> Behaviour:
     """Return a behaviour that sends exactly these bytes and then closes the connection."""
 
     async def behave(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -38,20 +40,20 @@ def raw(data: bytes) -> Behaviour:
     return behave
 
 
-async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def never_respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Read the request and never respond."""
     await _request(reader)
     await asyncio.Event().wait()
 
 
-async def half(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def stall_mid_response(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Send the start of a response and then stall."""
     await _request(reader)
     writer.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 100\r\n\r\nm 1")
     await asyncio.Event().wait()
 
 
-async def resetting(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def reset_mid_response(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Reset the connection in the middle of the response."""
     await _request(reader)
     writer.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 100\r\n\r\nm 1\n")
@@ -61,7 +63,7 @@ async def resetting(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) 
     writer.transport.abort()
 
 
-class Endless:
+class EndlessResponse:
     """A behaviour that never stops sending, and counts the bytes sent."""
 
     def __init__(self) -> None:
@@ -78,7 +80,7 @@ class Endless:
 
 
 @asynccontextmanager
-async def serving(behave: Behaviour) -> AsyncIterator[str]:
+async def serve_target(behave: Behaviour) -> AsyncIterator[str]:
     """Serve a target with the given behaviour, and yield its URL."""
     tasks: set[asyncio.Task[None]] = set()
 

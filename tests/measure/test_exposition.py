@@ -15,11 +15,11 @@ from meshkit_chaos.promql.series import make_labels
 ALL = MetricFilter(None)
 
 
-def wanted(*names: str) -> MetricFilter:
+def make_filter(*names: str) -> MetricFilter:
     return MetricFilter(frozenset(names))
 
 
-def one(line: str) -> tuple[dict[str, str], float]:
+def parse_one_line(line: str) -> tuple[dict[str, str], float]:
     parsed = parse_page(line.encode() + b"\n", ALL)
     assert parsed.problems == ()
     ((labels, value),) = parsed.samples
@@ -29,12 +29,12 @@ def one(line: str) -> tuple[dict[str, str], float]:
 def test_keeps_only_wanted_metrics() -> None:
     """A metric whose name merely starts with a wanted name is dropped."""
     page = b'# HELP up x\n# TYPE up gauge\nup 1\nup_total 2\nupper{a="b"} 3\nother 4\n'
-    assert parse_page(page, wanted("up")).samples == [(make_labels("up", {}), 1.0)]
+    assert parse_page(page, make_filter("up")).samples == [(make_labels("up", {}), 1.0)]
 
 
-def test_wanting_nothing_keeps_nothing() -> None:
+def test_empty_filter_keeps_nothing() -> None:
     """An empty filter gives no samples and no problems."""
-    assert parse_page(b"up 1\n", wanted()) == ParsedPage(samples=[])
+    assert parse_page(b"up 1\n", make_filter()) == ParsedPage(samples=[])
 
 
 @pytest.mark.parametrize(
@@ -62,12 +62,12 @@ def test_reads_a_sample_line(line: str, labels: dict[str, str], value: float) ->
     """Labels, escapes, whitespace and quoted names are parsed as Prometheus parses them, including the
     deviations it tolerates.
     """
-    found, number = one(line)
+    found, number = parse_one_line(line)
     found.pop("__name__")
     assert (found, number) == (labels, value)
 
 
-def test_reads_the_values_that_are_no_numbers() -> None:
+def test_reads_nan_and_infinities() -> None:
     """NaN and the infinities are valid sample values."""
     page = b"a NaN\nb +Inf\nc -Inf\n"
     values = [value for _, value in parse_page(page, ALL).samples]
@@ -120,7 +120,7 @@ def test_reports_label_values_that_are_not_utf8() -> None:
     assert "UTF-8" in parse_page(b'm{a="\xff"} 1\n', ALL).problems[0]
 
 
-def test_reports_a_series_that_is_there_twice(golden) -> None:
+def test_reports_duplicate_series_with_different_values(golden) -> None:
     """Two different values for one series are a problem regardless of label order. An exact duplicate is not."""
     assert parse_page(b"m 1\nm 1\n", ALL).problems == ()
     parsed = parse_page(b'm{a="1",b="2"} 1\nm{b="2",a="1"} 9\n', ALL)
@@ -128,37 +128,37 @@ def test_reports_a_series_that_is_there_twice(golden) -> None:
     assert parsed.problems == golden
 
 
-def test_refuses_html() -> None:
+def test_rejects_html() -> None:
     """An HTML page gives no samples, and the problem identifies it as HTML."""
     parsed = parse_page(b" \n<!DOCTYPE html><html>m 1\n", ALL)
     assert parsed.samples == []
     assert "HTML" in parsed.problems[0]
 
 
-def test_refuses_a_page_that_may_be_cut_short() -> None:
+def test_rejects_page_without_final_newline() -> None:
     """Without the final newline, "12" could be the start of "123"."""
     assert "truncated" in parse_page(b"m 12", ALL).problems[0]
     assert parse_page(b"", ALL) == ParsedPage(samples=[])
 
 
-def test_what_is_known_to_be_whole_needs_no_line_feed() -> None:
+def test_complete_page_needs_no_final_newline() -> None:
     """If the response stated its length, the last line is accepted as it is, as in Prometheus."""
     assert parse_page(b"m 12", ALL, complete=True).samples == [(make_labels("m", {}), 12.0)]
 
 
 @pytest.mark.parametrize("line", ["m -", "# TYPE m guage", " m 1", 'm{a="1",a="2"} 1', "m\xa01"])
-def test_a_page_is_refused_for_lines_of_no_interest_too(line: str) -> None:
+def test_malformed_line_of_an_unwanted_metric_is_reported(line: str) -> None:
     """A page that Prometheus would reject is not evidence, wherever the error is.
 
     The problem is reported again on a second parse.
     """
-    some = wanted("up")
+    some = make_filter("up")
     for _ in range(2):
         assert len(parse_page(f"up 1\n{line}\n".encode(), some).problems) == 1
     assert parse_page(b"up 1\n# TYPE m gauge\nm 1\n", some) == ParsedPage(samples=[(make_labels("up", {}), 1.0)])
 
 
-OPEN = """# TYPE took_seconds histogram
+OPENMETRICS_PAGE = """# TYPE took_seconds histogram
 # UNIT took_seconds seconds
 # HELP took_seconds How long.
 took_seconds_bucket{le="0.5"} 3 1700000000.5 # {trace_id="a}b"} 0.3 1.5
@@ -168,11 +168,11 @@ took_seconds_count{zone="a,b"} 3 1.7e9
 
 def test_reads_openmetrics() -> None:
     """Timestamps in seconds, units and exemplars are valid only in OpenMetrics. Timestamps are returned in milliseconds."""
-    parsed = parse_page(f"{OPEN}# EOF\n".encode(), ALL, openmetrics=True)
+    parsed = parse_page(f"{OPENMETRICS_PAGE}# EOF\n".encode(), ALL, openmetrics=True)
     assert parsed.problems == ()
     assert [value for _, value in parsed.samples] == [3.0, 3.0]
     assert min(parsed.instants.values()) == 1_700_000_000_000
-    assert parse_page(OPEN.encode(), ALL).problems
+    assert parse_page(OPENMETRICS_PAGE.encode(), ALL).problems
 
 
 @pytest.mark.parametrize(
@@ -184,13 +184,13 @@ def test_openmetrics_is_strict(line: str) -> None:
     assert len(parse_page(f"first 1\n{line}\n# EOF\n".encode(), ALL, openmetrics=True).problems) == 1
 
 
-def test_openmetrics_must_end_as_it_promises() -> None:
+def test_openmetrics_requires_eof_marker() -> None:
     """An OpenMetrics page without ``# EOF`` is truncated. With the marker, it needs no final newline."""
     assert "truncated" in parse_page(b"m 12\n", ALL, openmetrics=True).problems[0]
     assert parse_page(b"m 12\n# EOF", ALL, openmetrics=True).problems == ()
 
 
-def test_refuses_pages_and_sample_counts_beyond_the_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rejects_pages_over_the_size_or_sample_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     """A page over a limit gives no samples, because no part of it counts as evidence."""
     monkeypatch.setattr(exposition_parser, "MAX_SAMPLES", 2)
     assert parse_page(b"a 1\nb 2\nc 3\n", ALL).samples == []
@@ -199,7 +199,7 @@ def test_refuses_pages_and_sample_counts_beyond_the_limits(monkeypatch: pytest.M
     assert parse_page(b"a 1\nb 2\n", ALL) == ParsedPage(samples=[], problems=("the page has 8 bytes, but the limit is 4",))
 
 
-def test_stops_counting_problems() -> None:
+def test_number_of_reported_problems_is_capped() -> None:
     """A page that is malformed throughout gives 20 problems, not one per line."""
     assert len(parse_page(b"9\n" * 5000, ALL).problems) == 20
 
@@ -211,7 +211,7 @@ series = st.tuples(names, st.dictionaries(keys, texts, max_size=4))
 values = st.floats(width=64).map(lambda value: math.nan if math.isnan(value) else value)
 
 
-def written(name: str, labels: dict[str, str], value: float) -> str:
+def format_sample_line(name: str, labels: dict[str, str], value: float) -> str:
     escaped = (
         f'{key}="' + text.replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"") + '"' for key, text in labels.items()
     )
@@ -221,9 +221,9 @@ def written(name: str, labels: dict[str, str], value: float) -> str:
 
 @settings(deadline=None)
 @given(st.lists(st.tuples(series, values), max_size=8, unique_by=lambda item: make_labels(item[0][0], item[0][1])))
-def test_reads_what_was_written(samples: list[tuple[tuple[str, dict[str, str]], float]]) -> None:
+def test_samples_round_trip(samples: list[tuple[tuple[str, dict[str, str]], float]]) -> None:
     """Any names, label values and numbers are parsed back exactly."""
-    page = "".join(written(name, labels, value) + "\n" for (name, labels), value in samples)
+    page = "".join(format_sample_line(name, labels, value) + "\n" for (name, labels), value in samples)
     parsed = parse_page(page.encode(), ALL)
     assert parsed.problems == ()
     assert [labels for labels, _ in parsed.samples] == [make_labels(name, labels) for (name, labels), _ in samples]
@@ -240,7 +240,7 @@ pieces = st.sampled_from(
 @given(st.one_of(st.binary(max_size=200), st.lists(pieces, max_size=40).map(b"".join)), st.booleans())
 def test_never_raises(page: bytes, openmetrics: bool) -> None:
     """Arbitrary bytes always give a result, and the result has no duplicate series."""
-    for one_wanted in (ALL, wanted("m")):
+    for one_wanted in (ALL, make_filter("m")):
         parsed = parse_page(page, one_wanted, openmetrics=openmetrics)
         labels = [found for found, _ in parsed.samples]
         assert len(set(labels)) == len(labels)
@@ -248,9 +248,11 @@ def test_never_raises(page: bytes, openmetrics: bool) -> None:
 
 @settings(deadline=None)
 @given(st.lists(st.tuples(series, values), max_size=6, unique_by=lambda item: make_labels(item[0][0], item[0][1])), st.data())
-def test_wanting_some_is_filtering_all(samples: list[tuple[tuple[str, dict[str, str]], float]], data: st.DataObject) -> None:
+def test_filtered_parse_equals_filtering_a_full_parse(
+    samples: list[tuple[tuple[str, dict[str, str]], float]], data: st.DataObject
+) -> None:
     """Parsing with a filter gives exactly the samples of a full parse that have the wanted names."""
-    page = "".join(written(name, labels, value) + "\n" for (name, labels), value in samples).encode()
+    page = "".join(format_sample_line(name, labels, value) + "\n" for (name, labels), value in samples).encode()
     some = data.draw(st.frozensets(st.sampled_from([name for (name, _), _ in samples] or ["m"])))
     kept = [labels for labels, _ in parse_page(page, MetricFilter(some)).samples]
     assert kept == [labels for labels, _ in parse_page(page, ALL).samples if dict(labels)["__name__"] in some]
@@ -270,7 +272,7 @@ def test_wanting_some_is_filtering_all(samples: list[tuple[tuple[str, dict[str, 
         ("mesh_gossip_members", "mesh_gossip_view_size", False),
     ],
 )
-def test_names_that_are_spelt_otherwise_are_found(wanted: str, exported: str, same: bool) -> None:
+def test_finds_alternative_spellings_of_metric_names(wanted: str, exported: str, same: bool) -> None:
     """Names that differ by a unit, by ``_total`` suffixes or by dots match. Histogram parts and merely similar names do not."""
     names = MetricFilter(frozenset({wanted}))
     line = f'{{"{exported}",a="b"}} 1\n' if "." in exported else f'{exported}{{a="b"}} 1\n'

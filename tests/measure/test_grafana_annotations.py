@@ -10,7 +10,7 @@ from importlib.resources import files
 import pytest
 from fake_grafana import FakeGrafana
 from fake_prometheus import FakePrometheus
-from metric_source import SECOND, door
+from metric_source_harness import SECOND, make_server_client
 from test_grafana_source import SOURCES, TOKEN, with_token
 
 from meshkit_chaos.clock import ManualClock
@@ -26,7 +26,7 @@ DEMO = files("meshkit_chaos") / "demo"
 CLOCK = ManualClock(monotonic_ns=50 * SECOND)
 
 
-def started() -> ev.RunStarted:
+def make_run_started() -> ev.RunStarted:
     environment = load_environment((DEMO / "etcd-lab.yaml").read_bytes(), path="etcd-lab.yaml").value
     assert environment is not None
     scenarios = load_scenarios((DEMO / "chaos-scenarios.yaml").read_bytes(), path="s.yaml", environment=environment).value
@@ -47,7 +47,7 @@ INTENDED = ev.FaultIntended(node="leader-dies", fault="kill", members=("etcd-2",
 REVERTED = ev.RevertDone(node="leader-dies")
 
 
-def written(*events: tuple[ev.AnyEvent, float], refuse: tuple[HttpResponse, ...] = ()) -> tuple[FakeGrafana, list[str]]:
+def annotate_events(*events: tuple[ev.AnyEvent, float], refuse: tuple[HttpResponse, ...] = ()) -> tuple[FakeGrafana, list[str]]:
     """Pass timed events to an annotator, and return the fake Grafana and the reported problems."""
     grafana = FakeGrafana(
         upstream=FakePrometheus(CLOCK).handle, clock=CLOCK, token=TOKEN, datasources=SOURCES, queued_responses=[*refuse]
@@ -56,7 +56,7 @@ def written(*events: tuple[ev.AnyEvent, float], refuse: tuple[HttpResponse, ...]
 
     @asynccontextmanager
     async def connect() -> AsyncIterator[ServerSession]:
-        way = door(with_token(grafana.handle))
+        way = make_server_client(with_token(grafana.handle))
         async with way.client:
             yield ServerSession(way, CLOCK)
 
@@ -75,7 +75,7 @@ def written(*events: tuple[ev.AnyEvent, float], refuse: tuple[HttpResponse, ...]
 
 def test_a_fault_window_is_a_region_from_injection_to_revert(golden) -> None:
     """The annotation has wall-clock times in ms, and tags for the run, scenario, environment and fault."""
-    grafana, notes = written((started(), 0), (INTENDED, 2.5), (REVERTED, 6.75))
+    grafana, notes = annotate_events((make_run_started(), 0), (INTENDED, 2.5), (REVERTED, 6.75))
     (mark,) = grafana.annotations.values()
     zero = CLOCK.wall_ns() // 10**6
     assert (mark.time, mark.end) == (zero + 2500, zero + 6750)
@@ -84,40 +84,40 @@ def test_a_fault_window_is_a_region_from_injection_to_revert(golden) -> None:
     assert not notes
 
 
-def test_a_crash_leaves_an_open_mark() -> None:
+def test_crash_leaves_an_open_annotation() -> None:
     """An annotation has no end time if no revert was recorded."""
-    grafana, _ = written((started(), 0), (INTENDED, 2))
+    grafana, _ = annotate_events((make_run_started(), 0), (INTENDED, 2))
     (mark,) = grafana.annotations.values()
     assert mark.end is None
 
 
-def test_an_injection_that_failed_is_closed_and_says_so(golden) -> None:
+def test_failed_injection_closes_the_annotation_with_a_note(golden) -> None:
     """The fault may have been active briefly, so the annotation is closed and states that the injection failed."""
     failed = ev.FaultFailed(node="leader-dies", reason="no such process")
-    grafana, _ = written((started(), 0), (INTENDED, 2), (failed, 3))
+    grafana, _ = annotate_events((make_run_started(), 0), (INTENDED, 2), (failed, 3))
     (mark,) = grafana.annotations.values()
     assert mark.end is not None
     assert mark.text == golden
 
 
-def test_a_refusal_that_passes_is_tried_again() -> None:
+def test_rate_limited_request_is_retried() -> None:
     """After a 429 response from Grafana, the annotation is written on a retry."""
     later = HttpResponse.from_json({"message": "later"}, status=429, Retry_After="0")
-    grafana, notes = written((started(), 0), (INTENDED, 2), (REVERTED, 3), refuse=(later, later))
+    grafana, notes = annotate_events((make_run_started(), 0), (INTENDED, 2), (REVERTED, 3), refuse=(later, later))
     (mark,) = grafana.annotations.values()
     assert mark.end is not None
     assert not notes
 
 
-def test_what_grafana_refuses_is_noted_and_changes_nothing(golden) -> None:
+def test_rejected_annotation_is_reported_once(golden) -> None:
     """A permission error is reported once, and the run continues."""
     denied = HttpResponse.from_json({"message": "Permission denied"}, status=403)
-    grafana, notes = written((started(), 0), (INTENDED, 2), (REVERTED, 3), refuse=(denied,))
+    grafana, notes = annotate_events((make_run_started(), 0), (INTENDED, 2), (REVERTED, 3), refuse=(denied,))
     assert not grafana.annotations
     assert notes == golden
 
 
-def test_a_missing_token_is_noted(golden) -> None:
+def test_missing_token_is_reported(golden) -> None:
     """Without credentials, nothing is written and the reason is reported."""
     notes: list[str] = []
 
@@ -134,8 +134,8 @@ def test_a_missing_token_is_noted(golden) -> None:
 
 
 @pytest.mark.parametrize("event", [ev.PhaseEntered(phase="hold"), ev.RevertDone(node="unknown")])
-def test_other_entries_are_not_marked(event: ev.AnyEvent) -> None:
+def test_other_events_create_no_annotation(event: ev.AnyEvent) -> None:
     """Only faults are annotated, and the revert of an unknown fault is ignored."""
-    grafana, notes = written((started(), 0), (event, 1))
+    grafana, notes = annotate_events((make_run_started(), 0), (event, 1))
     assert not grafana.annotations
     assert not notes

@@ -9,8 +9,8 @@ from pathlib import Path
 import httpx2
 import pytest
 from fake_grafana import Datasource, FakeGrafana, forward_to
-from metric_laboratory import laboratory, needed, run_in
 from metric_servers import free_port
+from prometheus_lab import deploy_lab, run_in_lab, skip_unless_lab_available
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal import events as ev
@@ -34,11 +34,11 @@ scenarios:
 """
 
 
-def test_a_run_through_grafana_passes_and_marks_its_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_run_through_grafana_passes_and_annotates_its_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The run passes as it does without Grafana, the fault becomes a region annotation, and the journal does not contain the
     token.
     """
-    needed()
+    skip_unless_lab_available()
     monkeypatch.setenv("TEST_GRAFANA_TOKEN", TOKEN)
     clock = SystemClock()
 
@@ -57,8 +57,8 @@ def test_a_run_through_grafana_passes_and_marks_its_fault(tmp_path: Path, monkey
                 f"grafana: {{url: '{url}', datasource: {{name: Prometheus}}, token: {{env: TEST_GRAFANA_TOKEN}}, every: 1s,"
                 " lag: 500ms, annotations: true, member_value: '${member.host}:${member.port.client}'}"
             )
-            environment = await stack.enter_async_context(laboratory(tmp_path, clock, source=source, port=port))
-            return await run_in(environment, tmp_path / "run", clock, scenario=SCENARIO, seed=1), fake
+            environment = await stack.enter_async_context(deploy_lab(tmp_path, clock, source=source, port=port))
+            return await run_in_lab(environment, tmp_path / "run", clock, scenario=SCENARIO, seed=1), fake
 
     record, fake = asyncio.run(main())
     assert not fake.wrong

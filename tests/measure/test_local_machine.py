@@ -21,20 +21,20 @@ from meshkit_chaos.promql.series import label
 STAT = "7 (a (b) c) S 1 1 1 0 -1 4194304 100 0 0 0 {user} {system} 0 0 20 0 1 0 {started} 1000000 2048 1 1\n"
 
 
-def told(machine: LocalMachine) -> dict[tuple[str, str], float]:
+def read_metrics(machine: LocalMachine) -> dict[tuple[str, str], float]:
     """Return the machine's load samples, keyed by metric name and label value."""
     samples, _ = machine.read_load()
     return {(label(one, "__name__"), label(one, "of") or label(one, "for")): value for one, value in samples}
 
 
-def test_this_machine_tells_of_itself() -> None:
+def test_reads_cpu_and_memory_of_the_real_machine() -> None:
     """CPU time and memory are available on every Linux, and this process uses a part of the total."""
-    found = told(LocalMachine(lambda: [os.getpid()]))
+    found = read_metrics(LocalMachine(lambda: [os.getpid()]))
     assert 0 < found[CPU_SECONDS, "members"] <= found[CPU_SECONDS, "all"]
     assert 0 < found[MEMORY_BYTES, "members"] < found[MEMORY_BYTES, "all"]
 
 
-def staged(folder: Path, *, user: int = 100, started: int = 5) -> Path:
+def write_fake_proc(folder: Path, *, user: int = 100, started: int = 5) -> Path:
     """Write a fake ``/proc`` with one member, and with pressure data for the CPU only."""
     tick = os.sysconf("SC_CLK_TCK")
     (folder / "7").mkdir(exist_ok=True)
@@ -52,9 +52,9 @@ def staged(folder: Path, *, user: int = 100, started: int = 5) -> Path:
     return folder
 
 
-def test_each_figure_is_read_from_its_place(tmp_path: Path) -> None:
+def test_each_metric_is_read_from_its_proc_file(tmp_path: Path) -> None:
     """Busy, idle and stolen time, waiting time, memory and disk are read for the whole machine and for the members."""
-    found = told(LocalMachine(lambda: [7], proc=staged(tmp_path)))
+    found = read_metrics(LocalMachine(lambda: [7], proc=write_fake_proc(tmp_path)))
     assert found == {
         (CPU_SECONDS, "all"): 243,
         (CPU_SECONDS, "nobody"): 520,
@@ -70,19 +70,19 @@ def test_each_figure_is_read_from_its_place(tmp_path: Path) -> None:
     }
 
 
-def test_what_is_missing_is_told_and_not_made_up(tmp_path: Path) -> None:
+def test_missing_proc_file_is_reported(tmp_path: Path) -> None:
     """A kernel without ``/proc/pressure/memory`` gives a reason instead of that series."""
-    _, failed = LocalMachine(lambda: [7, 8], proc=staged(tmp_path)).read_load()
+    _, failed = LocalMachine(lambda: [7, 8], proc=write_fake_proc(tmp_path)).read_load()
     assert failed.keys() == {"pressure on memory", "pressure on disk"}
     assert "FileNotFoundError" in failed["pressure on memory"]
 
 
-def test_a_member_that_was_replaced_takes_nothing_back(tmp_path: Path) -> None:
+def test_cpu_time_of_a_replaced_member_stays_counted(tmp_path: Path) -> None:
     """The CPU time of a process stays in the total when another process reuses its pid."""
-    machine = LocalMachine(lambda: [7], proc=staged(tmp_path))
-    assert told(machine)[CPU_SECONDS, "members"] == 100
-    staged(tmp_path, user=3, started=9)
-    assert told(machine)[CPU_SECONDS, "members"] == 103
+    machine = LocalMachine(lambda: [7], proc=write_fake_proc(tmp_path))
+    assert read_metrics(machine)[CPU_SECONDS, "members"] == 100
+    write_fake_proc(tmp_path, user=3, started=9)
+    assert read_metrics(machine)[CPU_SECONDS, "members"] == 103
 
 
 @pytest.mark.parametrize(
@@ -91,11 +91,11 @@ def test_a_member_that_was_replaced_takes_nothing_back(tmp_path: Path) -> None:
 )
 def test_waits_under_a_cpu_limit_are_kept_apart(tmp_path: Path, cgroup: str, waited: float | None) -> None:
     """The three seconds that a throttled member waited are caused by the fault, not by the machine."""
-    (staged(tmp_path) / "7" / "cgroup").write_text(f"1:cpuset:/\n{cgroup}\n")
-    assert told(LocalMachine(lambda: [7], proc=tmp_path)).get((MEMBER_WAIT_SECONDS, UNTHROTTLED)) == waited
+    (write_fake_proc(tmp_path) / "7" / "cgroup").write_text(f"1:cpuset:/\n{cgroup}\n")
+    assert read_metrics(LocalMachine(lambda: [7], proc=tmp_path)).get((MEMBER_WAIT_SECONDS, UNTHROTTLED)) == waited
 
 
 def test_a_members_own_disk_is_not_counted_twice(tmp_path: Path) -> None:
     """I/O through a loop device also appears on the underlying disk, and is counted only once."""
-    (staged(tmp_path) / "diskstats").write_text("7 0 loop0 1 0 10 0 1 0 20 0\n8 0 sda 1 0 10 0 1 0 20 0\n")
-    assert told(LocalMachine(lambda: [7], proc=tmp_path))[DISK_BYTES, "all"] == 15 * 1024
+    (write_fake_proc(tmp_path) / "diskstats").write_text("7 0 loop0 1 0 10 0 1 0 20 0\n8 0 sda 1 0 10 0 1 0 20 0\n")
+    assert read_metrics(LocalMachine(lambda: [7], proc=tmp_path))[DISK_BYTES, "all"] == 15 * 1024

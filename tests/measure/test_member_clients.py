@@ -8,7 +8,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from certificates import made_certificates, server_side
+from certificates import create_certificates, server_tls_context
 
 from meshkit_chaos.environments.member_checks import run_check
 from meshkit_chaos.errors import CannotRun
@@ -20,7 +20,7 @@ from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import Duration, HttpCheck
 
 WITHIN = Duration(10 * 10**9)
-KNOWN = TlsFiles(ca="ca.pem", certificate="client.pem", key="client.key")
+CLIENT_TLS = TlsFiles(ca="ca.pem", certificate="client.pem", key="client.key")
 MESH = b"""version: 1
 name: mesh
 kind: attached
@@ -34,14 +34,14 @@ observe: {up: {command: ["true"]}}
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return made_certificates(tmp_path_factory.mktemp("certificates"))
+    return create_certificates(tmp_path_factory.mktemp("certificates"))
 
 
 async def _ready(_: Request) -> HttpResponse:
     return HttpResponse(body=b"m 1\n")
 
 
-async def _seen(url: str, files: TlsFiles | None, folder: Path) -> tuple[bool, bool]:
+async def _check_and_scrape(url: str, files: TlsFiles | None, folder: Path) -> tuple[bool, bool]:
     """Return whether a check passes and whether a scrape returns a page."""
     async with member_client(files, folder) as client, create_scrape_client(1, files, folder) as scraping:
         found = await run_check(HttpCheck(url=url), client=client, timeout=WITHIN)
@@ -52,14 +52,14 @@ async def _seen(url: str, files: TlsFiles | None, folder: Path) -> tuple[bool, b
     ("files", "asks_for_client", "usual", "works"),
     [
         (TlsFiles(ca="ca.pem"), False, False, True),
-        (KNOWN, True, False, True),
+        (CLIENT_TLS, True, False, True),
         (TlsFiles(ca="ca.pem"), True, False, False),
         (TlsFiles(insecure=True), False, False, True),
         (None, False, False, False),
         (None, False, True, True),
     ],
 )
-def test_members_behind_an_own_authority_are_seen(  # one row for each way to configure trust
+def test_members_with_a_private_ca_can_be_checked_and_scraped(  # one row for each way to configure trust
     certificates: Path, monkeypatch: pytest.MonkeyPatch, files: TlsFiles | None, asks_for_client: bool, usual: bool, works: bool
 ) -> None:
     """Checks and scrapes both trust a CA given in the environment file or in ``SSL_CERT_FILE``."""
@@ -67,35 +67,35 @@ def test_members_behind_an_own_authority_are_seen(  # one row for each way to co
         monkeypatch.setenv("SSL_CERT_FILE", str(certificates / "ca.pem"))
 
     async def work() -> tuple[bool, bool]:
-        async with serve_on_loopback(_ready, tls=server_side(certificates, asks_for_client=asks_for_client)) as url:
-            return await _seen(url, files, certificates)
+        async with serve_on_loopback(_ready, tls=server_tls_context(certificates, asks_for_client=asks_for_client)) as url:
+            return await _check_and_scrape(url, files, certificates)
 
     assert asyncio.run(work()) == (works, works)
 
 
-def test_the_document_names_the_certificates() -> None:
+def test_environment_file_configures_certificates() -> None:
     """The ``tls`` key is loaded with its relative paths, and a certificate without a key is an error."""
     found = load_environment(MESH + b"tls: {ca: ca.pem, certificate: client.pem, key: client.key}\n", path="m.yaml")
     assert found.value is not None, found.problems
-    assert found.value.tls == KNOWN
+    assert found.value.tls == CLIENT_TLS
     half = load_environment(MESH + b"tls: {certificate: client.pem}\n", path="m.yaml")
     assert [(problem.rule, problem.line) for problem in half.problems] == [("MC130", 9)]
 
 
-def test_certificates_that_cannot_be_read_are_told_before_a_run(tmp_path: Path, golden) -> None:
+def test_unreadable_certificates_are_reported_before_a_run(tmp_path: Path, golden) -> None:
     """If the environment is opened anyway, for a rollback, failed checks name the certificates as the cause."""
     with pytest.raises(CannotRun) as raised:
-        require_usable_certificates(KNOWN, tmp_path)
+        require_usable_certificates(CLIENT_TLS, tmp_path)
     assert str(raised.value) == golden
 
     async def work() -> str:
-        async with member_client(KNOWN, tmp_path) as client:
+        async with member_client(CLIENT_TLS, tmp_path) as client:
             return (await run_check(HttpCheck(url="https://127.0.0.1:9/"), client=client, timeout=WITHIN)).detail
 
     assert asyncio.run(work()) == golden
 
 
-class LettingGo:
+class ClosingServer:
     """A server that responds to ``answers`` requests per connection, then reads one more and closes it.
 
     ``asked`` counts the requests read.
@@ -118,7 +118,7 @@ class LettingGo:
             writer.close()
 
 
-def run_against(member: LettingGo, work: Callable[[str], Awaitable[list[bool]]]) -> list[bool]:
+def run_against(member: ClosingServer, work: Callable[[str], Awaitable[list[bool]]]) -> list[bool]:
     async def main() -> list[bool]:
         async with await asyncio.start_server(member, "127.0.0.1", 0) as server:
             return await work(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/")
@@ -126,27 +126,27 @@ def run_against(member: LettingGo, work: Callable[[str], Awaitable[list[bool]]])
     return asyncio.run(asyncio.wait_for(main(), 30))
 
 
-async def _scraped(url: str) -> list[bool]:
+async def _scrape_four_times(url: str) -> list[bool]:
     async with create_scrape_client(1) as client:
         return [isinstance(await fetch_page(client, url, within=WITHIN, max_bytes=100), MetricsPage) for _ in range(4)]
 
 
-async def _checked(url: str) -> list[bool]:
+async def _check_four_times(url: str) -> list[bool]:
     async with member_client(None, Path()) as client:
         check = HttpCheck(url=url, method="POST")
         return [(await run_check(check, client=client, timeout=WITHIN)).ok for _ in range(4)]
 
 
-@pytest.mark.parametrize("work", [_scraped, _checked])
-def test_a_kept_connection_that_was_closed_is_no_failure(work: Callable[[str], Awaitable[list[bool]]]) -> None:
+@pytest.mark.parametrize("work", [_scrape_four_times, _check_four_times])
+def test_closed_keep_alive_connection_is_not_a_failure(work: Callable[[str], Awaitable[list[bool]]]) -> None:
     """The request is resent on a new connection, as Go's client does. If a new connection is closed too, the request fails."""
-    assert run_against(LettingGo(answers=2), work) == [True] * 4
-    silent = LettingGo(answers=0)
+    assert run_against(ClosingServer(answers=2), work) == [True] * 4
+    silent = ClosingServer(answers=0)
     assert run_against(silent, work) == [False] * 4
     assert silent.asked == 4
 
 
-def test_what_changes_something_is_not_sent_twice() -> None:
+def test_mutating_request_is_not_resent() -> None:
     """The member may have executed the request before it closed the connection, so resending is unsafe."""
 
     async def changed(url: str) -> list[bool]:
@@ -156,17 +156,17 @@ def test_what_changes_something_is_not_sent_twice() -> None:
                 await client.post(url)
         return []
 
-    member = LettingGo(answers=1)
+    member = ClosingServer(answers=1)
     run_against(member, changed)
     assert member.asked == 2
 
 
-def test_a_page_that_cannot_be_had_says_why(certificates: Path) -> None:
+def test_untrusted_certificate_is_reported_as_scrape_failure(certificates: Path) -> None:
     """The scrape failure for an untrusted CA includes the TLS error message."""
 
     async def work() -> MetricsPage | ScrapeFailure:
         async with (
-            serve_on_loopback(_ready, tls=server_side(certificates, asks_for_client=False)) as url,
+            serve_on_loopback(_ready, tls=server_tls_context(certificates, asks_for_client=False)) as url,
             create_scrape_client(1) as client,
         ):
             return await fetch_page(client, url, within=WITHIN, max_bytes=100)

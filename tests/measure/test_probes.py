@@ -22,16 +22,16 @@ from thoroughness import examples
 MS = 10**6
 
 
-def a_probe(*, every: str = "100ms", timeout: str = "1s") -> Probe:
+def make_probe(*, every: str = "100ms", timeout: str = "1s") -> Probe:
     return Probe(name="p", check=TcpCheck(address="x:1"), every=Duration.parse(every), timeout=Duration.parse(timeout))
 
 
-def value(samples: MemberSamples, member: str, name: str) -> float | None:
+def sample_value(samples: MemberSamples, member: str, name: str) -> float | None:
     found = [number for labels, number in samples.get(member, ()) if dict(labels)["__name__"] == name]
     return found[0] if found else None
 
 
-def probed(
+def run_prober(
     make_check: Callable[[VirtualLoop], RunCheck],
     *,
     probe: Probe | None = None,
@@ -43,7 +43,7 @@ def probed(
     loop = VirtualLoop()
     got: list[tuple[Round, MemberSamples]] = []
     prober = Prober(
-        probe=probe or a_probe(),
+        probe=probe or make_probe(),
         members=members,
         check=make_check(loop),
         clock=loop,
@@ -55,13 +55,15 @@ def probed(
     return got
 
 
-def shown(rounds: list[tuple[Round, MemberSamples]], member: str = "n1") -> list[tuple[int, float | None, int | None]]:
+def summarise_rounds(
+    rounds: list[tuple[Round, MemberSamples]], member: str = "n1"
+) -> list[tuple[int, float | None, int | None]]:
     """Return the tick in ms, the success value and the duration in ms of each round."""
     return [
         (
             round_.tick // MS,
-            value(samples, member, "probe_success"),
-            None if (spent := value(samples, member, "probe_duration_seconds")) is None else round(spent * 1000),
+            sample_value(samples, member, "probe_success"),
+            None if (spent := sample_value(samples, member, "probe_duration_seconds")) is None else round(spent * 1000),
         )
         for round_, samples in rounds
     ]
@@ -82,10 +84,15 @@ def slow_until(instant: float, *, quick: float = 0.01) -> Callable[[VirtualLoop]
 
 def test_every_tick_has_its_round() -> None:
     """A fast member gives a success and a duration at each tick."""
-    assert shown(probed(slow_until(0), until=0.35)) == [(0, 1.0, 10), (100, 1.0, 10), (200, 1.0, 10), (300, 1.0, 10)]
+    assert summarise_rounds(run_prober(slow_until(0), until=0.35)) == [
+        (0, 1.0, 10),
+        (100, 1.0, 10),
+        (200, 1.0, 10),
+        (300, 1.0, 10),
+    ]
 
 
-def test_a_number_in_the_answer_is_a_series() -> None:
+def test_numeric_check_result_becomes_probe_value() -> None:
     """``probe_value`` exists exactly when the check found a number, even if the check failed."""
     numbers = iter([(True, 7.0), (False, 8.0), (True, None)])
 
@@ -93,13 +100,13 @@ def test_a_number_in_the_answer_is_a_series() -> None:
         ok, number = next(numbers)
         return CheckResult(ok, "", number)
 
-    rounds = probed(lambda _: check, until=0.25)
-    assert [value(samples, "n1", "probe_value") for _, samples in rounds] == [7.0, 8.0, None]
+    rounds = run_prober(lambda _: check, until=0.25)
+    assert [sample_value(samples, "n1", "probe_value") for _, samples in rounds] == [7.0, 8.0, None]
 
 
-def test_a_stall_is_felt_by_every_check_that_was_due() -> None:
+def test_stall_slows_every_check_that_was_due() -> None:
     """A stall of half a second slows every check that was due during it, so there is no coordinated omission."""
-    assert shown(probed(slow_until(0.5), until=0.65)) == [
+    assert summarise_rounds(run_prober(slow_until(0.5), until=0.65)) == [
         (0, 1.0, 500),
         (100, 1.0, 400),
         (200, 1.0, 300),
@@ -110,22 +117,22 @@ def test_a_stall_is_felt_by_every_check_that_was_due() -> None:
     ]
 
 
-def test_a_check_that_runs_out_of_time_has_failed_for_that_long() -> None:
+def test_timed_out_check_fails_with_the_timeout_as_duration() -> None:
     """A timeout is recorded as a failure of the member, never as a missing sample."""
-    rounds = probed(slow_until(99), probe=a_probe(timeout="250ms"), until=0.25)
-    assert shown(rounds) == [(0, 0.0, 250), (100, 0.0, 250), (200, 0.0, 250)]
+    rounds = run_prober(slow_until(99), probe=make_probe(timeout="250ms"), until=0.25)
+    assert summarise_rounds(rounds) == [(0, 0.0, 250), (100, 0.0, 250), (200, 0.0, 250)]
     assert [round_.end // MS for round_, _ in rounds] == [250, 350, 450]
     assert all(round_.failed == {} for round_, _ in rounds)
 
 
 def test_a_check_that_finds_no_free_slot_has_no_result() -> None:
     """A check that was never sent is no evidence about the member."""
-    rounds = probed(slow_until(0.35), until=0.45, max_outstanding=2)
-    assert shown(rounds) == [(0, 1.0, 350), (100, 1.0, 250), (200, None, None), (300, None, None), (400, 1.0, 10)]
+    rounds = run_prober(slow_until(0.35), until=0.45, max_outstanding=2)
+    assert summarise_rounds(rounds) == [(0, 1.0, 350), (100, 1.0, 250), (200, None, None), (300, None, None), (400, 1.0, 10)]
     assert [list(round_.failed) for round_, _ in rounds] == [[], [], ["n1"], ["n1"], []]
 
 
-def test_a_check_that_shrugs_off_its_time_out_holds_nothing_up() -> None:
+def test_check_that_ignores_cancellation_does_not_delay_rounds() -> None:
     """Rounds stay on schedule, and the stuck check keeps its slot until it really ends."""
     running: list[int] = []
 
@@ -140,14 +147,14 @@ def test_a_check_that_shrugs_off_its_time_out_holds_nothing_up() -> None:
 
         return check
 
-    rounds = probed(make, probe=a_probe(timeout="100ms"), until=0.35, max_outstanding=1)
-    assert shown(rounds) == [(0, 0.0, 100), (100, None, None), (200, None, None), (300, None, None)]
+    rounds = run_prober(make, probe=make_probe(timeout="100ms"), until=0.35, max_outstanding=1)
+    assert summarise_rounds(rounds) == [(0, 0.0, 100), (100, None, None), (200, None, None), (300, None, None)]
     assert len(running) == 1
 
 
 def test_rounds_come_in_the_order_of_their_ticks() -> None:
     """Rounds are delivered in tick order, so a slow first round holds back the faster ones after it."""
-    got = probed(slow_until(0.25), until=0.45, members=("n1", "n2"))
+    got = run_prober(slow_until(0.25), until=0.45, members=("n1", "n2"))
     assert [round_.tick // MS for round_, _ in got] == [0, 100, 200, 300, 400]
     assert all(round_.tick <= round_.start <= round_.end for round_, _ in got)
 
@@ -161,12 +168,12 @@ def test_a_failed_check_is_a_zero() -> None:
 
         return check
 
-    got = probed(make, until=0.05, members=("n1", "n2"))
-    assert shown(got, "n1") == [(0, 0.0, 0)]
-    assert shown(got, "n2") == [(0, 1.0, 0)]
+    got = run_prober(make, until=0.05, members=("n1", "n2"))
+    assert summarise_rounds(got, "n1") == [(0, 0.0, 0)]
+    assert summarise_rounds(got, "n2") == [(0, 1.0, 0)]
 
 
-def test_a_probe_that_breaks_says_nothing_about_its_member() -> None:
+def test_exception_in_check_gives_no_value_for_that_member() -> None:
     """An exception in a check is the tool's fault, so the round records the reason and keeps the other members' values."""
 
     def make(loop: VirtualLoop) -> RunCheck:
@@ -179,7 +186,7 @@ def test_a_probe_that_breaks_says_nothing_about_its_member() -> None:
 
         return check
 
-    ((round_, samples),) = probed(make, until=0.05, members=("n1", "n2", "n3"))
+    ((round_, samples),) = run_prober(make, until=0.05, members=("n1", "n2", "n3"))
     assert round_.failed == {
         "n1": "the probe itself failed: KeyError: 'path'",
         "n2": "the probe itself failed: its check was cancelled",
@@ -187,7 +194,7 @@ def test_a_probe_that_breaks_says_nothing_about_its_member() -> None:
     assert samples.keys() == {"n3"}
 
 
-def test_a_check_that_breaks_before_it_runs() -> None:
+def test_check_that_raises_synchronously_is_caught() -> None:
     """A check function that raises before it returns a coroutine is handled like any other exception."""
 
     def make(loop: VirtualLoop) -> RunCheck:
@@ -196,7 +203,7 @@ def test_a_check_that_breaks_before_it_runs() -> None:
 
         return check
 
-    ((round_, _),) = probed(make, until=0.05)
+    ((round_, _),) = run_prober(make, until=0.05)
     assert round_.failed == {"n1": "the probe itself failed: OSError: no more files"}
 
 
@@ -214,7 +221,7 @@ def test_cancelling_cancels_the_checks() -> None:
 
     async def work() -> None:
         prober = Prober(
-            probe=a_probe(timeout="1000s"),
+            probe=make_probe(timeout="1000s"),
             members=("n1", "n2"),
             check=check,
             clock=loop,
@@ -232,11 +239,11 @@ def test_cancelling_cancels_the_checks() -> None:
 
 
 @pytest.mark.parametrize(("timeout", "most"), [("0s", 1), ("1s", 0)])
-def test_impossible_limits_are_refused(timeout: str, most: int) -> None:
+def test_zero_timeout_or_zero_slots_is_rejected(timeout: str, most: int) -> None:
     """No check could ever succeed with a timeout of zero or without a slot."""
     with pytest.raises(ValueError, match="the probe 'p'"):
         Prober(
-            probe=a_probe(timeout=timeout),
+            probe=make_probe(timeout=timeout),
             members=("n1",),
             check=slow_until(0),  # type: ignore[arg-type]  # never called
             clock=ManualClock(),
@@ -245,11 +252,11 @@ def test_impossible_limits_are_refused(timeout: str, most: int) -> None:
         )
 
 
-def test_nobody_to_check_is_refused(golden) -> None:
+def test_probe_without_members_is_rejected(golden) -> None:
     """A probe without members would produce only empty rounds."""
     with pytest.raises(ValueError) as raised:
         Prober(
-            probe=a_probe(),
+            probe=make_probe(),
             members=(),
             check=slow_until(0),  # type: ignore[arg-type]  # never called
             clock=ManualClock(),
@@ -260,7 +267,7 @@ def test_nobody_to_check_is_refused(golden) -> None:
 
 @settings(deadline=None, max_examples=examples(60))
 @given(st.lists(st.integers(0, 400), min_size=1, max_size=20), st.integers(1, 300))
-def test_each_tick_is_answered_once_whatever_the_delays(delays: list[int], timeout: int) -> None:
+def test_each_tick_has_one_result_per_member_for_any_delays(delays: list[int], timeout: int) -> None:
     """For any response times, each tick has one value per member, in order, with a duration of at most the timeout."""
     asked = iter(delays * 100)
 
@@ -271,11 +278,11 @@ def test_each_tick_is_answered_once_whatever_the_delays(delays: list[int], timeo
 
         return check
 
-    probe = a_probe(every="50ms", timeout=f"{timeout}ms")
-    got = probed(make, probe=probe, until=1.02, members=("n1", "n2"))
+    probe = make_probe(every="50ms", timeout=f"{timeout}ms")
+    got = run_prober(make, probe=probe, until=1.02, members=("n1", "n2"))
     assert [round_.tick // MS for round_, _ in got] == list(range(0, 1021, 50))
     for member in ("n1", "n2"):
-        for _, success, spent in shown(got, member):
+        for _, success, spent in summarise_rounds(got, member):
             assert success in (0.0, 1.0)
             assert spent is not None
             assert 0 <= spent <= timeout

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import TypeVar
 
 import pytest
-from certificates import made_certificates, server_side
+from certificates import create_certificates, server_tls_context
 from fake_prometheus import FakePrometheus
-from metric_source import door, external
+from metric_source_harness import make_external_metrics, make_server_client
 from misbehaving_targets import closed_address
 
 from meshkit_chaos.clock import ManualClock, SystemClock
@@ -36,18 +36,18 @@ CLOCK = ManualClock()
 WINDOW = SourceWindow(start=CLOCK.wall_ns() - 10 * SECOND, end=CLOCK.wall_ns())
 
 
-def asking(handler: Handler, ask: Callable[[PrometheusApi], Awaitable[T]], flavour: Flavour = "prometheus") -> T:
+def call_api(handler: Handler, ask: Callable[[PrometheusApi], Awaitable[T]], flavour: Flavour = "prometheus") -> T:
     """Call ``ask`` with a Prometheus API that is served by ``handler``, and return the result."""
 
     async def main() -> T:
-        way = door(handler)
-        async with way.client:
-            return await ask(PrometheusApi(ServerSession(way, CLOCK), flavour=flavour))
+        server_client = make_server_client(handler)
+        async with server_client.client:
+            return await ask(PrometheusApi(ServerSession(server_client, CLOCK), flavour=flavour))
 
     return asyncio.run(main())
 
 
-def reached(
+def query_server_time(
     handler: Handler,
     access: ServerAccess,
     *,
@@ -69,9 +69,9 @@ def reached(
                 tls=access.tls,
                 timeout=access.timeout,
             )
-            way = open_server_client(filled, secrets=secrets, folder=folder, variables={"prom": url}, tenant=tenant)
-            async with way.client:
-                return await PrometheusApi(ServerSession(way, CLOCK), flavour="prometheus").now()
+            server_client = open_server_client(filled, secrets=secrets, folder=folder, variables={"prom": url}, tenant=tenant)
+            async with server_client.client:
+                return await PrometheusApi(ServerSession(server_client, CLOCK), flavour="prometheus").now()
 
     return asyncio.run(main())
 
@@ -85,10 +85,10 @@ def reached(
         ("victoriametrics", {"nocache": "1", "deny_partial_response": "1"}),
     ],
 )
-def test_each_flavour_is_told_not_to_give_half_an_answer(flavour: Flavour, sent: dict[str, str]) -> None:
+def test_each_flavour_is_queried_with_partial_responses_disabled(flavour: Flavour, sent: dict[str, str]) -> None:
     """Every query carries the parameters that make this server return all raw samples or none."""
     fake = FakePrometheus(CLOCK)
-    asking(fake.handle, lambda api: api.raw("up", WINDOW), flavour)
+    call_api(fake.handle, lambda api: api.raw("up", WINDOW), flavour)
     (form,) = fake.asked
     assert sent.items() <= form.items()
     assert form["query"] == "up[10000ms]"
@@ -96,7 +96,7 @@ def test_each_flavour_is_told_not_to_give_half_an_answer(flavour: Flavour, sent:
 
 
 @pytest.mark.parametrize("closed", [True, False])
-def test_a_sample_at_a_windows_border_is_given_once(closed: bool) -> None:
+def test_sample_on_a_window_boundary_is_returned_once(closed: bool) -> None:
     """Adjacent windows neither share nor lose a sample, whether or not the server's ranges include their start."""
     fake = FakePrometheus(CLOCK, closed=closed)
     labels = make_labels("up", {"instance": "a"})
@@ -106,18 +106,18 @@ def test_a_sample_at_a_windows_border_is_given_once(closed: bool) -> None:
     middle = times[5]
     found: list[int] = []
     for window in (SourceWindow(start=WINDOW.start, end=middle), SourceWindow(start=middle, end=WINDOW.end)):
-        answer = asking(fake.handle, lambda api, window=window: api.raw("up", window))  # type: ignore[misc]  # bound at once
+        answer = call_api(fake.handle, lambda api, window=window: api.raw("up", window))  # type: ignore[misc]  # bound at once
         assert isinstance(answer, FetchResult)
         found += answer.series[0].times
     assert found == times[1:]
 
 
-def test_special_values_come_as_they_are() -> None:
+def test_nan_and_infinities_are_preserved() -> None:
     """NaN and the infinities from the server are returned unchanged."""
     fake = FakePrometheus(CLOCK)
     for place, value in enumerate((float("inf"), float("-inf"), float("nan"), 1.5)):
         fake.add(make_labels("m", {}), WINDOW.end - (4 - place) * SECOND, value)
-    answer = asking(fake.handle, lambda api: api.raw("m", WINDOW))
+    answer = call_api(fake.handle, lambda api: api.raw("m", WINDOW))
     assert isinstance(answer, FetchResult)
     assert [str(value) for value in answer.series[0].values] == ["inf", "-inf", "nan", "1.5"]
 
@@ -147,19 +147,19 @@ def test_special_values_come_as_they_are() -> None:
         (HttpResponse(status=302, headers={"Location": "http://elsewhere/"}), "status 302", None),
     ],
 )
-def test_what_is_no_answer_says_why(answer: HttpResponse, cause: str, wait: Duration | None) -> None:
+def test_unusable_response_gives_a_cause_and_retry_delay(answer: HttpResponse, cause: str, wait: Duration | None) -> None:
     """Errors, HTML pages, truncated bodies and redirects give a cause, and the ``Retry-After`` delay if there is one."""
 
     async def handle(request: Request) -> HttpResponse:
         return answer
 
-    found = asking(handle, lambda api: api.raw("up", WINDOW))
+    found = call_api(handle, lambda api: api.raw("up", WINDOW))
     assert isinstance(found, RequestFailure)
     assert cause in found.cause
     assert found.wait == wait
 
 
-def test_credentials_are_sent_and_never_told() -> None:
+def test_credentials_are_sent_and_redacted_from_errors() -> None:
     """Bearer, basic, tenant and custom headers reach the server, and secrets that it echoes are redacted."""
     seen: list[dict[str, str]] = []
 
@@ -170,12 +170,12 @@ def test_credentials_are_sent_and_never_told() -> None:
 
     variables = {"TOKEN": "sesame-open", "PASSWORD": "s3cret-pass", "EXTRA": "extra-value"}
     bearer = ServerAccess(url="", bearer=SecretRef(env="TOKEN"), headers={"X-Extra": SecretRef(env="EXTRA")})
-    refused = reached(repeating, bearer, variables=variables, tenant="team-a")
+    refused = query_server_time(repeating, bearer, variables=variables, tenant="team-a")
     assert isinstance(refused, RequestFailure)
     assert "status 401" in refused.cause
     assert refused.final
     basic = ServerAccess(url="", basic=BasicAuth(user="u", password=SecretRef(env="PASSWORD")))
-    again = reached(repeating, basic, variables=variables)
+    again = query_server_time(repeating, basic, variables=variables)
     assert isinstance(again, RequestFailure)
     for value in (*variables.values(), base64.b64encode(b"u:s3cret-pass").decode()):
         assert value not in refused.cause + again.cause
@@ -193,12 +193,14 @@ def test_a_secret_in_an_error_is_redacted_whatever_the_status(status: int) -> No
     async def quote_token(request: Request) -> HttpResponse:
         return HttpResponse.from_json({"status": "error", "error": request.headers["authorization"]}, status=status)
 
-    failure = reached(quote_token, ServerAccess(url="", bearer=SecretRef(env="TOKEN")), variables={"TOKEN": "sesame-open"})
+    failure = query_server_time(
+        quote_token, ServerAccess(url="", bearer=SecretRef(env="TOKEN")), variables={"TOKEN": "sesame-open"}
+    )
     assert "[secret]" in failure.cause
     assert "sesame-open" not in failure.cause
 
 
-def test_a_secret_may_lie_in_a_file_beside_the_document(tmp_path: Path) -> None:
+def test_secret_is_read_from_a_file_without_its_final_newline(tmp_path: Path) -> None:
     """A secret can come from a file next to the environment file. Its final newline is not part of the secret."""
     (tmp_path / "token").write_text("from-a-file\n", encoding="utf-8")
     secrets = SourceSecrets(folder=tmp_path, variables={})
@@ -214,7 +216,7 @@ def test_a_secret_may_lie_in_a_file_beside_the_document(tmp_path: Path) -> None:
         (SecretRef(file="nowhere"), "cannot be read: No such file"),
     ],
 )
-def test_a_secret_that_cannot_be_used_is_an_error_before_anything(reference: SecretRef, said: str, tmp_path: Path) -> None:
+def test_unusable_secret_is_rejected(reference: SecretRef, said: str, tmp_path: Path) -> None:
     """A secret that is missing, empty or invalid in a header is rejected. The error names its location but not its value."""
     secrets = SourceSecrets(folder=tmp_path, variables={"EMPTY": "", "LINES": "top-one\nsecret-two"})
     with pytest.raises(CannotRun) as refused:
@@ -223,7 +225,7 @@ def test_a_secret_that_cannot_be_used_is_an_error_before_anything(reference: Sec
     assert "secret-two" not in str(refused.value)
 
 
-def test_an_address_from_a_variable_holds_no_credentials(tmp_path: Path) -> None:
+def test_url_with_credentials_is_rejected(tmp_path: Path) -> None:
     """A user and password in a URL would be recorded, so the URL is rejected without being printed."""
     with pytest.raises(CannotRun) as refused:
         open_server_client(
@@ -237,7 +239,7 @@ def test_an_address_from_a_variable_holds_no_credentials(tmp_path: Path) -> None
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return made_certificates(tmp_path_factory.mktemp("certificates"))
+    return create_certificates(tmp_path_factory.mktemp("certificates"))
 
 
 @pytest.mark.parametrize(
@@ -250,44 +252,44 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
         (TlsFiles(ca="ca.pem"), True, False),
     ],
 )
-def test_certificates_decide_who_is_believed(
+def test_tls_settings_decide_whether_the_server_is_reachable(
     certificates: Path, files: TlsFiles | None, asks_for_client: bool, works: bool
 ) -> None:
     """A private CA is trusted if it is configured, and the client certificate is sent to a server that requires one."""
     fake = FakePrometheus(CLOCK)
-    tls = server_side(certificates, asks_for_client=asks_for_client)
-    found = reached(fake.handle, ServerAccess(url="", tls=files), folder=certificates, tls=tls)
+    tls = server_tls_context(certificates, asks_for_client=asks_for_client)
+    found = query_server_time(fake.handle, ServerAccess(url="", tls=files), folder=certificates, tls=tls)
     assert isinstance(found, int) is works, found
 
 
-def test_certificates_that_are_none_are_refused(tmp_path: Path) -> None:
+def test_invalid_certificate_file_is_rejected(tmp_path: Path) -> None:
     """A file that is not PEM is an error before any request is sent."""
     (tmp_path / "ca.pem").write_text("not a certificate", encoding="ascii")
     with pytest.raises(CannotRun, match="certificates of the metric source"):
         tls_context(TlsFiles(ca="ca.pem"), tmp_path, of="the metric source")
 
 
-def test_a_server_that_stalls_is_given_up_in_time(golden) -> None:
+def test_stalled_server_times_out(golden) -> None:
     """A request without a response within the timeout fails with a cause instead of hanging."""
 
     async def stalling(request: Request) -> HttpResponse:
         await asyncio.sleep(30)
         return HttpResponse()
 
-    found = reached(stalling, ServerAccess(url="", timeout=Duration(50 * 10**6)))
+    found = query_server_time(stalling, ServerAccess(url="", timeout=Duration(50 * 10**6)))
     assert isinstance(found, RequestFailure)
     assert found.cause == golden
 
 
-def test_lag_and_interval_give_the_time_to_wait() -> None:
+def test_sample_lag_is_derived_from_interval_and_lag() -> None:
     """A round is available after its interval, the server's lag and one more request."""
-    assert external(every=Duration(SECOND), lag=Duration(2 * SECOND)).sample_lag == Duration(4 * SECOND)
+    assert make_external_metrics(every=Duration(SECOND), lag=Duration(2 * SECOND)).sample_lag == Duration(4 * SECOND)
 
 
-def test_an_indicator_says_why_nothing_is_known(tmp_path: Path) -> None:
+def test_unreachable_server_is_reported_once(tmp_path: Path) -> None:
     """While the server is unreachable, the sampler exposes the cause and emits one problem event."""
     indicator = Indicator(name="one-leader", query="sum(leads)", band=Band.parse("== 1"))
-    described = external(access=ServerAccess(url=closed_address().removesuffix("/metrics")))
+    described = make_external_metrics(access=ServerAccess(url=closed_address().removesuffix("/metrics")))
     clock = SystemClock()
     sampler = Sampler(
         indicators=[indicator],
@@ -295,32 +297,34 @@ def test_an_indicator_says_why_nothing_is_known(tmp_path: Path) -> None:
         targets={},
         every=described.every,
         timeout=described.access.timeout,
-        check=_never,
+        check=_unexpected_check,
         clock=clock,
         external=ServerConnection(external=described, label_values={"a": "a:1"}, folder=tmp_path, clock=clock),
     )
-    told: list[ev.AnyEvent] = []
-    sampler.add_event_listener(told.append)
+    events: list[ev.AnyEvent] = []
+    sampler.add_event_listener(events.append)
 
     async def main() -> None:
         task = asyncio.create_task(sampler.run())
         async with asyncio.timeout(5):
-            while not told:  # noqa: ASYNC110  # polls the sampler, as the engine does
+            while not events:  # noqa: ASYNC110  # polls the sampler, as the engine does
                 await asyncio.sleep(0.01)
         sampler.stop()
         await task
 
     asyncio.run(main())
     assert sampler.current_problem("scrape").startswith("cannot connect")
-    (problem,) = told
+    (problem,) = events
     assert isinstance(problem, ev.ProblemNoted)
     assert "cannot connect" in problem.message
 
 
-def test_members_that_look_alike_to_the_source_are_refused(tmp_path: Path, golden) -> None:
+def test_members_with_the_same_label_value_are_rejected(tmp_path: Path, golden) -> None:
     """If two members shared a label value, the absence of the second would never be noticed."""
     clock = SystemClock()
-    connection = ServerConnection(external=external(), label_values={"a": "same", "b": "same"}, folder=tmp_path, clock=clock)
+    connection = ServerConnection(
+        external=make_external_metrics(), label_values={"a": "same", "b": "same"}, folder=tmp_path, clock=clock
+    )
 
     async def main() -> None:
         async with connection.open([], on_round=lambda *_: None, on_event=lambda _: None):
@@ -331,5 +335,5 @@ def test_members_that_look_alike_to_the_source_are_refused(tmp_path: Path, golde
     assert str(raised.value) == golden
 
 
-async def _never(member: str, check: Check, within: Duration) -> CheckResult:
+async def _unexpected_check(member: str, check: Check, within: Duration) -> CheckResult:
     raise AssertionError("no probe was asked for")

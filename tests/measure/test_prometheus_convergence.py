@@ -13,9 +13,9 @@ from pathlib import Path
 from statistics import median
 
 import pytest
-from metric_laboratory import laboratory, needed, run_in
 from metric_servers import free_port
 from msgspec import structs
+from prometheus_lab import deploy_lab, run_in_lab, skip_unless_lab_available
 
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
@@ -31,8 +31,8 @@ from meshkit_chaos.slo import Duration
 
 RUNS = int(os.environ.get("MESHKIT_CHAOS_CONVERGENCE_RUNS", "3"))
 MS = 10**6
-OWN = Duration(200 * 10**6)
-WIDEST = (2200 * MS, 400 * MS, 200 * MS)
+DIRECT_INTERVAL = Duration(200 * 10**6)
+MAX_MEDIAN_WIDTHS = (2200 * MS, 400 * MS, 200 * MS)
 """For each source, the limit on the median interval width in ns: two rounds plus their duration."""
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(120 + 60 * RUNS)]
 SOURCE = """prometheus:
@@ -67,31 +67,32 @@ scenarios:
 """
 
 
-def own_rounds(plan: Plan, environment: ProcessEnvironment, clock: Clock) -> Sampler:
+def make_direct_sampler(plan: Plan, environment: ProcessEnvironment, clock: Clock) -> Sampler:
     """Return a sampler that scrapes the members directly, as the tool does without a metric server."""
     targets = {
         spec.name: f"http://{spec.values['member.host']}:{spec.values['member.port.client']}/metrics"
         for spec in environment.state.members
     }
     return Sampler(
-        indicators=plan.scenario.indicators[:1], members=targets, targets=targets, every=OWN, timeout=OWN,
+        indicators=plan.scenario.indicators[:1], members=targets, targets=targets,
+        every=DIRECT_INTERVAL, timeout=DIRECT_INTERVAL,
         check=environment.check, clock=clock,
     )  # fmt: skip
 
 
-def seen_by_own(record: Record, samples: Samples) -> Record:
+def with_direct_samples(record: Record, samples: Samples) -> Record:
     """Return the record of the same run as if only the direct scrapes had been recorded."""
     entries = tuple(entry for entry in record.entries if not isinstance(entry.event, ev.SourceDescribed))
     started = record.started
     assert started is not None
-    mine = structs.replace(started, plan=structs.replace(started.plan, round_every=OWN, sample_lag=Duration(0)))
+    mine = structs.replace(started, plan=structs.replace(started.plan, round_every=DIRECT_INTERVAL, sample_lag=Duration(0)))
     first = structs.replace(entries[0], event=mine)
     renumbered = tuple(structs.replace(entry, seq=seq) for seq, entry in enumerate((first, *entries[1:])))
     return replace(record, entries=renumbered, samples=samples)
 
 
 @dataclass(frozen=True)
-class Seen:
+class SourceInterval:
     """The interval that one source measured. ``sighted`` means that it missed no round after the last bad one."""
 
     lo: int
@@ -103,7 +104,7 @@ class Seen:
         return self.hi - self.lo
 
 
-def seen(record: Record, objective: str) -> Seen:
+def measured_interval(record: Record, objective: str) -> SourceInterval:
     """Return the measured interval of an objective, and assert a pass if no round since the recovery was missed.
 
     A source that misses even two rounds after the recovery has a wider interval, and may be inconclusive.
@@ -113,7 +114,7 @@ def seen(record: Record, objective: str) -> Seen:
     assert finding.verdict in {"pass", "inconclusive"}, finding
     if finding.measured.hi is None or finding.measured.recovered is None:
         assert finding.verdict == "inconclusive", finding
-        return Seen(finding.measured.lo, sys.maxsize, sighted=False)
+        return SourceInterval(finding.measured.lo, sys.maxsize, sighted=False)
     assert record.started is not None
     indicator = next(one for one in record.started.plan.scenario.indicators if one.name == finding.indicator)
     begin, end = finding.measured.recovered[0], finding.measured.window[1]
@@ -122,10 +123,10 @@ def seen(record: Record, objective: str) -> Seen:
     missing = unsampled_time(to_readings(points, indicator.band), every=every, start=points[0].tick, end=points[-1].tick)
     sighted = not missing and all(point.state != "unknown" for point in points)
     assert finding.verdict == "pass" or not sighted, finding
-    return Seen(finding.measured.lo, finding.measured.hi, sighted=sighted)
+    return SourceInterval(finding.measured.lo, finding.measured.hi, sighted=sighted)
 
 
-def witnesses_of(record: Record, samples: Samples) -> tuple[Seen, Seen, Seen]:
+def intervals_by_source(record: Record, samples: Samples) -> tuple[SourceInterval, SourceInterval, SourceInterval]:
     """Return the interval of each source, slowest first, and assert that the run did not fail and left the lab clean.
 
     A busy machine skips 50 ms rounds, and a baseline with a gap is then correctly inconclusive.
@@ -134,50 +135,50 @@ def witnesses_of(record: Record, samples: Samples) -> tuple[Seen, Seen, Seen]:
     assert verdict.verdict in {"pass", "inconclusive"}, [finding for finding in verdict.findings if finding.verdict != "pass"]
     assert verdict.environment == "clean"
     return (
-        seen(record, "converge-one-leader"),
-        seen(seen_by_own(record, samples), "converge-one-leader"),
-        seen(record, "converge-leads"),
+        measured_interval(record, "converge-one-leader"),
+        measured_interval(with_direct_samples(record, samples), "converge-one-leader"),
+        measured_interval(record, "converge-leads"),
     )
 
 
 @pytest.mark.punctual
-def test_three_witnesses_agree_and_the_faster_one_is_narrower(tmp_path: Path, request: pytest.FixtureRequest) -> None:
+def test_three_sources_agree_and_the_faster_one_is_narrower(tmp_path: Path, request: pytest.FixtureRequest) -> None:
     """The three intervals overlap in every run, and a faster source gives a narrower one if neither source missed rounds.
 
     A source that misses two or more rounds on a busy machine gives a wide but correct interval. At least a third of the runs
     must have no missed rounds, or the test proves nothing.
     """
-    needed()
+    skip_unless_lab_available()
     clock = SystemClock()
 
     async def runs() -> list[tuple[Record, Samples]]:
         port, found = free_port(), []
-        async with laboratory(tmp_path, clock, source=SOURCE.replace("PORT", str(port)), port=port) as environment:
+        async with deploy_lab(tmp_path, clock, source=SOURCE.replace("PORT", str(port)), port=port) as environment:
             for number in range(RUNS):
                 own: list[Sampler] = []
 
                 @asynccontextmanager
                 async def beside(plan: Plan, own: list[Sampler] = own) -> AsyncIterator[None]:
-                    own.append(own_rounds(plan, environment, clock))
+                    own.append(make_direct_sampler(plan, environment, clock))
                     task = asyncio.create_task(own[0].run())
                     yield
                     own[0].stop()
                     await task
 
-                record = await run_in(
+                record = await run_in_lab(
                     environment, tmp_path / f"{number:03d}", clock, scenario=SCENARIO, seed=number, beside=beside
                 )
                 found.append((record, own[0].recorder.samples()))
         return found
 
-    found = [witnesses_of(record, samples) for record, samples in asyncio.run(runs())]
-    told = [[(one.lo // MS, one.hi // MS, one.sighted) for one in several] for several in found]
-    request.node.user_properties.append(("lo, hi in ms, sighted: Prometheus, own rounds, probe", told))
+    found = [intervals_by_source(record, samples) for record, samples in asyncio.run(runs())]
+    summary = [[(one.lo // MS, one.hi // MS, one.sighted) for one in several] for several in found]
+    request.node.user_properties.append(("lo, hi in ms, sighted: Prometheus, own rounds, probe", summary))
     for several in found:
-        assert max(one.lo for one in several) <= min(one.hi for one in several), told
+        assert max(one.lo for one in several) <= min(one.hi for one in several), summary
         for slower, faster in pairwise(several):
-            assert faster.width < slower.width or not (faster.sighted and slower.sighted), told
+            assert faster.width < slower.width or not (faster.sighted and slower.sighted), summary
     seen_by_all = [several for several in found if all(one.sighted for one in several)]
-    assert len(seen_by_all) >= max(1, RUNS // 3), told
+    assert len(seen_by_all) >= max(1, RUNS // 3), summary
     widths = [median(one.width for one in column) for column in zip(*seen_by_all, strict=True)]
-    assert all(width < most for width, most in zip(widths, WIDEST, strict=True)), told
+    assert all(width < most for width, most in zip(widths, MAX_MEDIAN_WIDTHS, strict=True)), summary

@@ -11,8 +11,8 @@ from typing import Any
 import httpx2
 import pytest
 from fake_grafana import Datasource, FakeGrafana, forward_to
-from metric_servers import HOW_TO_INSTALL, Kind, is_installed, members, scraping, until_ready
-from metric_source import Witness
+from metric_servers import HOW_TO_INSTALL, Kind, is_installed, run_metric_server, serve_members, wait_until_server_ready
+from metric_source_harness import SourceOutput
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal import events as ev
@@ -30,14 +30,14 @@ FLAVOURS: dict[Kind, Any] = {"prometheus": "prometheus", "victoria-metrics": "vi
 TOKEN = "glsa_real-enough"
 
 
-async def watched(
+async def run_against_real_server(
     kind: Kind, folder: Path, *, seconds: float, every: str, lag_ms: int, grafana: GrafanaSettings | None = None
-) -> tuple[Witness, list[tuple[int, int]], FakeGrafana | None]:
+) -> tuple[SourceOutput, list[tuple[int, int]], FakeGrafana | None]:
     """Run a source while member 0 stops leading and member 2 goes down halfway through.
 
     Return the source's output, the member and time of each scrape that was served, and the fake Grafana if there is one.
     """
-    clock, witness = SystemClock(), Witness()
+    clock, witness = SystemClock(), SourceOutput()
     lost: list[int] = []
     served: list[tuple[int, int]] = []
     everybody = asyncio.Event()
@@ -51,9 +51,9 @@ async def watched(
         return f"leads {int(number == 0 and not lost)}\n"
 
     fake = None
-    async with members(page) as targets, AsyncExitStack() as stack:
-        url = stack.enter_context(scraping(kind, folder, targets, every=every))
-        await until_ready(kind, url)
+    async with serve_members(page) as targets, AsyncExitStack() as stack:
+        url = stack.enter_context(run_metric_server(kind, folder, targets, every=every))
+        await wait_until_server_ready(kind, url)
         if grafana is not None:
             client = await stack.enter_async_context(httpx2.AsyncClient(trust_env=False))
             fake = FakeGrafana(
@@ -86,9 +86,9 @@ async def watched(
     return witness, served, fake
 
 
-def check(witness: Witness, served: list[tuple[int, int]], *, least: int) -> None:
+def assert_rounds_match_scrapes(witness: SourceOutput, served: list[tuple[int, int]], *, least: int) -> None:
     """Assert that rounds are complete, match the real scrape times, and show the loss of the leader and of a member."""
-    asked = Counter[int]()
+    scrape_counts = Counter[int]()
     for round_, samples in zip(witness.rounds, witness.samples, strict=True):
         assert not round_.doubt
         error = round_.end - round_.tick
@@ -100,8 +100,8 @@ def check(witness: Witness, served: list[tuple[int, int]], *, least: int) -> Non
             ]:
                 near = min((at for who, at in served if who == number), key=lambda at: abs(at - up))
                 assert -error <= near - up <= error + 50 * MS, "a member was asked when its sample says so"
-                asked[number] += 1
-    assert min(asked[number] for number in range(3)) >= least, witness.problems()
+                scrape_counts[number] += 1
+    assert min(scrape_counts[number] for number in range(3)) >= least, witness.problems()
     values = [to_single_number(evaluate(QUERY, witness.recorder, round_.tick), text=QUERY.text) for round_ in witness.rounds]
     assert values[0] == 1, values
     assert values[-1] == 0, values
@@ -117,8 +117,8 @@ def test_a_real_server_gives_true_rounds(kind: Kind, every: str, lag_ms: int, tm
     if not is_installed(kind):
         pytest.skip(f"{kind} is not installed: {HOW_TO_INSTALL}")
     seconds = (6 if every == "250ms" else 9) + 3 * lag_ms / 1000  # the last rounds need their lag
-    witness, served, _ = asyncio.run(watched(kind, tmp_path, seconds=seconds, every=every, lag_ms=lag_ms))
-    check(witness, served, least=10 if every == "250ms" else 4)
+    witness, served, _ = asyncio.run(run_against_real_server(kind, tmp_path, seconds=seconds, every=every, lag_ms=lag_ms))
+    assert_rounds_match_scrapes(witness, served, least=10 if every == "250ms" else 4)
     (described,) = witness.noted(ev.SourceDescribed)
     assert abs(described.offset) < 200 * MS
     if kind == "prometheus":
@@ -135,7 +135,9 @@ def test_grafana_in_front_of_a_real_prometheus(via: str, tmp_path: Path) -> None
     if not is_installed("prometheus"):
         pytest.skip(f"prometheus is not installed: {HOW_TO_INSTALL}")
     details = GrafanaSettings(name="P", via=via)  # type: ignore[arg-type]  # the two valid values
-    witness, served, fake = asyncio.run(watched("prometheus", tmp_path, seconds=6, every="250ms", lag_ms=150, grafana=details))
-    check(witness, served, least=8)
+    witness, served, fake = asyncio.run(
+        run_against_real_server("prometheus", tmp_path, seconds=6, every="250ms", lag_ms=150, grafana=details)
+    )
+    assert_rounds_match_scrapes(witness, served, least=8)
     assert fake is not None
     assert not fake.wrong

@@ -19,7 +19,7 @@ import httpx2
 import pytest
 from fake_grafana import forward_to
 from known_mesh import MEMBERS, KnownMesh, known_mesh
-from metric_servers import HOW_TO_INSTALL, is_installed, scraping, until_ready
+from metric_servers import HOW_TO_INSTALL, is_installed, run_metric_server, wait_until_server_ready
 
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.run_record import phase_spans
@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SECOND = 10**9
 BY_ADDRESS = 'member_value: "${member.host}:${member.port.http}"'
 BY_NAME = 'member_value: "${member.name}"'
-SLOWNESS = 1.2
+SLOW_SERVER_DELAY_S = 1.2
 SCENARIO = """version: 1
 environment: mesh.yaml
 indicators:
@@ -43,11 +43,11 @@ scenarios:
     objectives:
       - OBJECTIVES
 """
-SOON = "{converge: one-leader, within: 9s}"
+DEFAULT_OBJECTIVE = "{converge: one-leader, within: 9s}"
 
 
 @dataclass(frozen=True, kw_only=True)
-class Story:
+class MeshCase:
     """One test system. ``scraped`` is the real scrape interval, ``every`` the configured one, and ``leaderless`` the outage, in
     seconds.
     """
@@ -59,7 +59,7 @@ class Story:
     hidden: tuple[str, ...] = ()
     indicator: str = ""
     watched: str = "one-leader"
-    objectives: str = SOON
+    objectives: str = DEFAULT_OBJECTIVE
     hold: str = "10s"
     baseline: str = "3s"
 
@@ -72,8 +72,8 @@ class Story:
         return text
 
 
-STORIES = {
-    "lacking": Story(
+MESH_CASES = {
+    "lacking": MeshCase(
         leaderless=2,
         hidden=("known_synced",),
         indicator='synced: {promql: min(known_synced), good: "== 1"}',
@@ -81,35 +81,35 @@ STORIES = {
         objectives="{stay: synced, during: hold}",
         hold="3s",
     ),
-    "often": Story(leaderless=6, every=5, objectives="{stay: one-leader, during: hold, tolerate: 1s}"),
-    "ruled": Story(
+    "often": MeshCase(leaderless=6, every=5, objectives="{stay: one-leader, during: hold, tolerate: 1s}"),
+    "ruled": MeshCase(
         leaderless=5,
         scraped=2,
         every=2,
         indicator='told: {promql: "sum(job:known_leads:sum)", good: "== 1"}',
         objectives="{converge: told, within: 20s}",
     ),
-    "late": Story(leaderless=3, baseline="6s"),  # a busy Prometheus skips scrapes, and the baseline needs two
-    "housed": Story(leaderless=3, member=BY_NAME),
-    "fronted": Story(leaderless=3, member=BY_NAME + "\n    member_label: node"),
-    "sparse": Story(
+    "late": MeshCase(leaderless=3, baseline="6s"),  # a busy Prometheus skips scrapes, and the baseline needs two
+    "housed": MeshCase(leaderless=3, member=BY_NAME),
+    "fronted": MeshCase(leaderless=3, member=BY_NAME + "\n    member_label: node"),
+    "sparse": MeshCase(
         leaderless=1.5, scraped=4, every=4, objectives="{stay: one-leader, during: hold, tolerate: 3s}", hold="12s"
     ),
 }
 
 
-OTHERWISE = {
+WHAT_IF_QUERIES = {
     "unrecorded": "sum(known_leads) - (count(known_errors_total) or 0 * sum(known_leads))",
     "future": "sum(known_leads offset -5s)",
 }
 """Alternative queries for a finished run: one reads a metric that was not recorded, and one reads future samples."""
 
 
-def jobs(meshes: dict[str, KnownMesh], hosts: str) -> list[dict[str, object]]:
+def build_scrape_configs(meshes: dict[str, KnownMesh], hosts: str) -> list[dict[str, object]]:
     """Return the scrape configuration of each system. The hosts of one system also have another exporter, which is down."""
     found: list[dict[str, object]] = []
     for name, mesh in meshes.items():
-        scraped = f"{STORIES[name].scraped}s"
+        scraped = f"{MESH_CASES[name].scraped}s"
         targets: list[dict[str, object]] = [{"targets": list(mesh.addresses.values())}]
         if name == "fronted":
             targets = [{"targets": [mesh.together]}]
@@ -121,23 +121,23 @@ def jobs(meshes: dict[str, KnownMesh], hosts: str) -> list[dict[str, object]]:
     return found
 
 
-def slowly(handler: Handler) -> Handler:
+def with_delay(handler: Handler) -> Handler:
     """Return a handler that responds late, like an overloaded server."""
 
     async def handle(request: Request) -> HttpResponse:
-        await asyncio.sleep(SLOWNESS)
+        await asyncio.sleep(SLOW_SERVER_DELAY_S)
         return await handler(request)
 
     return handle
 
 
-async def broken(request: Request) -> HttpResponse:
+async def respond_with_500(request: Request) -> HttpResponse:
     del request
     return HttpResponse(status=500)
 
 
 @dataclass(frozen=True, kw_only=True)
-class Told:
+class CliResult:
     """The exit code, output and verdict JSON of a command. ``folder`` is the directory of the system."""
 
     folder: Path
@@ -150,17 +150,17 @@ class Told:
         return next(one for one in run["findings"] if one["id"] == about)
 
 
-def bad_while_held(said: Told, story: Story) -> int:
+def true_bad_time(result: CliResult, story: MeshCase) -> int:
     """Return the true time without a leader during the hold phase, in ns."""
-    (folder,) = (said.folder / "out" / "runs" / "leader-lost").iterdir()
+    (folder,) = (result.folder / "out" / "runs" / "leader-lost").iterdir()
     record = read_record(folder)
     assert record.started is not None
     held = next(span for span in phase_spans(record) if span.phase == "hold")
-    killed = (said.folder / "n1.killed").stat().st_mtime_ns - record.started.wall_ns + record.entries[0].t
+    killed = (result.folder / "n1.killed").stat().st_mtime_ns - record.started.wall_ns + record.entries[0].t
     return max(0, min(held.end, killed + round(story.leaderless * SECOND)) - max(held.start, killed))
 
 
-async def command(folder: Path, *words: str) -> Told:
+async def run_cli(folder: Path, *words: str) -> CliResult:
     """Run the CLI as a subprocess."""
     home = {"HOME": str(folder), "XDG_STATE_HOME": str(folder / "state"), "PATH": os.environ["PATH"], "COLUMNS": "300"}
     process = await asyncio.create_subprocess_exec(
@@ -171,55 +171,57 @@ async def command(folder: Path, *words: str) -> Told:
     verdict = folder / "out" / "verdict.json"
     assert process.returncode is not None
     found = json.loads(verdict.read_bytes()) if verdict.exists() else {}
-    return Told(folder=folder, code=process.returncode, printed=printed.decode(), verdict=found)
+    return CliResult(folder=folder, code=process.returncode, printed=printed.decode(), verdict=found)
 
 
 @asynccontextmanager
-async def everybody(folder: Path) -> AsyncIterator[None]:
+async def serve_all_meshes(folder: Path) -> AsyncIterator[None]:
     """Serve all systems, and the Prometheus that scrapes them."""
     async with AsyncExitStack() as stack:
         meshes = {
             name: await stack.enter_async_context(known_mesh(folder / name, leaderless=story.leaderless, hidden=story.hidden))
-            for name, story in STORIES.items()
+            for name, story in MESH_CASES.items()
         }
-        hosts = (await stack.enter_async_context(serve_on_loopback(broken))).removeprefix("http://")
+        hosts = (await stack.enter_async_context(serve_on_loopback(respond_with_500))).removeprefix("http://")
         rule = {"record": "job:known_leads:sum", "expr": "sum by (job) (known_leads)"}
         rules = folder / "rules.yml"
         rules.write_text(json.dumps({"groups": [{"name": "leaders", "interval": "2s", "rules": [rule]}]}), encoding="ascii")
-        more = {"scrape_configs": jobs(meshes, hosts), "rule_files": [str(rules)]}
-        url = stack.enter_context(scraping("prometheus", folder, [], every="1s", **more))
-        await until_ready("prometheus", url)
+        more = {"scrape_configs": build_scrape_configs(meshes, hosts), "rule_files": [str(rules)]}
+        url = stack.enter_context(run_metric_server("prometheus", folder, [], every="1s", **more))
+        await wait_until_server_ready("prometheus", url)
         client = await stack.enter_async_context(httpx2.AsyncClient(trust_env=False))
-        slow = await stack.enter_async_context(serve_on_loopback(slowly(forward_to(url, client))))
+        slow = await stack.enter_async_context(serve_on_loopback(with_delay(forward_to(url, client))))
         for name, mesh in meshes.items():
-            story = STORIES[name]
+            story = MESH_CASES[name]
             keys = f"\n    url: {slow if name == 'late' else url}\n    every: {story.every}s\n    lag: 1s\n    {story.member}"
             mesh.describe(keys)
             (mesh.folder / "scenarios.yaml").write_text(story.text, encoding="utf-8")
         yield
 
 
-async def other_query(folder: Path, query: str) -> Told:
+async def judge_with_query(folder: Path, query: str) -> CliResult:
     """Evaluate a finished run again with a different query for its indicator."""
-    text = STORIES["often"].text.replace("sum(known_leads)", query)
+    text = MESH_CASES["often"].text.replace("sum(known_leads)", query)
     file = folder / f"{len(query)}.yaml"
     file.write_text(text, encoding="utf-8")
-    return await command(folder, "judge", "out", "--file", file.name)
+    return await run_cli(folder, "judge", "out", "--file", file.name)
 
 
 @pytest.fixture(scope="module")
-def told(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Told]:
+def told(tmp_path_factory: pytest.TempPathFactory) -> dict[str, CliResult]:
     """The CLI result for each system and for each what-if query."""
     if not is_installed("prometheus"):
         pytest.skip(f"prometheus is not installed: {HOW_TO_INSTALL}")
     folder = tmp_path_factory.mktemp("shared")
 
-    async def run_all() -> dict[str, Told]:
-        async with everybody(folder):
+    async def run_all() -> dict[str, CliResult]:
+        async with serve_all_meshes(folder):
             words = ("run", "-f", "scenarios.yaml", "--allow-commands", "--out", "out")
-            said = await asyncio.gather(*(command(folder / name, *words) for name in STORIES))
-            afterwards = await asyncio.gather(*(other_query(folder / "often", query) for query in OTHERWISE.values()))
-        return dict(zip((*STORIES, *OTHERWISE), (*said, *afterwards), strict=True))
+            said = await asyncio.gather(*(run_cli(folder / name, *words) for name in MESH_CASES))
+            afterwards = await asyncio.gather(
+                *(judge_with_query(folder / "often", query) for query in WHAT_IF_QUERIES.values())
+            )
+        return dict(zip((*MESH_CASES, *WHAT_IF_QUERIES), (*said, *afterwards), strict=True))
 
     return asyncio.run(run_all())
 
@@ -228,54 +230,54 @@ def told(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Told]:
     ("name", "objective"),
     [("ruled", "converge-told"), *((name, "converge-one-leader") for name in ("late", "housed", "fronted"))],
 )
-def test_the_truth_lies_in_the_interval(told: dict[str, Told], name: str, objective: str) -> None:
+def test_measured_interval_contains_the_true_outage(told: dict[str, CliResult], name: str, objective: str) -> None:
     """The outage is timed correctly through a recording rule, through a slow server, next to another exporter and behind a
     shared target.
     """
-    said = told[name]
-    measured = said.finding(objective)["measured"]
-    assert measured is not None, said.printed
-    assert measured["lo"] <= STORIES[name].leaderless * SECOND <= measured["hi"], said.printed
-    assert said.code == 0, said.printed
+    result = told[name]
+    measured = result.finding(objective)["measured"]
+    assert measured is not None, result.printed
+    assert measured["lo"] <= MESH_CASES[name].leaderless * SECOND <= measured["hi"], result.printed
+    assert result.code == 0, result.printed
 
 
-def test_a_metric_of_another_mesh_says_nothing_of_this_one(told: dict[str, Told]) -> None:
+def test_metric_of_another_system_is_not_used(told: dict[str, CliResult]) -> None:
     """A metric that only other systems export is unknown, and the output explains how to select it."""
-    said = told["lacking"]
-    assert said.code == 2, said.printed
-    assert "known_synced" in said.printed
-    assert "select" in said.printed, said.printed
+    result = told["lacking"]
+    assert result.code == 2, result.printed
+    assert "known_synced" in result.printed
+    assert "select" in result.printed, result.printed
 
 
-def test_every_scrape_counts_however_seldom_the_document_says_they_come(told: dict[str, Told]) -> None:
+def test_all_scrapes_count_if_faster_than_configured(told: dict[str, CliResult]) -> None:
     """An outage is measured with the real 1 s scrapes, although the environment file says 5 s."""
-    said = told["often"]
-    share = said.finding("stay-one-leader")["share"]
-    assert share["least"] <= bad_while_held(said, STORIES["often"]) <= share["most"], said.printed
-    assert share["most"] - share["least"] < 5 * SECOND, said.printed
-    assert said.code != 0, said.printed
+    result = told["often"]
+    share = result.finding("stay-one-leader")["share"]
+    assert share["least"] <= true_bad_time(result, MESH_CASES["often"]) <= share["most"], result.printed
+    assert share["most"] - share["least"] < 5 * SECOND, result.printed
+    assert result.code != 0, result.printed
 
 
-def test_an_outage_between_two_scrapes_is_no_failure(told: dict[str, Told]) -> None:
+def test_an_outage_between_two_scrapes_is_no_failure(told: dict[str, CliResult]) -> None:
     """An outage that one scrape saw may have lasted until the next scrape, and one that no scrape saw cannot be detected."""
-    said = told["sparse"]
-    share = said.finding("stay-one-leader")["share"]
-    assert share["least"] <= bad_while_held(said, STORIES["sparse"]) <= share["most"] or share["most"] == 0, said.printed
-    assert said.code in {0, 2}, said.printed
+    result = told["sparse"]
+    share = result.finding("stay-one-leader")["share"]
+    assert share["least"] <= true_bad_time(result, MESH_CASES["sparse"]) <= share["most"] or share["most"] == 0, result.printed
+    assert result.code in {0, 2}, result.printed
 
 
-def test_what_was_not_recorded_was_not_absent(told: dict[str, Told]) -> None:
+def test_what_if_with_an_unrecorded_metric_is_inconclusive(told: dict[str, CliResult]) -> None:
     """Evaluating an old run again can use only the metrics that it recorded."""
     assert told["unrecorded"].code == 2, told["unrecorded"].printed
     assert "known_errors_total was not recorded" in " ".join(told["unrecorded"].printed.split())
 
 
-def test_nobody_looks_into_the_future(told: dict[str, Told]) -> None:
+def test_query_of_future_samples_is_rejected(told: dict[str, CliResult]) -> None:
     """A query that reads later samples would report a recovery before it happened."""
     assert told["future"].code == 4, told["future"].printed
     assert "it would read future" in told["future"].printed
 
 
-def test_a_slow_server_is_named_once(told: dict[str, Told]) -> None:
+def test_slow_server_is_reported_once(told: dict[str, CliResult]) -> None:
     """The output explains the delay once, and not on every request."""
     assert told["late"].printed.count("to respond, so samples arrive that") == 1, told["late"].printed

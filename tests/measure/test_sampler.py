@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 import httpx2
 import pytest
-from misbehaving_targets import Behaviour, answer, serving, silent
+from misbehaving_targets import Behaviour, never_respond, respond_with, serve_target
 from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.clock import Clock, SystemClock
@@ -30,23 +30,23 @@ def run(work: Coroutine[Any, Any, T]) -> T:
     return asyncio.run(asyncio.wait_for(work, 30))
 
 
-def an_indicator(
+def make_indicator(
     query: str = LEADERS, *, kind: IndicatorKind = "state", band: str = "== 1", probe: Probe | None = None
 ) -> Indicator:
     source = probe.name if probe else "scrape"
     return Indicator(name="i", query=query, band=Band.parse(band), kind=kind, probe=probe, source=source)
 
 
-def a_probe(name: str = "write", *, every: str = "100ms", timeout: str = "200ms") -> Probe:
+def make_probe(name: str = "write", *, every: str = "100ms", timeout: str = "200ms") -> Probe:
     return Probe(name=name, check=TcpCheck(address="x:1"), every=Duration.parse(every), timeout=Duration.parse(timeout))
 
 
-async def fine(member: str, check: Check, within: Duration) -> CheckResult:
+async def passing_check(member: str, check: Check, within: Duration) -> CheckResult:
     return CheckResult(True, "fine")
 
 
-def leader(value: int) -> Behaviour:
-    return answer(f"leader {value}\nother 5\n".encode())
+def leader_page(value: int) -> Behaviour:
+    return respond_with(f"leader {value}\nother 5\n".encode())
 
 
 def points_of(sampler: Sampler, indicator: Indicator, held: tuple[str, ...] = ()) -> list[IndicatorPoint]:
@@ -59,18 +59,18 @@ def points_of(sampler: Sampler, indicator: Indicator, held: tuple[str, ...] = ()
     return [point for point in points if point is not None]
 
 
-async def after_rounds(
+async def sample_rounds(
     indicator: Indicator, behaviours: tuple[Behaviour, Behaviour], *, count: int, held: tuple[str, ...] = ()
 ) -> tuple[IndicatorPoint, Sampler]:
     """Sample the members n1 and n2 for ``count`` rounds, and return the last point and the sampler."""
-    async with serving(behaviours[0]) as first, serving(behaviours[1]) as second:
+    async with serve_target(behaviours[0]) as first, serve_target(behaviours[1]) as second:
         sampler = Sampler(
             indicators=[indicator],
             members=("n1", "n2"),
             targets={"n1": first, "n2": second},
             every=SECOND,
             timeout=Duration.parse("2s"),
-            check=fine,
+            check=passing_check,
             clock=SystemClock(),
         )
         seen: list[Round] = []
@@ -87,19 +87,19 @@ async def after_rounds(
 
 def test_an_indicator_is_read_in_the_last_round() -> None:
     """The indicator is the sum of what two responding members export, compared with its threshold."""
-    reading, sampler = run(after_rounds(an_indicator(), (leader(1), leader(0)), count=1))
+    reading, sampler = run(sample_rounds(make_indicator(), (leader_page(1), leader_page(0)), count=1))
     assert (reading.state, reading.value) == ("good", 1)
     assert sampler.skipped == {"scrape": 0}
-    bad, _ = run(after_rounds(an_indicator(), (leader(1), leader(1)), count=1))
+    bad, _ = run(sample_rounds(make_indicator(), (leader_page(1), leader_page(1)), count=1))
     assert bad.state == "bad"
 
 
-def test_a_member_that_was_not_seen_makes_it_unknown_unless_held() -> None:
+def test_missing_member_gives_unknown_unless_it_is_under_a_fault() -> None:
     """A sum over half of the members is no evidence, unless the missing members are under a fault."""
-    unknown, _ = run(after_rounds(an_indicator(), (leader(1), silent), count=1))
+    unknown, _ = run(sample_rounds(make_indicator(), (leader_page(1), never_respond), count=1))
     assert unknown.state == "unknown"
     assert "no metrics from n2: no whole answer" in unknown.reason
-    held, _ = run(after_rounds(an_indicator(), (leader(1), silent), count=1, held=("n2",)))
+    held, _ = run(sample_rounds(make_indicator(), (leader_page(1), never_respond), count=1, held=("n2",)))
     assert held.state == "good"
 
 
@@ -107,31 +107,31 @@ def test_a_member_that_was_not_seen_makes_it_unknown_unless_held() -> None:
     ("query", "said"),
     [("absent_metric", "nothing"), ("leader", "2 series"), ("leader / 0", "2 series"), ("sum(leader) / 0 - 1 / 0", "NaN")],
 )
-def test_what_gives_no_number_is_unknown(query: str, said: str) -> None:
+def test_query_without_a_single_number_is_unknown(query: str, said: str) -> None:
     """An empty result, several series and NaN are all unknown, and the reason says which it was."""
-    reading, _ = run(after_rounds(an_indicator(query, band=">= 0"), (leader(1), leader(0)), count=1))
+    reading, _ = run(sample_rounds(make_indicator(query, band=">= 0"), (leader_page(1), leader_page(0)), count=1))
     assert reading.state == "unknown"
     assert said in reading.reason
 
 
 def test_a_query_that_cannot_be_evaluated_is_unknown() -> None:
     """An ambiguous vector match makes the sample unknown with a reason, and does not end the run."""
-    reading, _ = run(after_rounds(an_indicator("leader * on() other"), (leader(1), leader(0)), count=1))
+    reading, _ = run(sample_rounds(make_indicator("leader * on() other"), (leader_page(1), leader_page(0)), count=1))
     assert reading.state == "unknown"
     assert reading.reason
 
 
 def test_an_event_indicator_reads_increases() -> None:
     """A constant counter is good from the second round on."""
-    indicator = an_indicator('leader{member="n1"}', kind="event", band="== 0")
-    second, sampler = run(after_rounds(indicator, (leader(7), leader(0)), count=2))
+    indicator = make_indicator('leader{member="n1"}', kind="event", band="== 0")
+    second, sampler = run(sample_rounds(indicator, (leader_page(7), leader_page(0)), count=2))
     assert (second.state, second.value) == ("good", 0)
     assert len(points_of(sampler, indicator)) == 1, "the first round has nothing to be compared with"
 
 
-def test_what_is_recorded_reads_the_same_later() -> None:
+def test_recorded_samples_round_trip() -> None:
     """An encoded and decoded block contains only the wanted series, and gives the same value as the live run."""
-    reading, sampler = run(after_rounds(an_indicator(), (leader(1), leader(0)), count=1))
+    reading, sampler = run(sample_rounds(make_indicator(), (leader_page(1), leader_page(0)), count=1))
     block = sampler.recorder.take_block()
     assert block is not None
     samples = join_blocks([decode_block(encode_block(block))])
@@ -139,8 +139,8 @@ def test_what_is_recorded_reads_the_same_later() -> None:
     assert evaluate(parse(LEADERS), samples, reading.tick) == evaluate(parse(LEADERS), sampler.recorder, reading.tick)
 
 
-def probing(loop: Clock, *, check: Any = fine, **options: Any) -> tuple[Sampler, Indicator]:
-    indicator = an_indicator('min(probe_success{probe="write"})', probe=a_probe(**options))
+def make_probing_sampler(loop: Clock, *, check: Any = passing_check, **options: Any) -> tuple[Sampler, Indicator]:
+    indicator = make_indicator('min(probe_success{probe="write"})', probe=make_probe(**options))
     sampler = Sampler(
         indicators=[indicator, indicator],
         members=("n1", "n2"),
@@ -156,7 +156,7 @@ def probing(loop: Clock, *, check: Any = fine, **options: Any) -> tuple[Sampler,
 def test_a_probe_is_a_source_of_its_own() -> None:
     """Probes are sampled even without scrape targets, and only once if several indicators use them."""
     loop = VirtualLoop()
-    sampler, indicator = probing(loop)
+    sampler, indicator = make_probing_sampler(loop)
     loop.call_later(0.35, sampler.stop)
     run_virtually(loop, sampler.run())
     assert sampler.recorder.sources == ("write",)
@@ -175,7 +175,7 @@ def test_a_probe_that_breaks_leaves_the_indicator_unknown(golden) -> None:
         return CheckResult(True, "")
 
     loop = VirtualLoop()
-    sampler, indicator = probing(loop, check=check)
+    sampler, indicator = make_probing_sampler(loop, check=check)
     loop.call_later(0.15, broken.set)
     loop.call_later(0.25, sampler.stop)
     run_virtually(loop, sampler.run())
@@ -196,12 +196,12 @@ def test_a_given_client_is_used_and_left_open() -> None:
 
     client = httpx2.AsyncClient(transport=httpx2.MockTransport(answered))
     sampler = Sampler(
-        indicators=[an_indicator()],
+        indicators=[make_indicator()],
         members=("n1", "n2"),
         targets={"n1": "http://n1/metrics", "n2": "http://n2/metrics"},
         every=SECOND,
         timeout=SECOND,
-        check=fine,
+        check=passing_check,
         clock=loop,
         client=client,
     )
@@ -218,27 +218,27 @@ def test_a_given_client_is_used_and_left_open() -> None:
 def test_stopping_before_running_samples_nothing() -> None:
     """A sampler that was stopped early returns at once."""
     loop = VirtualLoop()
-    sampler, _ = probing(loop)
+    sampler, _ = make_probing_sampler(loop)
     sampler.stop()
     run_virtually(loop, sampler.run())
     assert sampler.recorder.sources == ()
 
 
-def test_an_error_of_a_follower_is_not_swallowed() -> None:
+def test_exception_in_a_subscriber_is_not_swallowed() -> None:
     """An internal error ends the run instead of appearing as a gap in the samples."""
 
     def wrong(round_: Round) -> None:
         raise LookupError("ours")
 
     loop = VirtualLoop()
-    sampler, _ = probing(loop)
+    sampler, _ = make_probing_sampler(loop)
     sampler.subscribe_to_rounds(wrong)
     with pytest.raises(ExceptionGroup) as raised:
         run_virtually(loop, sampler.run())
     assert raised.group_contains(LookupError, match="ours")
 
 
-def test_queries_say_what_is_wanted() -> None:
+def test_metric_filter_is_derived_from_queries() -> None:
     """The filter keeps the metrics that queries read. A selector without a name keeps everything."""
     some = build_metric_filter([parse("sum(a) + rate(b[1m])"), parse("c")])
     page = b"a 1\nb 2\nc 3\nd 4\n"
@@ -250,18 +250,18 @@ def test_queries_say_what_is_wanted() -> None:
     ("query", "asked"),
     [("sum by (a) (x)", False), ('sum({"a.b"})', True), ('x{"a.b"="1"}', True), ('sum by ("a.b") (x)', True)],
 )
-def test_names_in_quotes_are_asked_for_where_a_query_has_them(query: str, asked: bool) -> None:
+def test_quoted_names_are_requested_only_if_a_query_uses_them(query: str, asked: bool) -> None:
     """Exporters write Prometheus 3 names with dots only on request. Other queries expect the escaped names."""
     assert build_metric_filter([parse(query)]).any_names is asked
 
 
-def test_probes_have_names_of_their_own(golden) -> None:
+def test_conflicting_probe_names_are_rejected(golden) -> None:
     """Two different probes with one name are rejected, and so is a probe named ``scrape``."""
-    same = [an_indicator(probe=a_probe()), an_indicator(probe=a_probe())]
-    assert unique_probes(same) == (a_probe(),)
+    same = [make_indicator(probe=make_probe()), make_indicator(probe=make_probe())]
+    assert unique_probes(same) == (make_probe(),)
     with pytest.raises(ValueError) as raised:
-        unique_probes([*same, an_indicator(probe=a_probe(every="1s"))])
+        unique_probes([*same, make_indicator(probe=make_probe(every="1s"))])
     assert str(raised.value) == golden
     with pytest.raises(ValueError) as raised:
-        unique_probes([an_indicator(probe=a_probe("scrape"))])
+        unique_probes([make_indicator(probe=make_probe("scrape"))])
     assert str(raised.value) == golden

@@ -11,7 +11,17 @@ from itertools import pairwise
 from typing import Any, TypeVar
 
 import pytest
-from misbehaving_targets import Behaviour, Endless, answer, closed_address, half, raw, resetting, serving, silent
+from misbehaving_targets import (
+    Behaviour,
+    EndlessResponse,
+    closed_address,
+    never_respond,
+    reset_mid_response,
+    respond_with,
+    send_raw,
+    serve_target,
+    stall_mid_response,
+)
 from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock
@@ -34,74 +44,78 @@ def run(work: Coroutine[Any, Any, T]) -> T:
     return asyncio.run(asyncio.wait_for(work, 30))
 
 
-async def fetched(behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**6) -> MetricsPage | ScrapeFailure:
-    async with serving(behave) as url, create_scrape_client(1) as client:
-        return untimed(await fetch_page(client, url, within=within, max_bytes=largest))
+async def fetch_from_target(
+    behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**6
+) -> MetricsPage | ScrapeFailure:
+    async with serve_target(behave) as url, create_scrape_client(1) as client:
+        return without_timing(await fetch_page(client, url, within=within, max_bytes=largest))
 
 
-def untimed(page: MetricsPage | ScrapeFailure) -> MetricsPage | ScrapeFailure:
+def without_timing(page: MetricsPage | ScrapeFailure) -> MetricsPage | ScrapeFailure:
     return structs.replace(page, delay=0, took=0) if isinstance(page, MetricsPage) else page
 
 
-def cause(behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**6) -> str:
-    page = run(fetched(behave, within=within, largest=largest))
+def fetch_failure_cause(behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**6) -> str:
+    page = run(fetch_from_target(behave, within=within, largest=largest))
     assert isinstance(page, ScrapeFailure)
     return page.cause
 
 
-def test_a_good_page_comes_whole() -> None:
+def test_valid_page_is_returned_whole() -> None:
     """A page consists of the body's bytes and whether the target declared them as OpenMetrics."""
-    assert run(fetched(answer(b"m 1\n"))) == MetricsPage(b"m 1\n")
-    openmetrics = answer(b"m 1\n# EOF\n", headers="Content-Type: application/openmetrics-text; version=1.0.0\r\n")
-    assert run(fetched(openmetrics)) == MetricsPage(b"m 1\n# EOF\n", openmetrics=True)
+    assert run(fetch_from_target(respond_with(b"m 1\n"))) == MetricsPage(b"m 1\n")
+    openmetrics = respond_with(b"m 1\n# EOF\n", headers="Content-Type: application/openmetrics-text; version=1.0.0\r\n")
+    assert run(fetch_from_target(openmetrics)) == MetricsPage(b"m 1\n# EOF\n", openmetrics=True)
 
 
-def test_a_page_may_be_compressed_or_elsewhere() -> None:
+def test_gzip_and_redirects_are_supported() -> None:
     """Prometheus decompresses gzip and follows redirects, so the scraper does too."""
-    assert run(fetched(answer(gzip.compress(b"m 1\n"), headers="Content-Encoding: gzip\r\n"))) == MetricsPage(b"m 1\n")
+    assert run(fetch_from_target(respond_with(gzip.compress(b"m 1\n"), headers="Content-Encoding: gzip\r\n"))) == MetricsPage(
+        b"m 1\n"
+    )
 
     async def moved() -> MetricsPage | ScrapeFailure:
-        async with serving(answer(b"m 1\n")) as there:
-            return await fetched(answer(b"", status="308 Permanent Redirect", headers=f"Location: {there}\r\n"))
+        async with serve_target(respond_with(b"m 1\n")) as there:
+            return await fetch_from_target(respond_with(b"", status="308 Permanent Redirect", headers=f"Location: {there}\r\n"))
 
-    assert untimed(run(moved())) == MetricsPage(b"m 1\n")
+    assert without_timing(run(moved())) == MetricsPage(b"m 1\n")
 
 
-def test_a_page_that_ends_with_its_connection_may_be_cut_short() -> None:
+def test_page_without_a_length_may_be_truncated() -> None:
     """Without a stated length, only the final newline can show that a page is complete."""
-    assert run(fetched(raw(b"HTTP/1.0 200 OK\r\n\r\nm 12"))) == MetricsPage(b"m 12", whole=False)
+    assert run(fetch_from_target(send_raw(b"HTTP/1.0 200 OK\r\n\r\nm 12"))) == MetricsPage(b"m 12", whole=False)
 
 
-@pytest.mark.parametrize("behave", [silent, half])
+@pytest.mark.parametrize("behave", [never_respond, stall_mid_response])
 def test_a_target_that_stalls_runs_out_of_time(behave: Behaviour, golden) -> None:
     """No response and half a response both end as a timeout."""
-    assert cause(behave, within=Duration.parse("50ms")) == golden
-    assert cause(behave, within=Duration(49_444_463)) == golden
+    assert fetch_failure_cause(behave, within=Duration.parse("50ms")) == golden
+    assert fetch_failure_cause(behave, within=Duration(49_444_463)) == golden
 
 
 @pytest.mark.parametrize(
     ("behave", "said"),
     [
-        (resetting, "the connection failed"),
-        (raw(b""), "the connection failed"),
-        (raw(b"SSH-2.0-OpenSSH_9.9\r\n"), "the connection failed"),
-        (raw(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nm 1\n"), "the connection failed"),
-        (raw(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n"), "the connection failed"),
-        (answer(b"m 1\n", status="500 Internal Server Error"), "status 500"),
-        (answer(b"m 1\n", status="204 No Content"), "status 204"),
-        (answer(b"", status="302 Found", headers="Location: /again\r\n"), "redirects"),
-        (answer(b"x", headers="Content-Type: application/vnd.google.protobuf\r\n"), "protobuf"),
-        (answer(b"x", headers="Content-Encoding: br\r\n"), "content-encoding br"),
-        (answer(gzip.compress(b"m 1\n")[:-9], headers="Content-Encoding: gzip\r\n"), "truncated"),
-        (answer(gzip.compress(b"m 1\n" * 10**6), headers="Content-Encoding: gzip\r\n"), "more than 1000000 bytes"),
+        (reset_mid_response, "the connection failed"),
+        (send_raw(b""), "the connection failed"),
+        (send_raw(b"SSH-2.0-OpenSSH_9.9\r\n"), "the connection failed"),
+        (send_raw(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nm 1\n"), "the connection failed"),
+        (send_raw(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n"), "the connection failed"),
+        (respond_with(b"m 1\n", status="500 Internal Server Error"), "status 500"),
+        (respond_with(b"m 1\n", status="204 No Content"), "status 204"),
+        (respond_with(b"", status="302 Found", headers="Location: /again\r\n"), "redirects"),
+        (respond_with(b"x", headers="Content-Type: application/vnd.google.protobuf\r\n"), "protobuf"),
+        (respond_with(b"x", headers="Content-Encoding: br\r\n"), "content-encoding br"),
+        (respond_with(gzip.compress(b"m 1\n")[:-9], headers="Content-Encoding: gzip\r\n"), "truncated"),
+        (respond_with(gzip.compress(b"m 1\n" * 10**6), headers="Content-Encoding: gzip\r\n"), "more than 1000000 bytes"),
     ],
 )
-def test_a_broken_answer_has_its_cause(behave: Behaviour, said: str) -> None:
+def test_invalid_response_gives_a_cause(behave: Behaviour, said: str) -> None:
     """Each kind of invalid HTTP response gives a short description as its cause."""
-    assert said in cause(behave)
+    assert said in fetch_failure_cause(behave)
 
 
-def test_an_address_where_nobody_listens() -> None:
+def test_refused_connection_gives_a_cause() -> None:
     """A refused connection is reported immediately as a connection failure."""
 
     async def work() -> MetricsPage | ScrapeFailure:
@@ -114,7 +128,7 @@ def test_an_address_where_nobody_listens() -> None:
 
 
 @pytest.mark.parametrize("url", ["", "no address", "ftp://127.0.0.1/", "http://[::1", "http://127.0.0.1:99999/"])
-def test_an_impossible_address_is_a_cause_too(url: str) -> None:
+def test_invalid_url_gives_a_scrape_failure(url: str) -> None:
     """An invalid URL fails its member, not the scraper."""
 
     async def work() -> MetricsPage | ScrapeFailure:
@@ -126,8 +140,8 @@ def test_an_impossible_address_is_a_cause_too(url: str) -> None:
 
 def test_an_endless_page_is_cut_at_the_limit(golden) -> None:
     """Reading stops at the limit, so the target cannot send much more than the limit plus the socket buffers."""
-    endless = Endless()
-    assert cause(endless, largest=100_000) == golden
+    endless = EndlessResponse()
+    assert fetch_failure_cause(endless, largest=100_000) == golden
     assert endless.sent < 20 * 2**20
 
 
@@ -135,14 +149,14 @@ def test_a_proxy_of_the_environment_is_not_used(monkeypatch: pytest.MonkeyPatch)
     """Members are scraped directly, regardless of proxy environment variables."""
     for name in ("http_proxy", "HTTP_PROXY", "ALL_PROXY", "all_proxy"):
         monkeypatch.setenv(name, closed_address())
-    assert run(fetched(answer(b"m 1\n"))) == MetricsPage(b"m 1\n")
+    assert run(fetch_from_target(respond_with(b"m 1\n"))) == MetricsPage(b"m 1\n")
 
 
-async def scraped(behaviours: dict[str, Behaviour], *, rounds: int, every: Duration = SHORT, wanted: str = "m") -> Rounds:
+async def scrape_rounds(behaviours: dict[str, Behaviour], *, rounds: int, every: Duration = SHORT, wanted: str = "m") -> Rounds:
     """Scrape real loopback targets for the given number of rounds, and return those rounds."""
     got: Rounds = []
     async with AsyncExitStack() as stack:
-        targets = {member: await stack.enter_async_context(serving(behave)) for member, behave in behaviours.items()}
+        targets = {member: await stack.enter_async_context(serve_target(behave)) for member, behave in behaviours.items()}
         client = await stack.enter_async_context(create_scrape_client(len(targets)))
 
         def on_round(round_: Round, samples: MemberSamples) -> None:
@@ -163,17 +177,17 @@ async def scraped(behaviours: dict[str, Behaviour], *, rounds: int, every: Durat
     return got
 
 
-def test_members_fail_one_by_one(golden) -> None:
+def test_members_fail_independently(golden) -> None:
     """In each round, the healthy member has its samples, and each failing member has a cause and ``up`` 0."""
-    good = answer(b'm{zone="a"} 7\n')
+    good = respond_with(b'm{zone="a"} 7\n')
     bad: dict[str, Behaviour] = {
-        "silent": silent,
-        "garbled": answer(b"m 1\nm x\n"),
-        "twice": answer(b"m 1\nm 2\nm 3\n"),
-        "html": answer(b"<html>m 1\n"),
-        "error": answer(b"m 1\n", status="503 Unavailable"),
+        "silent": never_respond,
+        "garbled": respond_with(b"m 1\nm x\n"),
+        "twice": respond_with(b"m 1\nm 2\nm 3\n"),
+        "html": respond_with(b"<html>m 1\n"),
+        "error": respond_with(b"m 1\n", status="503 Unavailable"),
     }
-    for round_, samples in run(scraped({"good": good, **bad}, rounds=2, every=Duration.parse("700ms"))):
+    for round_, samples in run(scrape_rounds({"good": good, **bad}, rounds=2, every=Duration.parse("700ms"))):
         assert round_.failed.keys() == bad.keys()
         assert samples["good"] == [
             (make_labels("m", {"zone": "a", "instance": "good", "member": "good"}), 7.0),
@@ -188,7 +202,7 @@ def test_members_fail_one_by_one(golden) -> None:
 
 def test_rounds_keep_to_their_schedule_while_a_member_stalls() -> None:
     """Ticks stay on one grid, and rounds neither overlap nor bunch up, although each of them times out."""
-    rounds = [round_ for round_, _ in run(scraped({"n1": answer(b"m 1\n"), "n2": silent}, rounds=8))]
+    rounds = [round_ for round_, _ in run(scrape_rounds({"n1": respond_with(b"m 1\n"), "n2": never_respond}, rounds=8))]
     every = SHORT.ns
     assert all((round_.tick - rounds[0].tick) % every == 0 for round_ in rounds)
     assert all(round_.tick <= round_.start <= round_.end for round_ in rounds)
@@ -199,25 +213,25 @@ def test_rounds_keep_to_their_schedule_while_a_member_stalls() -> None:
 
 def test_a_member_without_the_wanted_metric_is_up() -> None:
     """A page without the wanted metric is valid, and shows that the series is absent."""
-    ((round_, samples),) = run(scraped({"n1": answer(b"other 1\n")}, rounds=1, every=Duration.parse("2s")))
+    ((round_, samples),) = run(scrape_rounds({"n1": respond_with(b"other 1\n")}, rounds=1, every=Duration.parse("2s")))
     assert round_.failed == {}
     assert samples["n1"] == [(up_labels("n1"), 1.0)]
 
 
 def test_scraping_goes_on_when_a_target_comes_back() -> None:
     """A member that starts responding again is scraped successfully in a later round, over a new connection."""
-    behaviour = [silent]
+    behaviour = [never_respond]
 
     async def changing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await behaviour[0](reader, writer)
 
     async def work() -> list[bool]:
         got: list[bool] = []
-        async with serving(changing) as url, create_scrape_client(1) as client:
+        async with serve_target(changing) as url, create_scrape_client(1) as client:
 
             def on_round(round_: Round, samples: MemberSamples) -> None:
                 got.append(not round_.failed)
-                behaviour[0] = answer(b"m 1\n")  # type: ignore[assignment]  # any behaviour will do
+                behaviour[0] = respond_with(b"m 1\n")  # type: ignore[assignment]  # any behaviour will do
                 if got[-1] or len(got) > 50:
                     scraper.stop()
 
@@ -238,11 +252,11 @@ def test_scraping_goes_on_when_a_target_comes_back() -> None:
     assert got[-1]
 
 
-def test_cancelling_ends_it_at_once() -> None:
+def test_scraper_can_be_cancelled_mid_round() -> None:
     """Cancelling a scraper in the middle of a round ends it immediately."""
 
     async def work() -> None:
-        async with serving(silent) as url, create_scrape_client(1) as client:
+        async with serve_target(never_respond) as url, create_scrape_client(1) as client:
             scraper = Scraper(
                 targets={"n1": url},
                 every=GENEROUS,
@@ -278,7 +292,7 @@ def test_a_timeout_must_fit_its_interval(every: str, timeout: str, golden) -> No
     assert str(raised.value) == golden
 
 
-def test_the_targets_own_labels_move_out_of_the_way() -> None:
+def test_conflicting_target_labels_get_the_exported_prefix() -> None:
     """A target's own ``member`` or ``instance`` label gets the ``exported_`` prefix, repeatedly if that name is taken."""
     own = make_labels("m", {"member": "x", "exported_member": "y", "a": "b"})
     assert dict(add_target_labels(own, "n1")) == {
@@ -291,6 +305,6 @@ def test_the_targets_own_labels_move_out_of_the_way() -> None:
     }
 
 
-def test_a_target_cannot_say_that_it_is_up() -> None:
+def test_targets_own_up_metric_is_dropped() -> None:
     """An ``up`` series that a target exports itself is dropped in favour of the scraper's."""
     assert label_scraped_samples([(make_labels("up", {}), 1.0)], member="n1", is_up=False) == [(up_labels("n1"), 0.0)]

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from project_sources import PACKAGE, ROOT, SRC, Source, shipped
 
-from thoroughness import some
+from thoroughness import sample_cases
 
 LINT = "import sys; from importlinter.cli import lint_imports_command; sys.exit(lint_imports_command())"
 
@@ -47,7 +47,7 @@ def test_rooms_import_only_from_rooms_above() -> None:
     assert "1 kept, 0 broken" in result.stdout
 
 
-@pytest.mark.parametrize(("room", "other"), some([("slo", "cli"), ("journal", "run"), ("measure", "environments")]))
+@pytest.mark.parametrize(("room", "other"), sample_cases([("slo", "cli"), ("journal", "run"), ("measure", "environments")]))
 def test_a_wrong_import_is_told_with_both_rooms(tmp_path: Path, room: str, other: str) -> None:
     """An import against the layer order is reported with both packages and the line."""
     src = copy_of(tmp_path)

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 from junitparser import JUnitXml
-from native_files import elf
+from synthetic_executables import elf
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.native.build import build_variables
@@ -23,7 +23,7 @@ from meshkit_chaos.native.verify import host_platform
 
 pytestmark = pytest.mark.skipif(host_platform() != "linux-x64", reason="needs Linux on x86-64: the programs are made for it")
 
-GOOD = "import shutil; shutil.copy('made', 'mesh')"
+GOOD_BUILD = "import shutil; shutil.copy('made', 'mesh')"
 
 
 class Project:
@@ -68,7 +68,7 @@ def project(tmp_path: Path) -> Project:
 
 def test_a_build_is_run_verified_and_recorded(project: Project) -> None:
     """A good build exits with code 0 and writes the binary's facts, its log and a passing JUnit case."""
-    code, result = project.build("print('compiling'); " + GOOD)
+    code, result = project.build("print('compiling'); " + GOOD_BUILD)
     assert code == 0
     (binary,) = result["binaries"]
     assert (result["ok"], binary["ok"], binary["facts"]["class"], binary["unchanged"]) == (True, True, "native", False)
@@ -84,21 +84,21 @@ def test_a_build_is_run_verified_and_recorded(project: Project) -> None:
         ("import os; os.kill(os.getpid(), 9)", "", "killed by signal 9"),
         ("pass", "", "the build did not produce its output"),
         ("open('mesh', 'w').write('#!/bin/sh')", "", "a script, run by /bin/sh"),
-        (GOOD, "digest: sha256:" + "0" * 64, "expected 0000"),
-        (GOOD, "runtime: linux-arm64", "it is for linux-x64, expected linux-arm64"),
-        (GOOD, "folder: nowhere", "the build cannot be run"),
-        ("print('x.cs: warning IL2026: trimmed'); " + GOOD, "forbid_output: [warning IL]", "warning IL2026"),
+        (GOOD_BUILD, "digest: sha256:" + "0" * 64, "expected 0000"),
+        (GOOD_BUILD, "runtime: linux-arm64", "it is for linux-x64, expected linux-arm64"),
+        (GOOD_BUILD, "folder: nowhere", "the build cannot be run"),
+        ("print('x.cs: warning IL2026: trimmed'); " + GOOD_BUILD, "forbid_output: [warning IL]", "warning IL2026"),
         ("import time; time.sleep(60)", "timeout: 300ms", "did not finish within 300ms and was killed"),
         (
-            r"print('\x1b[1m\x1b[33mwarning\x1b[0m\x1b[1m: unused variable'); " + GOOD,
+            r"print('\x1b[1m\x1b[33mwarning\x1b[0m\x1b[1m: unused variable'); " + GOOD_BUILD,
             'forbid_output: ["warning:"]',
             "build's output contains forbidden text: warning: unused variable",
         ),
-        ("print('x' * 65_530 + 'warning: unused'); " + GOOD, 'forbid_output: ["warning:"]', "forbidden text: xxx"),
-        (GOOD, "sbom: missing.json", "the build did not produce its output"),
+        ("print('x' * 65_530 + 'warning: unused'); " + GOOD_BUILD, 'forbid_output: ["warning:"]', "forbidden text: xxx"),
+        (GOOD_BUILD, "sbom: missing.json", "the build did not produce its output"),
     ],
 )
-def test_whatever_is_wrong_with_a_build_is_red(project: Project, script: str, more: str, problem: str) -> None:
+def test_any_build_problem_fails_the_build(project: Project, script: str, more: str, problem: str) -> None:
     """The build exits with code 1, and both the result and the JUnit case give the reason."""
     code, result = project.build(script, more)
     (binary,) = result["binaries"]
@@ -109,35 +109,36 @@ def test_whatever_is_wrong_with_a_build_is_red(project: Project, script: str, mo
     assert problem in next(iter(suite)).result[0].text
 
 
-def test_one_binary_is_told_as_one(project: Project, capsys: pytest.CaptureFixture[str]) -> None:
+def test_build_summary_uses_the_singular_for_one_binary(project: Project, capsys: pytest.CaptureFixture[str]) -> None:
     """The summary shows the platform, and uses the singular for one binary or one command."""
-    assert project.build(GOOD)[0] == 0
-    told = capsys.readouterr().out
-    assert re.search(r"^  native, linux-x64, \d+ bytes, SHA-256 [0-9a-f]{64}$", told, re.MULTILINE), told
-    assert told.rstrip().endswith("1 of 1 binary is valid for environment mesh")
-    assert project.build(GOOD, allow=False)[0] == 2
+    assert project.build(GOOD_BUILD)[0] == 0
+    stdout = capsys.readouterr().out
+    assert re.search(r"^  native, linux-x64, \d+ bytes, SHA-256 [0-9a-f]{64}$", stdout, re.MULTILINE), stdout
+    assert stdout.rstrip().endswith("1 of 1 binary is valid for environment mesh")
+    assert project.build(GOOD_BUILD, allow=False)[0] == 2
     assert "the files contain 1 command that you have not allowed to run" in capsys.readouterr().err
 
 
 def test_a_build_runs_only_where_commands_are_allowed(project: Project, capsys: pytest.CaptureFixture[str]) -> None:
     """Without permission, the build command is shown and nothing is run or written."""
-    code, result = project.build(GOOD, allow=False)
+    code, result = project.build(GOOD_BUILD, allow=False)
     assert (code, result) == (2, {})
     assert not (project.folder / "mesh").exists()
     assert "build of mesh" in capsys.readouterr().err
 
 
-def test_an_old_result_is_not_taken_for_a_new_one(project: Project) -> None:
+def test_earlier_build_result_is_not_reused(project: Project) -> None:
     """Each build replaces the earlier result, and reports whether it left the binary unchanged."""
-    project.build(GOOD)
-    assert project.build(GOOD)[1]["binaries"][0]["unchanged"] is True
+    project.build(GOOD_BUILD)
+    assert project.build(GOOD_BUILD)[1]["binaries"][0]["unchanged"] is True
     assert project.build("raise SystemExit(1)")[1]["ok"] is False
 
 
-def test_nothing_of_a_build_goes_on_behind_it(project: Project) -> None:
+def test_build_leaves_no_child_process_running(project: Project) -> None:
     """A child process that the build leaves running is killed when the build ends."""
     script = (
-        "import subprocess, sys; print(subprocess.Popen([sys.executable, '-c', 'import time; time.sleep(60)']).pid); " + GOOD
+        "import subprocess, sys; print(subprocess.Popen([sys.executable, '-c', 'import time; time.sleep(60)']).pid); "
+        + GOOD_BUILD
     )
     assert project.build(script)[0] == 0
     assert is_gone(int((project.folder / "built" / "mesh.log").read_text()))
@@ -181,15 +182,15 @@ def test_a_build_sees_what_compilers_need_and_no_tokens() -> None:
     [lambda text: "", lambda text: text[: len(text) // 2], lambda text: text.replace('"problems": []', '"problems": ["x"]')],
     ids=["empty", "cut", "contradicting"],
 )
-def test_a_damaged_result_is_no_pass(project: Project, damage: Any) -> None:
+def test_damaged_build_result_is_rejected(project: Project, damage: Any) -> None:
     """A result file that is empty, truncated or marked ok despite listing problems is rejected as invalid."""
-    project.build(GOOD)
+    project.build(GOOD_BUILD)
     file = project.folder / "built" / "native-build.json"
     file.write_text(damage(file.read_text()))
     assert run(["native", "compare", str(file), str(file)]) == 4
 
 
-def test_compare_tells_growth_and_what_is_needed_now(project: Project, capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_compare_reports_growth_and_new_libraries(project: Project, capsys: pytest.CaptureFixture[str], golden) -> None:
     """Both size growth and new libraries are reported, and growth over the limit gives exit code 1."""
     then, now = project.folder / "then", project.folder / "now"
     then.write_bytes(elf())
@@ -202,7 +203,7 @@ def test_compare_tells_growth_and_what_is_needed_now(project: Project, capsys: p
     assert run(["native", "compare", str(then), str(then)]) == 0
 
 
-def test_compare_is_red_where_native_code_is_lost(project: Project) -> None:
+def test_compare_fails_if_binary_is_no_longer_native(project: Project) -> None:
     """A native program that now embeds an interpreter fails the comparison, whatever its size."""
     then, now = project.folder / "then", project.folder / "now"
     then.write_bytes(elf())
@@ -217,7 +218,7 @@ def test_an_environment_without_binaries_has_nothing_to_build(tmp_path: Path) ->
     assert run(["native", "build", "--env", str(file), "--allow-commands"]) == 4
 
 
-def test_a_report_is_ok_only_with_something_in_it() -> None:
+def test_ok_report_without_binaries_is_rejected() -> None:
     """A build result that is marked ok but lists no binary is rejected."""
     with pytest.raises(Exception, match="failed"):
         read_report(

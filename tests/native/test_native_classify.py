@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 
 import pytest
-from native_files import elf, macho, pe, universal
+from synthetic_executables import elf, macho, pe, universal
 
 from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.native import toolchain_signatures
@@ -38,7 +38,7 @@ def facts_of(data: bytes) -> BinaryFacts:
     ],
     ids=["dotnet", "go", "go-without-sections", "rust", "rust-paths", "c", "nobody-says", "dotnet-macos", "dotnet-windows"],
 )
-def test_native_code_is_known_by_who_made_it(data: bytes, toolchain: str, evidence: str) -> None:
+def test_native_code_is_attributed_to_its_toolchain(data: bytes, toolchain: str, evidence: str) -> None:
     """A program compiled ahead of time is native, and the evidence names its toolchain."""
     facts = facts_of(data)
     assert (facts.binary_class, facts.toolchain, facts.refusals) == ("native", toolchain, ())
@@ -88,7 +88,7 @@ def test_native_code_is_known_by_who_made_it(data: bytes, toolchain: str, eviden
         (universal(macho(), macho())[:-4], "damaged", "truncated"),
     ],
 )
-def test_what_is_not_native_is_refused_with_the_reason(data: bytes, binary_class: str, reason: str) -> None:
+def test_non_native_file_is_rejected_with_a_reason(data: bytes, binary_class: str, reason: str) -> None:
     """Every other kind of file gets its own class and a reason that names what was found."""
     facts = facts_of(data)
     assert facts.binary_class == binary_class
@@ -96,18 +96,18 @@ def test_what_is_not_native_is_refused_with_the_reason(data: bytes, binary_class
     assert find_violations(facts, requirement="required")
 
 
-def test_a_mark_is_stronger_than_a_toolchain() -> None:
+def test_runtime_signature_overrides_the_toolchain() -> None:
     """Code compiled ahead of time is still rejected if it contains IL metadata."""
     facts = facts_of(elf(sections=DOTNET, body=toolchain_signatures.METADATA))
     assert (facts.binary_class, facts.toolchain) == ("jit", "dotnet")
 
 
-def test_four_letters_by_chance_are_no_metadata() -> None:
+def test_chance_bsjb_bytes_are_not_il_metadata() -> None:
     """Machine code that happens to contain the letters BSJB is not mistaken for an assembly."""
     assert facts_of(elf(body=b"BSJBcode")).binary_class == "native"
 
 
-def test_a_mark_across_two_chunks_is_found() -> None:
+def test_signature_across_two_chunks_is_found() -> None:
     """A signature that spans two read chunks is found at its correct offset."""
     place = CHUNK - 5
     data = bytes(place) + toolchain_signatures.METADATA + bytes(100)
@@ -133,13 +133,13 @@ def test_the_platform_is_read_from_the_headers(data: bytes, platforms: tuple[str
     assert facts_of(data).platforms == platforms
 
 
-def test_another_platform_is_refused(golden) -> None:
+def test_binary_for_another_platform_is_rejected(golden) -> None:
     """A native program for another platform is rejected, and the reason names both platforms."""
-    told = find_violations(facts_of(elf(machine=183)), requirement="required", runtime="linux-x64")
-    assert told == golden
+    violations = find_violations(facts_of(elf(machine=183)), requirement="required", runtime="linux-x64")
+    assert violations == golden
 
 
-def test_a_static_program_fits_both_kinds_of_linux() -> None:
+def test_static_program_runs_on_glibc_and_musl() -> None:
     """A static program is accepted for either C library, but a musl program is rejected for glibc."""
     static, musl = elf(), elf(loader="/lib/ld-musl-x86_64.so.1", linked=("libc.so",))
     assert find_violations(facts_of(static), requirement="required", runtime="linux-musl-x64") == ()
@@ -172,7 +172,7 @@ def test_a_shared_library_is_native_and_no_program(golden) -> None:
     assert find_violations(facts, requirement="required") == golden
 
 
-def test_an_interpreter_inside_is_accepted_only_where_it_is_said() -> None:
+def test_embedded_interpreter_is_accepted_only_if_allowed() -> None:
     """An embedded interpreter meets the ``embeds-interpreter`` requirement but not ``required``. A script fails it too."""
     frozen, script = facts_of(elf(sections={".PyRuntime": b"\0"})), facts_of(b"#!/bin/sh\n")
     assert find_violations(frozen, requirement="embeds-interpreter") == ()
@@ -180,20 +180,20 @@ def test_an_interpreter_inside_is_accepted_only_where_it_is_said() -> None:
     assert find_violations(script, requirement="embeds-interpreter")
 
 
-def test_a_digest_is_demanded_whatever_else_is() -> None:
+def test_digest_is_checked_under_any_requirement() -> None:
     """A wrong digest is rejected even if any class of binary is allowed."""
     facts = facts_of(elf())
     assert find_violations(facts, requirement="any", digest=facts.digest) == ()
     assert find_violations(facts, requirement="any", digest="0" * 64)
 
 
-def test_what_could_not_be_read_to_its_end_is_never_accepted(golden) -> None:
+def test_incompletely_read_file_is_never_accepted(golden) -> None:
     """A file without a digest cannot be run exactly as verified, so it is rejected even if any class is allowed."""
     unread = BinaryFacts(path="x", digest="", size=1, format="other", binary_class="damaged", refusals=("it changed",))
     assert find_violations(unread, requirement="any") == golden
 
 
-def test_linked_libraries_and_identity_are_told() -> None:
+def test_linked_libraries_and_build_id_are_reported() -> None:
     """The needed libraries, static linking and the build id are read from the headers."""
     facts = facts_of(elf(linked=("libc.so.6", "libm.so.6"), loader="/lib64/ld-linux-x86-64.so.2"))
     assert facts.linked == ("libc.so.6", "libm.so.6")

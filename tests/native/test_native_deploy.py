@@ -29,7 +29,7 @@ pytestmark = pytest.mark.skipif(
     reason="needs Linux on x86-64 with a `sleep` that is a program of its own",
 )
 
-DOCUMENT = """\
+ENVIRONMENT_YAML = """\
 version: 1
 name: sleepers
 kind: process
@@ -50,18 +50,18 @@ def described(tmp_path: Path) -> EnvironmentDescription:
     """An environment of two members and a client, each running a copy of the machine's ``sleep``."""
     (tmp_path / "out").mkdir()
     shutil.copy(SLEEP, tmp_path / "out" / "sleeper")
-    loaded = load_environment(DOCUMENT.encode(), path=str(tmp_path / "mesh.yaml"))
+    loaded = load_environment(ENVIRONMENT_YAML.encode(), path=str(tmp_path / "mesh.yaml"))
     assert loaded.value is not None, loaded.problems
     return loaded.value
 
 
-def planned(described: EnvironmentDescription, folder: Path) -> ProcessEnvironment:
+def prepare_environment(described: EnvironmentDescription, folder: Path) -> ProcessEnvironment:
     return ProcessEnvironment.prepare(
         folder / "environment", described, environment_id="sleepers", marker=ulid(SystemClock()), overrides={}
     )
 
 
-async def deployed(environment: ProcessEnvironment) -> tuple[MemberUp, ...]:
+async def deploy_or_clean_up(environment: ProcessEnvironment) -> tuple[MemberUp, ...]:
     try:
         return await environment.deploy()
     except BaseException:
@@ -70,20 +70,18 @@ async def deployed(environment: ProcessEnvironment) -> tuple[MemberUp, ...]:
         raise
 
 
-async def gone(environment: ProcessEnvironment) -> None:
+async def tear_down(environment: ProcessEnvironment) -> None:
     assert await environment.teardown() == ()
     await environment.close()
 
 
-def test_members_are_the_verified_copy_and_the_record_says_what_it_is(
-    described: EnvironmentDescription, tmp_path: Path
-) -> None:
+def test_members_run_the_verified_copy_and_it_is_recorded(described: EnvironmentDescription, tmp_path: Path) -> None:
     """Every member runs the verified bytes, and the deployment event holds the facts and round-trips."""
 
     async def go() -> tuple[MemberUp, ...]:
-        environment = planned(described, tmp_path)
-        members = await deployed(environment)
-        await gone(environment)
+        environment = prepare_environment(described, tmp_path)
+        members = await deploy_or_clean_up(environment)
+        await tear_down(environment)
         return members
 
     members = asyncio.run(go())
@@ -100,22 +98,22 @@ def test_a_client_is_no_member(described: EnvironmentDescription, tmp_path: Path
     """A client runs and is scraped and observed, but it cannot be a target and does not count as a member."""
 
     async def go() -> None:
-        environment = planned(described, tmp_path)
-        await deployed(environment)
+        environment = prepare_environment(described, tmp_path)
+        await deploy_or_clean_up(environment)
         assert environment.capabilities().members == ("sleeper-1", "sleeper-2")
         assert set(environment.scrape_targets()) == {"load"}
         assert {name for name, state in (await environment.observe()).items() if state.up} == {"sleeper-1", "sleeper-2", "load"}
-        await gone(environment)
+        await tear_down(environment)
 
     asyncio.run(go())
 
 
-def test_a_member_that_comes_back_is_the_same_binary(described: EnvironmentDescription, tmp_path: Path) -> None:
+def test_restarted_member_runs_the_verified_copy(described: EnvironmentDescription, tmp_path: Path) -> None:
     """A restart uses the copy even if the build output has changed, and a modified copy is rejected."""
 
     async def go() -> None:
-        environment = planned(described, tmp_path)
-        await deployed(environment)
+        environment = prepare_environment(described, tmp_path)
+        await deploy_or_clean_up(environment)
         (tmp_path / "out" / "sleeper").write_bytes(b"#!/bin/sh\n")
         before = await environment.observe()
         await environment.pull(Kill(member="sleeper-1"))
@@ -129,34 +127,34 @@ def test_a_member_that_comes_back_is_the_same_binary(described: EnvironmentDescr
         with pytest.raises(EnvironmentProblem, match="was changed after it was verified"):
             await environment.pull(Start(member="sleeper-2"))
         assert not (await environment.observe())["sleeper-2"].up
-        await gone(environment)
+        await tear_down(environment)
 
     asyncio.run(go())
 
 
-def test_another_process_knows_the_binary_too(described: EnvironmentDescription, tmp_path: Path) -> None:
+def test_loaded_environment_uses_the_verified_copy(described: EnvironmentDescription, tmp_path: Path) -> None:
     """A process that opens the environment later, such as the watchdog or ``recover``, starts the same verified copy."""
 
     async def go() -> None:
-        environment = planned(described, tmp_path)
-        await deployed(environment)
+        environment = prepare_environment(described, tmp_path)
+        await deploy_or_clean_up(environment)
         other = ProcessEnvironment.load(tmp_path / "environment")
         assert other is not None
         await other.pull(Kill(member="sleeper-1"))
         await other.pull(Start(member="sleeper-1"))
         assert all(member.executable is not None and member.pid for member in await other.members())
         await other.close()
-        await gone(environment)
+        await tear_down(environment)
 
     asyncio.run(go())
 
 
-def test_what_is_not_native_is_not_deployed(described: EnvironmentDescription, tmp_path: Path, golden) -> None:
+def test_non_native_binary_is_not_deployed(described: EnvironmentDescription, tmp_path: Path, golden) -> None:
     """If native code is required, a script is rejected before anything starts, and nothing is left."""
     (tmp_path / "out" / "sleeper").write_bytes(b"#!/bin/sh\nexec sleep 600\n")
-    environment = planned(described, tmp_path)
+    environment = prepare_environment(described, tmp_path)
     with pytest.raises(EnvironmentProblem) as raised:
-        asyncio.run(deployed(environment))
+        asyncio.run(deploy_or_clean_up(environment))
     assert str(raised.value) == golden
     assert not Path(environment.data_folder).exists()
 
@@ -167,15 +165,15 @@ def test_a_script_is_deployed_where_anything_is_allowed(described: EnvironmentDe
     anything = {"sleeper": structs.replace(described.binaries["sleeper"], native="any")}
 
     async def go() -> None:
-        environment = planned(structs.replace(described, binaries=anything), tmp_path)
-        members = await deployed(environment)
-        await gone(environment)
+        environment = prepare_environment(structs.replace(described, binaries=anything), tmp_path)
+        members = await deploy_or_clean_up(environment)
+        await tear_down(environment)
         assert {member.executable.binary_class for member in members} == {"script"}
 
     asyncio.run(go())
 
 
-def report_of(described: EnvironmentDescription, folder: Path, **changed: object) -> Path:
+def write_build_report(described: EnvironmentDescription, folder: Path, **changed: object) -> Path:
     """Write a build result as ``native build`` would, and return its path."""
     facts = verify(folder / "out" / "sleeper")
     binary = BuiltBinary(
@@ -194,18 +192,18 @@ def report_of(described: EnvironmentDescription, folder: Path, **changed: object
     return file
 
 
-def test_what_was_swapped_after_the_build_is_not_deployed(described: EnvironmentDescription, tmp_path: Path) -> None:
+def test_binary_swapped_after_the_build_is_not_deployed(described: EnvironmentDescription, tmp_path: Path) -> None:
     """Given a build result, any other file than the one that was built is rejected, even if it is native."""
-    built = report_of(described, tmp_path)
+    built = write_build_report(described, tmp_path)
     shutil.copy(shutil.which("tail") or "", tmp_path / "out" / "sleeper")
-    environment = planned(pin_built_binaries(described, built), tmp_path)
+    environment = prepare_environment(pin_built_binaries(described, built), tmp_path)
     with pytest.raises(EnvironmentProblem, match=r"its SHA-256 is .*, expected "):
-        asyncio.run(deployed(environment))
+        asyncio.run(deploy_or_clean_up(environment))
 
 
 def test_nothing_is_deployed_from_a_build_that_failed(described: EnvironmentDescription, tmp_path: Path, golden) -> None:
     """A failed build stops the run before it starts, and the error says which binary failed and why."""
-    built = report_of(described, tmp_path, ok=False, problems=("the build exited with code 1",))
+    built = write_build_report(described, tmp_path, ok=False, problems=("the build exited with code 1",))
     with pytest.raises(CannotRun) as raised:
         pin_built_binaries(described, built)
     assert str(raised.value) == golden

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from native_files import BASE, elf, macho, pe, universal
+from synthetic_executables import BASE, elf, macho, pe, universal
 
 from meshkit_chaos.native.binary_file_reader import MemorySource
 from meshkit_chaos.native.classify import classify
-from thoroughness import examples, some
+from thoroughness import examples, sample_cases
 
 SEEDS = (
     elf(sections={".comment": b"GCC: x\0", "__managedcode": b"x"}, linked=("libc.so.6",), loader="/lib64/ld-linux-x86-64.so.2"),
@@ -22,7 +22,7 @@ SEEDS = (
     universal(macho(), macho(processor=7)),
     pe(),
 )
-NASTY = st.sampled_from((0, 1, 0x7F, 0xFF, 0xFFFF, 0x7FFFFFFF, 0xFFFFFFFF, 2**63 - 1, 2**63, 2**64 - 1))
+EXTREME_NUMBERS = st.sampled_from((0, 1, 0x7F, 0xFF, 0xFFFF, 0x7FFFFFFF, 0xFFFFFFFF, 2**63 - 1, 2**63, 2**64 - 1))
 
 
 @st.composite
@@ -33,13 +33,13 @@ def mangled(draw: st.DrawFn) -> bytes:
         form = draw(st.sampled_from(("<H", "<I", "<Q", ">I")))
         width = struct.calcsize(form)
         at = draw(st.integers(0, min(len(data) - width, 900)))
-        data[at : at + width] = struct.pack(form, draw(NASTY) & (2 ** (8 * width) - 1))
+        data[at : at + width] = struct.pack(form, draw(EXTREME_NUMBERS) & (2 ** (8 * width) - 1))
     return bytes(data[: draw(st.integers(0, len(data)))] if draw(st.booleans()) else data)
 
 
 @given(mangled())
 @settings(max_examples=examples(400), deadline=None)
-def test_mangled_headers_have_an_answer(data: bytes) -> None:
+def test_mangled_headers_are_classified(data: bytes) -> None:
     """Out-of-range sizes, offsets and counts give a class and a reason. A file is native only with evidence."""
     facts = classify(MemorySource(data), path="x")
     assert (facts.binary_class == "native") is not bool(facts.refusals)
@@ -53,7 +53,7 @@ def test_mangled_headers_have_an_answer(data: bytes) -> None:
     st.sampled_from((b"\x7fELF\x02\x01", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe\0\0\0\x02", b"MZ", b"#!")),
 )
 @settings(max_examples=examples(300), deadline=None)
-def test_noise_behind_a_magic_number_has_an_answer(noise: bytes, magic: bytes) -> None:
+def test_noise_after_a_magic_number_is_not_native(noise: bytes, magic: bytes) -> None:
     """Random bytes after a format's magic number are never classified as native."""
     facts = classify(MemorySource(magic + noise), path="x")
     assert facts.binary_class != "native"
@@ -61,7 +61,7 @@ def test_noise_behind_a_magic_number_has_an_answer(noise: bytes, magic: bytes) -
 
 
 @pytest.mark.parametrize("claimed", [2**16 - 1, 2**15])
-def test_a_header_that_counts_too_much_is_refused(claimed: int) -> None:
+def test_excessive_segment_count_is_rejected(claimed: int) -> None:
     """An implausible segment count is rejected before any segment is read."""
     data = bytearray(elf())
     struct.pack_into("<H", data, 56, claimed)
@@ -69,7 +69,7 @@ def test_a_header_that_counts_too_much_is_refused(claimed: int) -> None:
     assert facts.refusals[0].startswith(f"the ELF header lists {claimed} segments")
 
 
-def overlapping(*, sections: int = 0, libraries: int = 0) -> bytes:
+def elf_with_overlapping_names(*, sections: int = 0, libraries: int = 0) -> bytes:
     """Return a program with thousands of sections or libraries whose names overlap in one long string table."""
     names = b"\1" * 80_000
     table = 64 + 2 * 56
@@ -89,7 +89,16 @@ def overlapping(*, sections: int = 0, libraries: int = 0) -> bytes:
     ))  # fmt: skip
 
 
-@pytest.mark.parametrize("data", some([overlapping(sections=65_000), overlapping(sections=4000), overlapping(libraries=4000)]))
+@pytest.mark.parametrize(
+    "data",
+    sample_cases(
+        [
+            elf_with_overlapping_names(sections=65_000),
+            elf_with_overlapping_names(sections=4000),
+            elf_with_overlapping_names(libraries=4000),
+        ]
+    ),
+)
 def test_names_that_overlap_stay_small(data: bytes) -> None:
     """Thousands of names that share their bytes do not expand into excessive text or memory."""
     with bounded_memory(64):
@@ -109,7 +118,7 @@ def bounded_memory(most_mib: int) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_every_cut_has_an_answer(seed: bytes) -> None:
+def test_truncated_file_is_always_rejected(seed: bytes) -> None:
     """A file that is truncated at any point is rejected with a reason."""
     for length in range(0, len(seed), 7):
         facts = classify(MemorySource(seed[:length]), path="x")

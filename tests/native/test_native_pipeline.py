@@ -69,7 +69,7 @@ requirements:
 """
 
 
-def pipeline(folder: Path, source: str) -> tuple[int, str, Path]:
+def run_pipeline(folder: Path, source: str) -> tuple[int, str, Path]:
     """Commit a project and run its workflow with ``act``. Return the exit code, the output and the results directory."""
     act = shutil.which("act", path=str(BIN))
     if act is None or shutil.which("rustc") is None:
@@ -89,10 +89,10 @@ def pipeline(folder: Path, source: str) -> tuple[int, str, Path]:
     return done.returncode, done.stdout + done.stderr, out
 
 
-def test_a_pipeline_goes_on_behind_a_good_build(tmp_path: Path) -> None:
+def test_pipeline_continues_after_a_good_build(tmp_path: Path) -> None:
     """After a valid build, the next step runs and the gate's decision is about the run rather than the build."""
-    _, said, out = pipeline(tmp_path, GOOD)
-    assert (out / "went-on").exists(), said
+    _, output, out = run_pipeline(tmp_path, GOOD)
+    assert (out / "went-on").exists(), output
     decision = (out / "gate.txt").read_text()
     assert decision.startswith("BLOCKED: killed")  # the program only prints hello, so the scenario itself cannot pass
     assert "the native build failed" not in decision
@@ -101,11 +101,11 @@ def test_a_pipeline_goes_on_behind_a_good_build(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "source", [BROKEN, GOOD.replace("fn main() {", "fn main() { let unused = 1;")], ids=["error", "warning"]
 )
-def test_a_broken_build_turns_the_pipeline_red(source: str, tmp_path: Path) -> None:
+def test_broken_build_fails_the_pipeline(source: str, tmp_path: Path) -> None:
     """A compiler error or forbidden warning fails the job and deploys nothing. JUnit and the gate both name the build."""
-    code, said, out = pipeline(tmp_path, source)
+    code, output, out = run_pipeline(tmp_path, source)
     assert code != 0
-    assert "Job 'chaos' failed" in said
+    assert "Job 'chaos' failed" in output
     assert not (out / "went-on").exists()
     report = (out / "native.xml").read_text()
     assert 'failures="1"' in report

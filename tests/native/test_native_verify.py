@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 
 import pytest
-from native_files import elf, pe
+from synthetic_executables import elf, pe
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.native import toolchain_signatures
@@ -39,9 +39,7 @@ def program(tmp_path: Path) -> Path:
         ("libclrjit.so", b"", "a part of the .NET runtime"),
     ],
 )
-def test_what_an_earlier_build_left_is_named_and_speaks_against_nothing(
-    program: Path, name: str, data: bytes, told: str
-) -> None:
+def test_leftover_runtime_files_are_mentioned_but_allowed(program: Path, name: str, data: bytes, told: str) -> None:
     """Native code stays native even if a JIT-compiled application left its files in the same directory."""
     (program.parent / name).write_bytes(data)
     facts = verify(program)
@@ -49,7 +47,7 @@ def test_what_an_earlier_build_left_is_named_and_speaks_against_nothing(
     assert told in facts.evidence[-1]
 
 
-def test_what_is_no_part_of_a_runtime_may_lie_beside(program: Path) -> None:
+def test_unrelated_neighbouring_files_are_ignored(program: Path) -> None:
     """A native Windows library, another program's manifest and a README are not even mentioned."""
     alone = verify(program)
     (program.parent / "native.dll").write_bytes(pe())
@@ -58,7 +56,7 @@ def test_what_is_no_part_of_a_runtime_may_lie_beside(program: Path) -> None:
     assert verify(program) == alone
 
 
-def test_an_apphost_is_refused_with_and_without_its_libraries(program: Path) -> None:
+def test_apphost_is_rejected_with_or_without_its_libraries(program: Path) -> None:
     """A .NET host is rejected for its own content, and the files next to it are only mentioned."""
     program.write_bytes(elf(body=bytes(8) + toolchain_signatures.BUNDLE + b"hostfxr_main"))
     alone = verify(program)
@@ -69,7 +67,7 @@ def test_an_apphost_is_refused_with_and_without_its_libraries(program: Path) -> 
     assert len(beside.evidence) == len(alone.evidence) + 1
 
 
-def test_a_link_is_followed_to_what_lies_beside_the_file_itself(program: Path, tmp_path: Path, golden) -> None:
+def test_neighbours_are_found_next_to_the_symlink_target(program: Path, tmp_path: Path, golden) -> None:
     """Neighbouring files are looked up in the file's own directory, not in that of a symlink to it."""
     (program.parent / "mesh.dll").write_bytes(pe(assembly=True))
     link = tmp_path / "mesh"
@@ -87,16 +85,16 @@ def test_a_pipe_a_folder_and_a_terabyte_are_no_programs(tmp_path: Path) -> None:
             verify(path)
 
 
-def test_verify_says_what_it_is_and_ends_with_0(program: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_verify_describes_an_accepted_file_and_exits_with_0(program: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """An accepted file gives exit code 0, and its class and digest in the JSON output."""
     assert run(["native", "verify", str(program), "--format", "json"]) == 0
-    (told,) = json.loads(capsys.readouterr().out)
-    assert told["accepted"] is True
-    assert told["class"] == "native"
-    assert told["digest"] == hashlib.sha256(program.read_bytes()).hexdigest()
+    (result,) = json.loads(capsys.readouterr().out)
+    assert result["accepted"] is True
+    assert result["class"] == "native"
+    assert result["digest"] == hashlib.sha256(program.read_bytes()).hexdigest()
 
 
-def test_verify_ends_with_1_where_one_is_refused(
+def test_verify_exits_with_1_if_any_file_is_rejected(
     program: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """One rejected file among accepted ones gives exit code 1, and its reason is printed."""
@@ -124,12 +122,12 @@ def test_hostile_paths_and_texts_reach_no_terminal(tmp_path: Path, capsys: pytes
     [["--runtime", "linux-arm64"], ["--digest", "0" * 64]],
     ids=["platform", "digest"],
 )
-def test_verify_holds_a_file_against_what_is_asked(program: Path, more: list[str]) -> None:
+def test_verify_checks_the_requested_platform_and_digest(program: Path, more: list[str]) -> None:
     """A platform or digest other than the requested one gives exit code 1."""
     assert run(["native", "verify", str(program), *more]) == 1
 
 
-def test_verify_ends_with_4_where_there_is_no_file(tmp_path: Path) -> None:
+def test_verify_exits_with_4_for_a_missing_file(tmp_path: Path) -> None:
     """An unreadable path is a usage error, not a verdict on a binary."""
     assert run(["native", "verify", str(tmp_path / "missing")]) == 4
     assert run(["native", "verify"]) == 4

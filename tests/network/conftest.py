@@ -1,4 +1,4 @@
-"""Fixtures of the network lab: one that is really there, and that nothing of it is left."""
+"""Fixtures that create real isolated networks and check that nothing of them is left."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import pytest
-from traces import Traces
+from network_traces import NetworkTraces
 
 from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables as marks
 from meshkit_chaos.environments.marked_processes import kill_all
@@ -21,7 +21,7 @@ from meshkit_chaos.network.host_support import require_network_support as refuse
 from meshkit_chaos.network.isolated_network import IsolatedNetwork as Lab
 from meshkit_chaos.scenario.environment import NetworkSettings as Network
 
-sys.path[:0] = [str(Path(__file__).parents[1] / room) for room in ("run", "lab", "environments")]
+sys.path[:0] = [str(Path(__file__).parents[1] / directory) for directory in ("run", "lab", "environments")]
 T = TypeVar("T")
 NAMES = ("a", "b", "c")
 WithLab = Callable[[Callable[[Lab], Awaitable[T]]], T]
@@ -37,11 +37,11 @@ def possible() -> None:
 
 
 @contextmanager
-def lab_in(folder: Path) -> Iterator[Lab]:
+def isolated_network_in(folder: Path) -> Iterator[Lab]:
     """Start an isolated network of three members with its own marker, and check afterwards that nothing is left."""
     lab = Lab(folder, addresses(str(folder), NAMES))
     process, _ = asyncio.run(lab.start(Network(), variables=marks(str(folder), SWITCH)))
-    traces = Traces.of(str(folder))
+    traces = NetworkTraces.of(str(folder))
     try:
         yield lab
     finally:
@@ -55,7 +55,7 @@ def with_new_lab(possible: None, tmp_path_factory: pytest.TempPathFactory) -> Wi
     """Return a function that runs ``work`` on a new isolated network."""
 
     def execute(work: Callable[[Lab], Awaitable[T]]) -> T:
-        with lab_in(tmp_path_factory.mktemp("lab")) as lab:
+        with isolated_network_in(tmp_path_factory.mktemp("lab")) as lab:
             return asyncio.run(work(lab))
 
     return execute
@@ -63,7 +63,7 @@ def with_new_lab(possible: None, tmp_path_factory: pytest.TempPathFactory) -> Wi
 
 @pytest.fixture(scope="module")
 def shared_lab(possible: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    with lab_in(tmp_path_factory.mktemp("lab")) as lab:
+    with isolated_network_in(tmp_path_factory.mktemp("lab")) as lab:
         yield lab
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_lab import counts, sent, shape
+from test_isolated_network import counts, send_packets, shape
 
 from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
 from meshkit_chaos.environments.marked_processes import kill_all
@@ -35,7 +35,7 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def netem(folder: Path) -> AsyncIterator[IsolatedNetwork]:
+async def netem_network(folder: Path) -> AsyncIterator[IsolatedNetwork]:
     lab = IsolatedNetwork(folder, assign_addresses(str(folder), ("a", "b", "c")))
     process, ready = await lab.start(NetworkSettings(backend="netem"), variables=marker_variables(str(folder), SWITCH))
     assert ready.backend == "netem"
@@ -46,54 +46,54 @@ async def netem(folder: Path) -> AsyncIterator[IsolatedNetwork]:
         process.wait()
 
 
-async def middle(lab: IsolatedNetwork, **way: Any) -> float:
+async def median_delay_ms(lab: IsolatedNetwork, **way: Any) -> float:
     """Return the median packet delay in milliseconds."""
-    return statistics.median(late for _, late in await sent(lab, 50, every_s=0.005, **way)) * 1000
+    return statistics.median(late for _, late in await send_packets(lab, 50, every_s=0.005, **way)) * 1000
 
 
-async def arriving(lab: IsolatedNetwork, count: int) -> int:
-    return len(await sent(lab, count))
+async def count_arrivals(lab: IsolatedNetwork, count: int) -> int:
+    return len(await send_packets(lab, count))
 
 
-def test_every_policy_acts_and_is_lifted(tmp_path: Path) -> None:
+def test_every_policy_takes_effect_and_is_removed(tmp_path: Path) -> None:
     """Delay, cut, loss, duplication, corruption, rate and protocol filters each work in turn on the same link."""
 
     async def work() -> None:
-        async with netem(tmp_path) as lab:
+        async with netem_network(tmp_path) as lab:
             await lab.change(shape(delay=Duration.parse("100ms")))
-            assert 99 <= await middle(lab) <= 140
-            assert await middle(lab, sender="b", receiver="a") < 50
-            assert await middle(lab, receiver="c") < 50
+            assert 99 <= await median_delay_ms(lab) <= 140
+            assert await median_delay_ms(lab, sender="b", receiver="a") < 50
+            assert await median_delay_ms(lab, receiver="c") < 50
             await lab.change(shape(cut=True))
-            assert await arriving(lab, 50) == 0
+            assert await count_arrivals(lab, 50) == 0
             assert (await counts(lab)).dropped == 50
             await lab.change(shape(loss=Ratio(0.3)))
-            assert 200 <= await arriving(lab, 400) <= 350
+            assert 200 <= await count_arrivals(lab, 400) <= 350
             await lab.change(shape(delay=Duration.parse("50ms"), layer="y"))
-            assert await middle(lab) >= 49
+            assert await median_delay_ms(lab) >= 49
             await lab.change(Unshape(member="a", layer="y"))
             await lab.change(shape(duplicate=Ratio(0.2)))
-            assert 210 <= await arriving(lab, 200) <= 280
+            assert 210 <= await count_arrivals(lab, 200) <= 280
             await lab.change(shape(corrupt=Ratio(0.3)))
-            assert 90 <= await arriving(lab, 200) <= 190
+            assert 90 <= await count_arrivals(lab, 200) <= 190
             await lab.change(shape(rate=1_000_000))
-            assert 10 <= len(await sent(lab, 100, size=972)) <= 60
+            assert 10 <= len(await send_packets(lab, 100, size=972)) <= 60
             await lab.change(shape(cut=True, only="tcp"))
-            assert await arriving(lab, 50) == 50
+            assert await count_arrivals(lab, 50) == 50
             await lab.change(shape(cut=True, only="udp", lasting="3s"))
-            assert await arriving(lab, 50) == 0
+            assert await count_arrivals(lab, 50) == 0
             await asyncio.sleep(3)
             assert await lab.active_layers() == {}
-            assert await arriving(lab, 50) == 50
+            assert await count_arrivals(lab, 50) == 50
 
     asyncio.run(work())
 
 
-def test_what_netem_is_not_asked_for_is_refused(tmp_path: Path) -> None:
+def test_policy_that_netem_lacks_is_rejected(tmp_path: Path) -> None:
     """Burst loss is an error that names the other backend, and it changes nothing."""
 
     async def work() -> None:
-        async with netem(tmp_path) as lab:
+        async with netem_network(tmp_path) as lab:
             with pytest.raises(EnvironmentProblem, match="userspace"):
                 await lab.change(shape(loss=Ratio(0.1), loss_burst=3))
             assert await lab.active_layers() == {}

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
-from traces import Traces
-from virtual_runs import described
+from network_traces import NetworkTraces
+from virtual_runs import parse_test_environment
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import command_allowlist, marked_processes
@@ -57,20 +57,20 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, possible: None) -> P
 def in_network(folder: Path) -> InNetwork:
     """Return a function that deploys, runs ``work``, always tears down, and checks that nothing is left."""
 
-    return lambda work: deployed(folder, work)
+    return lambda work: run_deployed(folder, work)
 
 
-def deployed(folder: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
+def run_deployed(folder: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
     """Deploy the environment file ``text``, run ``work``, always tear down, and check that nothing is left."""
     environment = ProcessEnvironment.prepare(
-        folder, described(text), environment_id="servers", marker=ulid(SystemClock()), overrides={}
+        folder, parse_test_environment(text), environment_id="servers", marker=ulid(SystemClock()), overrides={}
     )
 
     async def whole() -> T:
         traces = None
         try:
             await environment.deploy()
-            traces = Traces.of(environment.marker)
+            traces = NetworkTraces.of(environment.marker)
             return await work(environment)
         finally:
             left = await environment.teardown()
@@ -86,9 +86,9 @@ def layers(seen: dict[str, MemberState]) -> dict[str, tuple[str, ...]]:
     return {name: state.layers for name, state in seen.items() if state.layers}
 
 
-def test_an_environment_with_a_network_has_two_more_levers() -> None:
+def test_isolated_network_adds_the_shaping_actions() -> None:
     """The ``shape`` and ``unshape`` actions exist only in an environment with an isolated network."""
-    with_network, without = described(SERVERS), described(SERVERS.replace("network: isolated\n", ""))
+    with_network, without = parse_test_environment(SERVERS), parse_test_environment(SERVERS.replace("network: isolated\n", ""))
     assert set(capabilities_of(with_network).levers) - set(capabilities_of(without).levers) == {"shape", "unshape"}
 
 
@@ -99,7 +99,7 @@ def test_without_a_network_links_cannot_be_shaped(tmp_path: Path, monkeypatch: p
 
     async def work() -> None:
         environment = ProcessEnvironment.prepare(
-            tmp_path / "e", described(text), environment_id="s", marker=ulid(SystemClock()), overrides={}
+            tmp_path / "e", parse_test_environment(text), environment_id="s", marker=ulid(SystemClock()), overrides={}
         )
         try:
             await environment.deploy()
@@ -146,7 +146,7 @@ def test_a_layer_outlives_a_restart_of_its_member(in_network: InNetwork) -> None
 
 
 @pytest.mark.skipif(bool(user_switch_unavailable_reason()), reason="only root starts others")
-def test_who_is_in_a_network_may_run_as_another_user(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_member_in_a_network_can_run_as_another_user(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Entering the network needs root, but the program itself then runs as the configured user."""
     text = SERVERS.replace('command: [sleep, "300"]', 'command: [sleep, "300"], user: daemon')
 
@@ -155,11 +155,11 @@ def test_who_is_in_a_network_may_run_as_another_user(folder: Path, monkeypatch: 
     async def work(environment: ProcessEnvironment) -> dict[str, str]:
         return {one.member: Path(f"/proc/{one.pid}").owner() for one in marked_processes.find_marked(environment.marker)}  # noqa: ASYNC240  # a quick stat call
 
-    users = deployed(folder, work, text)
+    users = run_deployed(folder, work, text)
     assert (users["load"], users["node-1"]) == ("daemon", "root")
 
 
-def test_a_member_is_the_program_and_not_what_led_to_it(in_network: InNetwork) -> None:
+def test_member_is_observed_as_its_program_not_its_launcher(in_network: InNetwork) -> None:
     """From the first observation on, a member's binary and arguments are its own and not the launcher's."""
 
     async def work(environment: ProcessEnvironment) -> None:
@@ -223,17 +223,17 @@ def test_a_layer_is_lifted_by_another_process(in_network: InNetwork, folder: Pat
 
     async def work(environment: ProcessEnvironment) -> str:
         await environment.pull(CUT)
-        return await asyncio.to_thread(_elsewhere, folder)
+        return await asyncio.to_thread(_unshape_in_subprocess, folder)
 
     assert in_network(work) == "[]\n"
 
 
-def _elsewhere(folder: Path) -> str:
+def _unshape_in_subprocess(folder: Path) -> str:
     done = subprocess.run([sys.executable, "-c", IN_ANOTHER_PROCESS, str(folder)], capture_output=True, text=True, check=True)
     return done.stdout
 
 
-async def _switch(environment: ProcessEnvironment, number: signal.Signals) -> None:
+async def _signal_switch(environment: ProcessEnvironment, number: signal.Signals) -> None:
     identity = (await environment.observe())[SWITCH].identity
     os.kill(int(identity.partition("@")[0]), number)
 
@@ -243,7 +243,7 @@ def test_a_dead_switch_is_seen_and_has_no_policies(in_network: InNetwork) -> Non
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(CUT)
-        await _switch(environment, signal.SIGKILL)
+        await _signal_switch(environment, signal.SIGKILL)
         seen: dict[str, MemberState] = {}
         for _ in range(500):
             with contextlib.suppress(EnvironmentProblem):  # while dying, it still exists but does not respond
@@ -260,23 +260,23 @@ def test_a_dead_switch_is_seen_and_has_no_policies(in_network: InNetwork) -> Non
     in_network(work)
 
 
-def test_a_switch_that_hangs_is_a_problem_not_a_state(in_network: InNetwork) -> None:
+def test_hung_switch_makes_observation_fail(in_network: InNetwork) -> None:
     """The active layers are unknown while the switch hangs, so observation raises an error instead of guessing."""
 
     async def work(environment: ProcessEnvironment) -> None:
-        await _switch(environment, signal.SIGSTOP)
+        await _signal_switch(environment, signal.SIGSTOP)
         with pytest.raises(EnvironmentProblem, match="did not respond within 3 s"):
             await environment.observe()
 
     in_network(work)
 
 
-def test_a_network_that_cannot_be_made_is_told_and_leaves_nothing(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_network_creation_failure_is_reported_and_cleaned_up(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """If the switch process cannot start, deployment fails with an error and teardown leaves nothing."""
     monkeypatch.setenv("PYTHONPATH", "/nowhere")
     monkeypatch.setattr(sys, "executable", "/bin/false")
     environment = ProcessEnvironment.prepare(
-        folder, described(SERVERS), environment_id="servers", marker=ulid(SystemClock()), overrides={}
+        folder, parse_test_environment(SERVERS), environment_id="servers", marker=ulid(SystemClock()), overrides={}
     )
 
     async def work() -> tuple[str, ...]:

@@ -24,12 +24,12 @@ def test_layers_become_one_setting() -> None:
     assert settings_by_class([]) == {}
 
 
-def test_a_cut_is_a_loss_of_everything() -> None:
+def test_cut_becomes_total_loss() -> None:
     """A cut drops every packet, whatever other policies are active."""
     assert settings_by_class([LinkPolicy(cut=True), LinkPolicy(loss=Ratio(0.5))])["all"].loss == 1
 
 
-def test_packets_are_told_apart_where_a_policy_does() -> None:
+def test_packet_classes_get_only_their_own_policies() -> None:
     """Each class of packets gets the policies that apply to it, and no others."""
     found = settings_by_class([LinkPolicy(cut=True, only="udp"), LinkPolicy(delay=ms(7)), LinkPolicy(delay=ms(1), only="dns")])
     assert {name: (one.loss, one.delay_us) for name, one in found.items()} == {
@@ -54,7 +54,7 @@ def test_packets_are_told_apart_where_a_policy_does() -> None:
         (LinkPolicy(delay=ms(5), distribution="normal"), ""),
     ],
 )
-def test_what_it_is_not_asked_for_is_told(policy: LinkPolicy, said: str) -> None:
+def test_policies_that_netem_lacks_are_reported(policy: LinkPolicy, said: str) -> None:
     """A policy that netem cannot implement exactly is rejected instead of being silently approximated."""
     assert said in beyond_netem(policy)
     assert bool(beyond_netem(policy)) is bool(said)

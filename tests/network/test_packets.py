@@ -7,14 +7,14 @@ import ipaddress
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from wire import packet
+from synthetic_packets import packet
 
 from meshkit_chaos.network.addresses import MAX_MEMBERS, assign_addresses, hosts_file, pack_address
 from meshkit_chaos.network.packets import destination, is_multicast_or_broadcast, matches_selector, with_flipped_bit
 
 
 @given(st.binary(max_size=80), st.sampled_from(["all", "udp", "tcp", "dns"]))
-def test_no_bytes_confuse_the_reader(data: bytes, only: str) -> None:
+def test_arbitrary_bytes_are_parsed_without_error(data: bytes, only: str) -> None:
     """Any bytes from a device are classified as some kind of packet or as none, and never raise."""
     assert len(destination(data)) in {0, 4}
     assert isinstance(matches_selector(only, data), bool)  # type: ignore[arg-type]  # one of the four valid selectors
@@ -30,7 +30,7 @@ def test_a_destination_is_read() -> None:
 @pytest.mark.parametrize(
     ("address", "many"), [("10.1.2.3", False), ("10.1.2.255", True), ("224.0.0.5", True), ("239.1.1.1", True)]
 )
-def test_who_is_meant_by_many(address: str, many: bool) -> None:
+def test_multicast_and_broadcast_are_recognised(address: str, many: bool) -> None:
     """Multicast addresses and the subnet's broadcast address are recognised as going to all other members."""
     assert is_multicast_or_broadcast(pack_address(address)) is many
 
@@ -50,7 +50,7 @@ def test_a_bit_flipped_twice_is_as_before(data: bytes, draw: st.DataObject) -> N
 
 
 @given(st.text(min_size=1, max_size=30))
-def test_a_lab_has_a_private_segment(marker: str) -> None:
+def test_addresses_are_assigned_from_one_private_subnet(marker: str) -> None:
     """Addresses are private, distinct, in one subnet, and the same for the same marker."""
     names = [f"m-{number}" for number in range(MAX_MEMBERS)]
     found = assign_addresses(marker, names)
@@ -61,13 +61,13 @@ def test_a_lab_has_a_private_segment(marker: str) -> None:
     assert not any(is_multicast_or_broadcast(pack_address(address)) for address in found.values())
 
 
-def test_too_many_members_are_refused(golden) -> None:
+def test_too_many_members_are_rejected(golden) -> None:
     """Assigning more addresses than the subnet holds is an error."""
     with pytest.raises(ValueError) as raised:
         assign_addresses("m", [str(number) for number in range(251)])
     assert str(raised.value) == golden
 
 
-def test_every_member_knows_all_by_name() -> None:
+def test_hosts_file_lists_every_member() -> None:
     """All member names are in the hosts file, which resolvers read first."""
     assert hosts_file({"a": "10.0.0.1", "b": "10.0.0.2"}) == "127.0.0.1 localhost\n10.0.0.1 a\n10.0.0.2 b\n"

@@ -29,7 +29,7 @@ class Job:
     repeated: bool
 
 
-def jobs(clusters: int) -> list[Job]:
+def plan_jobs(clusters: int) -> list[Job]:
     """Return one job per cluster, and two competing jobs for every tenth cluster."""
     return [
         Job(f"site-{number}", f"results/{number}{rival}", slow=number % 4 == 3, repeated=number % 7 == 0)
@@ -38,7 +38,7 @@ def jobs(clusters: int) -> list[Job]:
     ]
 
 
-def work(job: Job) -> None:
+def run_job(job: Job) -> None:
     where = ["--env", "slow.yaml" if job.slow else "lab.yaml", "--lease", job.cluster, "--wait", "10m"]
     subject = [f"--subject={pair}" for pair in (f"cluster={job.cluster}", f"commit={COMMIT}", "branch=main")]
     assert run(["run", *where, *subject, "--seed", "1", "--out", job.out]) == job.slow, job
@@ -54,7 +54,7 @@ def main(clusters: int) -> None:
     assert run(["run", "--out", "rehearsal"]) == 0
     assert run(["notify", "preview", "rehearsal", "--history", "rehearsed", "--artifacts", "rehearsed"]) == 0
     with multiprocessing.get_context("fork").Pool(min(16, clusters // 3), maxtasksperchild=1) as runners:
-        runners.map(work, jobs(clusters), chunksize=1)
+        runners.map(run_job, plan_jobs(clusters), chunksize=1)
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from meshkit_chaos.measure.metrics_server_auth import tls_context
 from meshkit_chaos.notify import outbox_claims, outbox_workers
 from meshkit_chaos.notify.channels.github import issue_tracker
 
-IMPORTED = (notify_send, outbox_claims, issue_tracker, outbox_workers, location_parser)
+PRELOADED_MODULES = (notify_send, outbox_claims, issue_tracker, outbox_workers, location_parser)
 
 
 def main() -> None:
@@ -33,12 +33,12 @@ def main() -> None:
             with Path(os.devnull).open("w") as nowhere:
                 os.dup2(nowhere.fileno(), 1)
             os._exit(app.run(json.loads(line)))
-        tell({"pid": child})
+        write_json_line({"pid": child})
         _, status = os.waitpid(child, 0)
-        tell({"status": os.waitstatus_to_exitcode(status)})
+        write_json_line({"status": os.waitstatus_to_exitcode(status)})
 
 
-def tell(what: dict[str, int]) -> None:
+def write_json_line(what: dict[str, int]) -> None:
     sys.stdout.write(json.dumps(what) + "\n")
     sys.stdout.flush()
 

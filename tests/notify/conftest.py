@@ -1,10 +1,10 @@
-"""Decisions are built by the tests of the gate, histories are opened by those of history, whole runs by those of the run."""
+"""Make the helpers of the gate, history and run tests, and the docs scripts, importable from the notify tests."""
 
 from __future__ import annotations
 
 import sys
 from pathlib import Path
 
-for room in ("gate", "history", "run"):
-    sys.path.insert(0, str(Path(__file__).parents[1] / room))
+for directory in ("gate", "history", "run"):
+    sys.path.insert(0, str(Path(__file__).parents[1] / directory))
 sys.path.append(str(Path(__file__).parents[2] / "docs"))

@@ -23,7 +23,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from contract import Contract
+from openapi_contract import Contract
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback
@@ -132,13 +132,15 @@ class FakeGitHub:
         if (refused := self._refused(request)) is not None:
             return refused
         if not self._is_ours(request.path) and request.path != "/user":
-            return _failed(404, "Not Found")
+            return _error_response(404, "Not Found")
         problems = self.contract.problems(request.method, request.path, query=request.query, body=request.body)
         if problems:
             status = 400 if "Problems parsing JSON" in problems else 422
-            return _failed(status, "Problems parsing JSON" if status == 400 else f"Invalid request. {'; '.join(problems)}")
+            return _error_response(
+                status, "Problems parsing JSON" if status == 400 else f"Invalid request. {'; '.join(problems)}"
+            )
         if request.path == "/user":
-            return _json({**_user(BOT), **_ACCOUNT})
+            return _json({**_user_json(BOT), **_ACCOUNT})
         match request.method, request.path.removeprefix(f"/repos/{self.repository}/issues").strip("/").split("/"):
             case "GET", [""]:
                 return self._list(request)
@@ -146,35 +148,37 @@ class FakeGitHub:
                 return self._create(json.loads(request.body))
             case method, [number, *rest] if re.fullmatch(r"\d+", number):
                 return self._one(method, int(number), rest, request)
-        return _failed(404, "Not Found")
+        return _error_response(404, "Not Found")
 
     def _refused(self, request: Request) -> HttpResponse | None:
         """Return the error response, if any, of the checks that come before the request's content is validated."""
         if request.headers.get("authorization") != f"Bearer {self.token}":
-            return _failed(401, "Bad credentials")
+            return _error_response(401, "Bad credentials")
         if not request.headers.get("user-agent"):
-            return _failed(
+            return _error_response(
                 403, "Request forbidden by administrative rules. Please make sure your request has a User-Agent header"
             )
         if request.headers.get("x-github-api-version") != "2022-11-28":
-            return _failed(400, "the version of the API is missing (this fake is stricter than GitHub)")
+            return _error_response(400, "the version of the API is missing (this fake is stricter than GitHub)")
         if self.disabled:
-            return _failed(410, "Issues has been disabled in this repository.")
+            return _error_response(410, "Issues has been disabled in this repository.")
         return None if request.method == "GET" else self._not_written(request)
 
     def _not_written(self, request: Request) -> HttpResponse | None:
         if self.archived:
-            return _failed(403, "Repository was archived so is read-only.")
+            return _error_response(403, "Repository was archived so is read-only.")
         if request.method == "POST" and self.secondary_after is not None and self.created >= self.secondary_after:
-            return _failed(403, "You have exceeded a secondary rate limit. Please wait a few minutes before you try again.")
+            return _error_response(
+                403, "You have exceeded a secondary rate limit. Please wait a few minutes before you try again."
+            )
         return None
 
     def _one(self, method: str, number: int, rest: list[str], request: Request) -> HttpResponse:
         if number in self.gone:
-            return _failed(410, "This issue was deleted")
+            return _error_response(410, "This issue was deleted")
         issue = self.issues.get(number)
         if issue is None:
-            return _failed(404, "Not Found")
+            return _error_response(404, "Not Found")
         match method, rest:
             case "GET", []:
                 return _json(self._told(issue))
@@ -184,7 +188,7 @@ class FakeGitHub:
                 return self._comments(issue, request)
             case "POST", ["comments"]:
                 return self._comment(issue, json.loads(request.body)["body"])
-        return _failed(404, "Not Found")
+        return _error_response(404, "Not Found")
 
     def _list(self, request: Request) -> HttpResponse:
         wanted = {name for name in request.query.get("labels", "").split(",") if name}
@@ -202,14 +206,14 @@ class FakeGitHub:
         title, body = str(asked["title"]), asked.get("body") or ""
         labels = [label if isinstance(label, str) else label["name"] for label in asked.get("labels", ())]
         if not title.strip() or len(title) > LONGEST_TITLE:
-            return _invalid("title", "title is too long (maximum is 256 characters)")
+            return _validation_error("title", "title is too long (maximum is 256 characters)")
         if len(body) > LONGEST_BODY:
-            return _invalid("body", f"body is too long (maximum is {LONGEST_BODY} characters)")
+            return _validation_error("body", f"body is too long (maximum is {LONGEST_BODY} characters)")
         if any(len(label) > LONGEST_LABEL or not label for label in labels) or len(labels) > 100:
-            return _invalid("labels", "label is too long (maximum is 50 characters)")
+            return _validation_error("labels", "label is too long (maximum is 50 characters)")
         assignees = list(asked.get("assignees", ()))
         if self.may_label and not set(assignees) <= set(self.assignable):
-            return _invalid("assignees", "invalid")
+            return _validation_error("assignees", "invalid")
         kept = (labels, assignees) if self.may_label else ([], [])
         issue = self._created(title=title, body=body, labels=kept[0], assignees=kept[1], author=BOT)
         issue.association = "COLLABORATOR" if self.may_label else "NONE"
@@ -225,7 +229,7 @@ class FakeGitHub:
 
     def _patch(self, issue: Issue, asked: dict[str, Any]) -> HttpResponse:
         if not self.knows_reasons and asked.get("state_reason") == "duplicate":
-            return _invalid("state_reason", "invalid")
+            return _validation_error("state_reason", "invalid")
         if set(asked) - {"state", "state_reason"}:
             self.wrong.append(f"PATCH {issue.number}: a person's title, text, labels or assignees would be overwritten")
         if asked.get("state") == "closed" and issue.state == "open":
@@ -249,9 +253,9 @@ class FakeGitHub:
 
     def _comment(self, issue: Issue, body: str) -> HttpResponse:
         if issue.locked:
-            return _failed(403, "Unable to create comment because issue is locked.")
+            return _error_response(403, "Unable to create comment because issue is locked.")
         if not body.strip() or len(body) > LONGEST_BODY:
-            return _invalid("body", f"body is too long (maximum is {LONGEST_BODY} characters)")
+            return _validation_error("body", f"body is too long (maximum is {LONGEST_BODY} characters)")
         number = sum(len(other.comments) for other in self.issues.values()) + 1
         association = "COLLABORATOR" if self.may_label else "NONE"
         issue.comments.append(Comment(id=number, body=body, author=BOT, at=self.wall(), association=association))
@@ -277,17 +281,17 @@ class FakeGitHub:
             "state_reason": issue.reason,
             "title": issue.title,
             "body": issue.body,
-            "user": _user(issue.author),
-            "labels": [_told_label(name) for name in issue.labels],
-            "assignee": _user(issue.assignees[0]) if issue.assignees else None,
-            "assignees": [_user(name) for name in issue.assignees],
+            "user": _user_json(issue.author),
+            "labels": [_label_json(name) for name in issue.labels],
+            "assignee": _user_json(issue.assignees[0]) if issue.assignees else None,
+            "assignees": [_user_json(name) for name in issue.assignees],
             "milestone": None,
             "locked": issue.locked,
             "comments": len(issue.comments),
-            "created_at": _at(issue.created),
-            "updated_at": _at(issue.updated),
-            "closed_at": _at(issue.closed) if issue.closed is not None else None,
-            "closed_by": _user(issue.closed_by) if issue.closed_by else None,
+            "created_at": _format_timestamp(issue.created),
+            "updated_at": _format_timestamp(issue.updated),
+            "closed_at": _format_timestamp(issue.closed) if issue.closed is not None else None,
+            "closed_by": _user_json(issue.closed_by) if issue.closed_by else None,
             "author_association": issue.association,
             **({"pull_request": {"url": url, "html_url": url, "diff_url": url, "patch_url": url}} if issue.pull else {}),
         }
@@ -301,9 +305,9 @@ class FakeGitHub:
             "html_url": f"https://github.test/{self.repository}/issues/{issue.number}#issuecomment-{comment.id}",
             "issue_url": f"https://api.github.test/repos/{self.repository}/issues/{issue.number}",
             "body": comment.body,
-            "user": _user(comment.author),
-            "created_at": _at(comment.at),
-            "updated_at": _at(comment.at),
+            "user": _user_json(comment.author),
+            "created_at": _format_timestamp(comment.at),
+            "updated_at": _format_timestamp(comment.at),
             "author_association": comment.association,
         }
 
@@ -325,7 +329,7 @@ def _page(found: list[Any], request: Request) -> list[Any]:
     return found[(page - 1) * size : page * size]
 
 
-def _at(wall_ns: int) -> str:
+def _format_timestamp(wall_ns: int) -> str:
     return f"{format_iso(wall_ns)[:19]}Z"
 
 
@@ -333,26 +337,26 @@ def _json(document: object, *, status: int = 200) -> HttpResponse:
     return HttpResponse.from_json(document, status=status)
 
 
-def _failed(status: int, message: str) -> HttpResponse:
+def _error_response(status: int, message: str) -> HttpResponse:
     return HttpResponse.from_json(
         {"message": message, "documentation_url": "https://docs.github.com/rest", "status": str(status)}, status=status
     )
 
 
-def _invalid(what: str, message: str) -> HttpResponse:
+def _validation_error(what: str, message: str) -> HttpResponse:
     errors = [{"resource": "Issue", "field": what, "code": "invalid", "message": message}]
     return HttpResponse.from_json(
         {"message": "Validation Failed", "errors": errors, "documentation_url": "https://docs.github.com/rest"}, status=422
     )
 
 
-def _told_label(name: str) -> dict[str, object]:
+def _label_json(name: str) -> dict[str, object]:
     digits = int(hashlib.sha256(name.encode()).hexdigest()[:6], 16)
     url = f"https://api.github.test/labels/{digits}"
     return {"id": digits, "node_id": name, "url": url, "name": name, "description": None, "color": "ededed", "default": False}
 
 
-def _user(login: str) -> dict[str, object]:
+def _user_json(login: str) -> dict[str, object]:
     url = f"https://api.github.test/users/{login}"
     below = ("followers", "subscriptions", "organizations", "repos", "received_events")
     return {

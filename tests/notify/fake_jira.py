@@ -24,8 +24,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from contract import ADF, Contract
 from jsonschema import Draft4Validator
+from openapi_contract import ADF, Contract
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback
@@ -125,27 +125,31 @@ class FakeJira:
             return HttpResponse(status=415)
         path = request.path.removeprefix("/rest/api/3/")
         if self.anonymous is not None:
-            answer = _without_access(request.method, path)
+            answer = _no_access_response(request.method, path)
             return replace(answer, headers={**answer.headers, **self.anonymous})
         return self._routed(request, path)
 
     def _routed(self, request: Request, path: str) -> HttpResponse:
         if request.method == "GET" and path.startswith("project/"):
             found = path == f"project/{self.project}"
-            return HttpResponse.from_json({"id": "10000", "key": self.project}) if found else _failed(404, "no such project")
+            return (
+                HttpResponse.from_json({"id": "10000", "key": self.project})
+                if found
+                else _error_response(404, "no such project")
+            )
         if path == "search":
-            return _failed(410, "The requested API has been removed. Please migrate to the /rest/api/3/search/jql API.")
+            return _error_response(410, "The requested API has been removed. Please migrate to the /rest/api/3/search/jql API.")
         if path == "search/jql" and request.method == "POST":
             return self._search(request)
         problems = self.contract.problems(request.method, request.path, query=request.query, body=request.body)
         if problems:
-            return _failed(400, *problems)
+            return _error_response(400, *problems)
         match request.method, path.split("/"):
             case "POST", ["issue"]:
                 return self._create(json.loads(request.body))
             case method, ["issue", key, *rest] if key in self.issues:
                 return self._one(method, self.issues[key], rest, request)
-        return _failed(404, "Issue does not exist or you do not have permission to see it.")
+        return _error_response(404, "Issue does not exist or you do not have permission to see it.")
 
     def _one(self, method: str, item: Item, rest: list[str], request: Request) -> HttpResponse:
         match method, rest:
@@ -161,7 +165,7 @@ class FakeJira:
                 )
             case "POST", ["transitions"]:
                 return self._transition(item, json.loads(request.body))
-        return _failed(404, "no such thing of an issue")
+        return _error_response(404, "no such thing of an issue")
 
     def _create(self, asked: dict[str, Any]) -> HttpResponse:
         problems = dict.fromkeys(set(asked) - {"fields", "properties", "update", "transition"}, "not known of a creation")
@@ -218,7 +222,7 @@ class FakeJira:
     def _comments(self, item: Item, request: Request) -> HttpResponse:
         start, size = int(request.query.get("startAt", "0")), int(request.query.get("maxResults", "50"))
         found = sorted(item.comments, key=lambda one: one[0], reverse=request.query.get("orderBy") == "-created")
-        page = [{"id": str(at), "body": body, "created": _at(at)} for at, body in found[start : start + size]]
+        page = [{"id": str(at), "body": body, "created": _format_timestamp(at)} for at, body in found[start : start + size]]
         return HttpResponse.from_json({"comments": page, "maxResults": size, "startAt": start, "total": len(found)})
 
     def _comment(self, item: Item, asked: dict[str, Any]) -> HttpResponse:
@@ -231,13 +235,13 @@ class FakeJira:
             return HttpResponse.from_json({"errorMessages": [], "errors": {"comment": problem}}, status=400)
         item.comments.append((self.wall(), asked["body"]))
         return HttpResponse.from_json(
-            {"id": str(len(item.comments)), "body": asked["body"], "created": _at(self.wall())}, status=201
+            {"id": str(len(item.comments)), "body": asked["body"], "created": _format_timestamp(self.wall())}, status=201
         )
 
     def _transition(self, item: Item, asked: dict[str, Any]) -> HttpResponse:
         found = self.workflow.get((asked.get("transition") or {}).get("id", ""))
         if found is None:
-            return _failed(400, "It seems that you have tried to perform a workflow operation that is not valid.")
+            return _error_response(400, "It seems that you have tried to perform a workflow operation that is not valid.")
         self._move(item, found)
         return HttpResponse(status=204)
 
@@ -259,7 +263,7 @@ class FakeJira:
             "failFast",
         }
         if set(asked) - known or not isinstance(asked.get("fields"), list):
-            return _failed(
+            return _error_response(
                 400, "a search takes jql and fields; this fake is stricter than Jira, which shows only ids without them"
             )
         found = re.fullmatch(
@@ -268,9 +272,9 @@ class FakeJira:
             asked.get("jql", ""),
         )
         if found is None:
-            return _failed(400, "this fake does not know such JQL, or it is not bounded")
+            return _error_response(400, "this fake does not know such JQL, or it is not bounded")
         if found["project"] != self.project:
-            return _failed(400, f"The value '{found['project']}' does not exist for the field 'project'.")
+            return _error_response(400, f"The value '{found['project']}' does not exist for the field 'project'.")
         visible = [one for one in self.issues.values() if one.created <= self.wall() - round(self.lag_s * 10**9)]
         if found["label"]:
             visible = [one for one in visible if found["label"] in one.fields.get("labels", ())]
@@ -291,31 +295,31 @@ class FakeJira:
             **item.fields,
             "status": {"name": item.status.name, "statusCategory": {"key": item.status.category, "name": category}},
             "resolution": {"name": item.resolution} if item.resolution else None,
-            "resolutiondate": _at(item.resolved) if item.resolved and item.resolution else None,
-            "statuscategorychangedate": _at(item.resolved or item.created),
+            "resolutiondate": _format_timestamp(item.resolved) if item.resolved and item.resolution else None,
+            "statuscategorychangedate": _format_timestamp(item.resolved or item.created),
             "creator": {"accountId": item.creator, "accountType": "app"},
         }
         wanted = {name: every.get(name) for name in (every if "*all" in fields else fields)}
         return {"id": str(item.number), "key": item.key, "fields": wanted, "properties": item.properties}
 
 
-def _without_access(method: str, path: str) -> HttpResponse:
+def _no_access_response(method: str, path: str) -> HttpResponse:
     if path == "search/jql":
         return HttpResponse.from_json({"issues": [], "isLast": True})
     if (method, path) == ("POST", "issue"):
         return HttpResponse.from_json({"errorMessages": [], "errors": {"project": "valid project is required"}}, status=400)
-    return _failed(404, "not found, or no permission")
+    return _error_response(404, "not found, or no permission")
 
 
 def _transition(number: str, to: Status) -> dict[str, Any]:
     return {"id": number, "name": to.name, "to": {"name": to.name, "statusCategory": {"key": to.category}}, "hasScreen": False}
 
 
-def _at(wall_ns: int) -> str:
+def _format_timestamp(wall_ns: int) -> str:
     return f"{format_iso(wall_ns)[:-1]}+0000"
 
 
-def _failed(status: int, *messages: str) -> HttpResponse:
+def _error_response(status: int, *messages: str) -> HttpResponse:
     return HttpResponse.from_json({"errorMessages": list(messages), "errors": {}}, status=status)
 
 

@@ -12,11 +12,11 @@ import re
 from dataclasses import dataclass, field
 from typing import Any
 
-from chat_contract import slack_problems, units, walk
+from chat_contract import count_utf16_units, slack_problems, walk_objects
 
 from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 
-_POST = {
+_POST_ARGUMENTS = {
     "channel",
     "text",
     "blocks",
@@ -28,9 +28,9 @@ _POST = {
     "thread_ts",
     "reply_broadcast",
 }
-_UPDATE = {"channel", "ts", "text", "blocks", "parse", "link_names", "metadata"}
-_HISTORY = {"channel", "include_all_metadata", "limit", "oldest", "latest", "cursor", "ts"}
-_PAGE = 2
+_UPDATE_ARGUMENTS = {"channel", "ts", "text", "blocks", "parse", "link_names", "metadata"}
+_HISTORY_ARGUMENTS = {"channel", "include_all_metadata", "limit", "oldest", "latest", "cursor", "ts"}
+_PAGE_SIZE = 2
 
 
 @dataclass(slots=True, kw_only=True)
@@ -56,32 +56,32 @@ class FakeSlack:
             return self._webhook(request)
         method = request.path.removeprefix("/api/")
         if request.headers.get("authorization") != f"Bearer {self.token}":
-            return _no("invalid_auth")
+            return _error_response("invalid_auth")
         if self.refuse:
-            return _no(self.refuse.pop(0))
+            return _error_response(self.refuse.pop(0))
         match (request.method, method):
             case ("POST", "chat.postMessage" | "chat.update"):
                 return self._write(request, method)
             case ("GET", "conversations.history" | "conversations.replies"):
                 return self._read(request, method)
-        return _no("unknown_method")
+        return _error_response("unknown_method")
 
     def _write(self, request: Request, method: str) -> HttpResponse:
         if not request.headers.get("content-type", "").startswith("application/json"):
-            return _no("invalid_post_type")
+            return _error_response("invalid_post_type")
         document = json.loads(request.body)
-        word = self._checked(document, _UPDATE if method == "chat.update" else _POST)
+        word = self._checked(document, _UPDATE_ARGUMENTS if method == "chat.update" else _POST_ARGUMENTS)
         if word:
             self.wrong.append(word)
-            return _no(word.partition(":")[0])
+            return _error_response(word.partition(":")[0])
         if method == "chat.update":
             found = next((one for one in self.messages if one["ts"] == document["ts"]), None)
             if found is None:
-                return _no("message_not_found")
+                return _error_response("message_not_found")
             found.update({name: document[name] for name in ("text", "blocks", "metadata")})
             return HttpResponse.from_json({"ok": True, "channel": self.channel, "ts": found["ts"], "text": found["text"]})
         if (root := document.get("thread_ts")) and not any(one["ts"] == root for one in self.messages):
-            return _no("thread_not_found")
+            return _error_response("thread_not_found")
         message = {**document, "ts": f"{self.clock_s + len(self.messages)}.000100", "bot_id": "B1"}
         self.messages.append(message)
         self._ping(message)
@@ -94,7 +94,7 @@ class FakeSlack:
             return "channel_not_found"
         if not document.get("text"):
             return "no_text"
-        if units(document["text"]) > 4000:
+        if count_utf16_units(document["text"]) > 4000:
             return "msg_too_long"
         metadata = document.get("metadata", {"event_type": "x", "event_payload": {}})
         if set(metadata) != {"event_type", "event_payload"} or not isinstance(metadata["event_payload"], dict):
@@ -104,7 +104,7 @@ class FakeSlack:
 
     def _ping(self, message: dict[str, Any]) -> None:
         """Record whom a message would notify, through mention elements or ``<!…>`` and ``<@…>`` in markup text."""
-        for one in walk(message["blocks"]):
+        for one in walk_objects(message["blocks"]):
             if one.get("type") in {"user", "usergroup", "broadcast"}:
                 self.pinged.append(str(one.get("user_id") or one.get("usergroup_id") or one.get("range")))
             if one.get("type") == "mrkdwn":
@@ -113,24 +113,24 @@ class FakeSlack:
 
     def _read(self, request: Request, method: str) -> HttpResponse:
         query = request.query
-        if unknown := query.keys() - _HISTORY:
-            return _no(f"invalid_arguments: {sorted(unknown)}")
+        if unknown := query.keys() - _HISTORY_ARGUMENTS:
+            return _error_response(f"invalid_arguments: {sorted(unknown)}")
         if "channels:history" not in self.scopes:
-            return _no("missing_scope")
+            return _error_response("missing_scope")
         if query.get("channel") != self.channel:
-            return _no("channel_not_found")
+            return _error_response("channel_not_found")
         shown = self.messages[: len(self.messages) - self.hidden]
         if method == "conversations.replies":
             if not any(one["ts"] == query["ts"] for one in shown):
-                return _no("thread_not_found")
+                return _error_response("thread_not_found")
             found = [one for one in shown if query["ts"] in {one["ts"], one.get("thread_ts")}]
         else:
             found = [one for one in reversed(shown) if not one.get("thread_ts") or one.get("reply_broadcast")]
         found = [one for one in found if float(one["ts"]) > float(query.get("oldest", "0"))]
         start = int(query.get("cursor", "0"))
         with_metadata = query.get("include_all_metadata") == "true"
-        page = [_shown(one, metadata=with_metadata) for one in found[start : start + _PAGE]]
-        cursor = str(start + _PAGE) if start + _PAGE < len(found) else ""
+        page = [_message_json(one, metadata=with_metadata) for one in found[start : start + _PAGE_SIZE]]
+        cursor = str(start + _PAGE_SIZE) if start + _PAGE_SIZE < len(found) else ""
         return HttpResponse.from_json({"ok": True, "messages": page, "response_metadata": {"next_cursor": cursor}})
 
     def _webhook(self, request: Request) -> HttpResponse:
@@ -148,11 +148,11 @@ class FakeSlack:
         return HttpResponse(body=b"ok", headers={"Content-Type": "text/html"})
 
 
-def _shown(message: dict[str, Any], *, metadata: bool) -> dict[str, Any]:
+def _message_json(message: dict[str, Any], *, metadata: bool) -> dict[str, Any]:
     return message if metadata else {name: value for name, value in message.items() if name != "metadata"}
 
 
-def _no(word: str) -> HttpResponse:
+def _error_response(word: str) -> HttpResponse:
     status = 429 if word == "ratelimited" else 200
     headers = {"Retry_After": "30"} if status == 429 else {}
     return HttpResponse.from_json({"ok": False, "error": word}, status=status, **headers)

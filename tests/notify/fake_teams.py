@@ -11,7 +11,7 @@ import json
 from dataclasses import dataclass, field
 from typing import Any
 
-from chat_contract import TEAMS_LIMIT, envelope_problems, walk, widened
+from chat_contract import TEAMS_LIMIT, envelope_problems, expanded_size, walk_objects
 
 from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 
@@ -36,8 +36,8 @@ class FakeTeams:
             return HttpResponse.from_json({"error": said}, status=401)
         envelope = json.loads(request.body)
         problems = envelope_problems(envelope)
-        if widened(envelope) > TEAMS_LIMIT:
-            problems.append(f"{widened(envelope)} bytes; at most {TEAMS_LIMIT}")
+        if expanded_size(envelope) > TEAMS_LIMIT:
+            problems.append(f"{expanded_size(envelope)} bytes; at most {TEAMS_LIMIT}")
         if problems:
             self.not_shown += problems
         else:
@@ -47,7 +47,7 @@ class FakeTeams:
         return HttpResponse(status=202)
 
     def _ping(self, card: dict[str, Any]) -> None:
-        texts = " ".join(one["text"] for one in walk(card["body"]) if one.get("type") == "TextBlock")
+        texts = " ".join(one["text"] for one in walk_objects(card["body"]) if one.get("type") == "TextBlock")
         for entity in card.get("msteams", {}).get("entities", []):
             if entity["text"] in texts:
                 self.pinged.append(entity["mentioned"]["id"])

@@ -54,13 +54,13 @@ class _Handler(socketserver.BaseRequestHandler):
             self.request.sendall(f"HTTP/1.1 {refusal}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n".encode())
             return
         place = urlsplit(f"//{target}" if method == "CONNECT" else target)
-        with socket.create_connection((place.hostname or "", place.port or 80), timeout=300) as there:
+        with socket.create_connection((place.hostname or "", place.port or 80), timeout=300) as upstream:
             if method == "CONNECT":
                 self.request.sendall(b"HTTP/1.1 200 Connection established\r\n\r\n")
             else:
-                there.sendall(head.replace(target.encode(), place.path.encode(), 1) + b"\r\n\r\n" + rest)
+                upstream.sendall(head.replace(target.encode(), place.path.encode(), 1) + b"\r\n\r\n" + rest)
             with suppress(OSError):
-                self._relay(there)
+                self._relay(upstream)
 
     def _relay(self, there: socket.socket) -> None:
         """Copy data in both directions until one side closes the connection."""

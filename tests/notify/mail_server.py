@@ -19,7 +19,7 @@ from typing import Any
 
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import SMTP, AuthResult, Envelope, LoginPassword, Session
-from served import certificates
+from threaded_server import create_certificates
 
 USER, PASSWORD = "chaos", "a-mail-password"
 
@@ -108,7 +108,7 @@ def mail_server(
     box: Mailbox, folder: Path, *, security: str = "starttls", auth: bool = True, tls: ssl.SSLContext | None = None
 ) -> Iterator[int]:
     """Run an SMTP server and yield its port. The CA certificate is written to ``ca.pem`` in ``folder``."""
-    context = tls or (None if security == "none" else certificates(folder))
+    context = tls or (None if security == "none" else create_certificates(folder))
     options: dict[str, Any] = {"hostname": "127.0.0.1", "port": 0, "ready_timeout": 20}
     if security == "tls":
         options["ssl_context"] = context
@@ -117,7 +117,7 @@ def mail_server(
     if auth:  # aiosmtpd does not detect implicit TLS
         starttls = security == "starttls"
         options |= {"authenticator": box.authenticate, "auth_required": starttls, "auth_require_tls": starttls}
-    controller = _Free(box, **options)
+    controller = _AnyPortController(box, **options)
     controller.start()
     try:
         yield controller.server.sockets[0].getsockname()[1]
@@ -126,13 +126,13 @@ def mail_server(
         controller.stop()
 
 
-class _LongLines(SMTP):
+class _LongLineSmtp(SMTP):
     """Accepts an authentication line of the size that RFC 4954 recommends. Commands are still limited to 512 bytes."""
 
     line_length_limit = 12_288
 
 
-class _Free(Controller):
+class _AnyPortController(Controller):
     """A controller that listens on any free port and leaves no connection open.
 
     aiosmtpd's own controller would connect to port 0 to check that the server is up.
@@ -144,7 +144,7 @@ class _Free(Controller):
 
     def factory(self) -> SMTP:
         self.sessions.append(
-            _LongLines(self.handler, **self.SMTP_kwargs) if isinstance(self.handler, OauthMailbox) else super().factory()
+            _LongLineSmtp(self.handler, **self.SMTP_kwargs) if isinstance(self.handler, OauthMailbox) else super().factory()
         )
         return self.sessions[-1]
 
@@ -184,7 +184,7 @@ def raw_server(behave: Callable[[socket.socket], None]) -> Iterator[int]:
         thread.join(5)
 
 
-def scripted(*replies: bytes, then: str = "close") -> Callable[[socket.socket], None]:
+def reply_in_sequence(*replies: bytes, then: str = "close") -> Callable[[socket.socket], None]:
     """Return a connection handler that sends the first reply as a greeting and answers each line with the next one.
 
     It then closes the connection or, with ``then="silent"``, waits for the client to close it.

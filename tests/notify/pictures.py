@@ -15,7 +15,9 @@ from pathlib import Path
 from typing import Any
 
 from msgspec import structs
-from notify_worlds import Shown, World, routes
+from notification_simulator import NotifySimulator as World
+from notification_simulator import ScenarioSpec as Shown
+from notification_simulator import make_routing as routes
 
 from meshkit_chaos.notify.channels.mail.body_rendering import render_mail as mail_text
 from meshkit_chaos.notify.channels.teams.adaptive_card import render_card as teams_card
@@ -24,7 +26,7 @@ from meshkit_chaos.notify.message_content import Message
 RENDERER = "node_modules/adaptivecards/dist/adaptivecards.min.js"
 LIGHT = {"text": "#242424", "soft": "#616161", "page": "#ffffff", "emphasis": "#f5f5f5", "link": "#5b5fc7"}
 DARK = {"text": "#ffffff", "soft": "#adadad", "page": "#292929", "emphasis": "#1f1f1f", "link": "#7f85f5"}
-BACKS = {
+BACKGROUNDS = {
     False: {"good": "#e7f2da", "attention": "#fcf4f6", "warning": "#fbf6d9"},
     True: {"good": "#0d2e0d", "attention": "#3b1519", "warning": "#463100"},
 }
@@ -40,12 +42,12 @@ def first_failure() -> Message:
     return structs.replace(message, lead="one-leader recovered 8–9 s after leader-dies, over the limit of 5 s.")
 
 
-def host(*, dark: bool) -> dict[str, Any]:
+def teams_host_config(*, dark: bool) -> dict[str, Any]:
     """Return the Adaptive Cards host configuration that imitates the fonts, sizes and colours of Teams."""
     colours = DARK if dark else LIGHT
     text = {"default": colours["text"], "subtle": colours["soft"]}
     foreground = dict.fromkeys(("default", "accent", "good", "warning", "attention", "dark", "light"), text)
-    backs = {"default": colours["page"], "emphasis": colours["emphasis"], "accent": colours["emphasis"], **BACKS[dark]}
+    backs = {"default": colours["page"], "emphasis": colours["emphasis"], "accent": colours["emphasis"], **BACKGROUNDS[dark]}
     return {
         "fontFamily": "Segoe UI, Noto Sans, DejaVu Sans, sans-serif",
         "fontSizes": {"small": 12, "default": 14, "medium": 16, "large": 18, "extraLarge": 24},
@@ -64,12 +66,13 @@ def card_page(renderer: str, *, dark: bool) -> str:
         f'<!doctype html><meta charset="utf-8"><style>body{{margin:0;padding:12px;background:{colours["emphasis"]}}}'
         f"#card{{background:{colours['page']};border-radius:6px;overflow:hidden}}button{{{button}}}a{{color:{colours['link']}}}</style>"
         f'<div id="card"></div><script>{renderer}</script><script>const card=new AdaptiveCards.AdaptiveCard();'
-        f"card.hostConfig=new AdaptiveCards.HostConfig({json.dumps(host(dark=dark))});card.parse({json.dumps(card)});"
+        f"card.hostConfig=new AdaptiveCards.HostConfig({json.dumps(teams_host_config(dark=dark))});"
+        f"card.parse({json.dumps(card)});"
         "document.getElementById('card').append(card.render());</script>"
     )
 
 
-def photographed(page: str, path: Path, *, dark: bool, size: tuple[int, int]) -> None:
+def take_screenshot(page: str, path: Path, *, dark: bool, size: tuple[int, int]) -> None:
     with tempfile.TemporaryDirectory() as folder:
         document = Path(folder) / "page.html"
         document.write_text(page, encoding="utf-8")
@@ -84,8 +87,8 @@ def main(packages: Path, out: Path) -> None:
     renderer = (packages / RENDERER).read_text(encoding="utf-8")
     for dark in (False, True):
         ending = "-dark" if dark else ""
-        photographed(card_page(renderer, dark=dark), out / f"teams-card{ending}.png", dark=dark, size=(620, 440))
-        photographed(mail_text(first_failure()).html, out / f"mail{ending}.png", dark=dark, size=(660, 480))
+        take_screenshot(card_page(renderer, dark=dark), out / f"teams-card{ending}.png", dark=dark, size=(620, 440))
+        take_screenshot(mail_text(first_failure()).html, out / f"mail{ending}.png", dark=dark, size=(660, 480))
 
 
 if __name__ == "__main__":

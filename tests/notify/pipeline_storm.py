@@ -47,7 +47,7 @@ routes:
 
 
 @dataclass(frozen=True)
-class Storm:
+class LoadResult:
     """The measurements and final outbox of a load test.
 
     ``ends`` holds each pipeline's finish time in seconds, sorted. ``last_s`` is when the last first-failure message was
@@ -70,38 +70,42 @@ class Storm:
         return max(Counter(one.thread for one in waiting if one.channel == channel).values(), default=0)
 
 
-def prepare(folder: Path, count: int, *, ballast: int = 0) -> list[Path]:
+def write_failed_results(folder: Path, count: int, *, ballast: int = 0) -> list[Path]:
     """Write the results of ``count`` pipelines with one failed scenario each. ``ballast`` adds that many bytes of evidence."""
-    from history_builder import evidence_of, variant, written  # noqa: PLC0415  # not needed in pipeline processes
-    from virtual_runs import document, scenario_text  # noqa: PLC0415  # as above
+    from history_builder import evidence_of, make_variant, write_results_dir  # noqa: PLC0415  # not needed in pipeline processes
+    from virtual_runs import scenario_file_text, scenario_text  # noqa: PLC0415  # as above
 
     text = scenario_text(objectives="[{converge: one-leader, within: 500ms}]")
-    whole = [evidence_of(document(text.replace("id: leader-killed", f"id: {cause}"))) for cause in CAUSES]
+    whole = [evidence_of(scenario_file_text(text.replace("id: leader-killed", f"id: {cause}"))) for cause in CAUSES]
     if ballast:  # a sample block that is never evaluated, and incompressible like real ones
         block = random.Random(0).randbytes(ballast)
         whole = [{**one, f"runs/{cause}/001/samples/{'0' * 32}": block} for one, cause in zip(whole, CAUSES, strict=True)]
     return [
-        written(variant(whole[number % len(whole)], number, subject=str(number)), folder / f"{number:04d}")
+        write_results_dir(make_variant(whole[number % len(whole)], number, subject=str(number)), folder / f"{number:04d}")
         for number in range(count)
     ]
 
 
-def unleash(location: str, folder: Path, outs: list[Path], *, processes: int, threads: int, artifacts: str = "") -> Storm:
+def run_pipelines(
+    location: str, folder: Path, outs: list[Path], *, processes: int, threads: int, artifacts: str = ""
+) -> LoadResult:
     """Start all pipelines at once, wait for them to finish and return the measurements."""
     artifacts = artifacts or str(folder / "artifacts")
     arguments = [sys.executable, __file__, location, artifacts, str(folder / "routes.yaml"), str(threads)]
     variables = {**os.environ, **TOKENS, "TMPDIR": str(folder)}
     begun = time.time_ns()
-    with (folder / "said").open("ab") as said:
+    with (folder / "said").open("ab") as stderr_log:
         shares = [[*arguments, *map(str, outs[number::processes])] for number in range(processes)]
-        started = [subprocess.Popen(share, env=variables, cwd=folder, stdout=subprocess.PIPE, stderr=said) for share in shares]
+        started = [
+            subprocess.Popen(share, env=variables, cwd=folder, stdout=subprocess.PIPE, stderr=stderr_log) for share in shares
+        ]
     printed = [process.communicate(timeout=3600)[0] for process in started]
     assert not any(process.returncode for process in started), (folder / "said").read_text()[-4000:]
     reports = [json.loads(text) for text in printed]
     with open_history_at(location, SystemClock(), artifacts=artifacts) as history:
         entries = Outbox(history.database).entries()
     last = max(one.delivery.settled_at or 0 for one in entries if one.delivery.action.occasion == "first-failure")
-    return Storm(
+    return LoadResult(
         ends=sorted((end - begun) / SECOND for report in reports for end in report["ends"]),
         spent=sum((Counter(report["spent"]) for report in reports), Counter()),
         last_s=(last - begun) / SECOND,
@@ -110,24 +114,24 @@ def unleash(location: str, folder: Path, outs: list[Path], *, processes: int, th
 
 
 @contextlib.contextmanager
-def digests_due(location: str, folder: Path) -> Iterator[None]:
+def flush_reminders_now(location: str, folder: Path) -> Iterator[None]:
     """Make all pending weekly reminders due now and flush the outbox before entering the block."""
     with open_history_at(location, SystemClock(), artifacts=str(folder / "artifacts")) as history:
         with history.database.writing() as connection:
             due = database_ns(connection)
             connection.execute(sa.update(table).where(table.c.state == "pending").values(not_before=due))
-        notify(location, str(folder / "artifacts"), str(folder / "routes.yaml"), "flush")
+        run_notify_command(location, str(folder / "artifacts"), str(folder / "routes.yaml"), "flush")
         yield
 
 
-def notify(location: str, artifacts: str, routes: str, *words: str) -> int:
+def run_notify_command(location: str, artifacts: str, routes: str, *words: str) -> int:
     """Run one ``notify`` command and return the wall-clock time in nanoseconds at which it finished."""
     places = ["--history", location, "--artifacts", artifacts, "--routes", routes]
     assert cli.main(["notify", *words, *places], standalone_mode=False) == 0
     return time.time_ns()
 
 
-def metered() -> Counter[str]:
+def measure_database_use() -> Counter[str]:
     """Return a counter that accumulates the statements and outbox lock time of this process from now on."""
     spent: Counter[str] = Counter()
 
@@ -147,10 +151,10 @@ def metered() -> Counter[str]:
 
 def main(location: str, artifacts: str, routes: str, threads: str, *outs: str) -> None:
     reduce_gc_frequency()
-    spent = metered()
-    first = notify(location, artifacts, routes, "send", outs[0])  # does the imports for all threads
-    with ThreadPoolExecutor(int(threads)) as crowd:
-        ends = list(crowd.map(lambda out: notify(location, artifacts, routes, "send", out), outs[1:]))
+    spent = measure_database_use()
+    first = run_notify_command(location, artifacts, routes, "send", outs[0])  # does the imports for all threads
+    with ThreadPoolExecutor(int(threads)) as pool:
+        ends = list(pool.map(lambda out: run_notify_command(location, artifacts, routes, "send", out), outs[1:]))
     json.dump({"ends": [first, *ends], "spent": spent}, sys.stdout)
 
 

@@ -48,7 +48,7 @@ class Killed(BaseException):
 
 
 @dataclass
-class World:
+class VirtualTime:
     """The current time, as the database sees it."""
 
     now: int = START
@@ -68,7 +68,7 @@ class Service:
     visible after ``delay`` nanoseconds.
     """
 
-    world: World
+    world: VirtualTime
     delay: int = 0
     arrivals: list[tuple[str, int]] = field(default_factory=list)
     requests: list[int] = field(default_factory=list)
@@ -164,7 +164,7 @@ def _outcome(answer: str, action: NotifyAction) -> SendOutcome:
             raise Killed
 
 
-def action(
+def make_action(
     key: str, *, channel: str = "chat", thread: str = "t", occasion: Occasion = "first-failure", replaces: tuple[str, ...] = (),
     not_before: int = 0, at: int = START,
 ) -> NotifyAction:  # fmt: skip

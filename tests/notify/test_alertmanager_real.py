@@ -14,9 +14,9 @@ from typing import Any
 
 import httpx2
 import pytest
-from chat_world import OCCASIONS, action, opened
-from served import closed_address, served
-from test_chat_laws import EVIL
+from chat_harness import OCCASIONS, make_action, open_test_sender
+from test_chat_rendering_properties import HOSTILE_MESSAGE
+from threaded_server import closed_address, serve_in_thread
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
@@ -43,7 +43,7 @@ class Pager:
 
 
 @contextmanager
-def alertmanager(folder: Path, pager: str) -> Iterator[str]:
+def run_alertmanager(folder: Path, pager: str) -> Iterator[str]:
     """Run Alertmanager and yield its URL. It notifies ``pager`` 500 ms after a group's first alert, then every second."""
     url = closed_address()
     routes = {"receiver": "pager", "group_by": ["alertname", "kind"], "group_wait": "500ms", "group_interval": "1s"}
@@ -55,7 +55,7 @@ def alertmanager(folder: Path, pager: str) -> Iterator[str]:
         process = subprocess.Popen([PROGRAM, *arguments, listening], stdout=log, stderr=log)
     try:
         with httpx2.Client(trust_env=False) as client:
-            until(lambda: _ready(client, url), what="it is ready")
+            wait_until(lambda: _ready(client, url), what="it is ready")
         yield url
     finally:
         process.kill()
@@ -69,14 +69,14 @@ def _ready(client: httpx2.Client, url: str) -> bool:
         return False
 
 
-def until(seen: Callable[[], object], *, what: str) -> None:
+def wait_until(seen: Callable[[], object], *, what: str) -> None:
     ends = time.monotonic() + 30
     while not seen():
         assert time.monotonic() < ends, f"not seen within 30s: {what}"
         time.sleep(0.05)
 
 
-def tell(sender: Sender, one: NotifyAction) -> None:
+def assert_delivered(sender: Sender, one: NotifyAction) -> None:
     assert isinstance(sender.send(one, ()), Delivered), one
 
 
@@ -86,13 +86,13 @@ def test_causes_are_grouped_and_resolved(tmp_path: Path) -> None:
     Renewing an alert sends no notification, and a recovered cause is reported as resolved.
     """
     pager = Pager()
-    with served(pager) as receiver, alertmanager(tmp_path, receiver) as url:
-        sender = opened(Alertmanager(id="here", url=url), {}, tmp_path)
+    with serve_in_thread(pager) as receiver, run_alertmanager(tmp_path, receiver) as url:
+        sender = open_test_sender(Alertmanager(id="here", url=url), {}, tmp_path)
         now = SystemClock().wall_ns()
-        first, second = (action("first-failure", thread=f"v1:cause-{n}", key=f"k{n}", at=now) for n in (1, 2))
-        tell(sender, first)
-        tell(sender, second)
-        until(lambda: any(len(group["alerts"]) == 2 for group in pager.groups), what="both causes in one group")
+        first, second = (make_action("first-failure", thread=f"v1:cause-{n}", key=f"k{n}", at=now) for n in (1, 2))
+        assert_delivered(sender, first)
+        assert_delivered(sender, second)
+        wait_until(lambda: any(len(group["alerts"]) == 2 for group in pager.groups), what="both causes in one group")
         group = next(group for group in pager.groups if len(group["alerts"]) == 2)
         assert group["groupLabels"] == {"alertname": "MeshkitChaos", "kind": "cause"}
         assert {alert["labels"]["thread"] for alert in group["alerts"]} == {"v1:cause-1", "v1:cause-2"}
@@ -101,20 +101,23 @@ def test_causes_are_grouped_and_resolved(tmp_path: Path) -> None:
         assert alert["annotations"]["summary"] == OCCASIONS["first-failure"].title
         assert alert["generatorURL"] == "https://chaos.acme.example/01KG/report.html"
 
-        told = len(pager.groups)
-        tell(sender, action("still-failing", thread="v1:cause-1", key="k3", at=SystemClock().wall_ns()))
-        tell(sender, action("recovered", thread="v1:cause-2", key="k4", at=SystemClock().wall_ns()))
-        until(lambda: len(pager.groups) > told, what="the end of one cause")
+        groups_before = len(pager.groups)
+        assert_delivered(sender, make_action("still-failing", thread="v1:cause-1", key="k3", at=SystemClock().wall_ns()))
+        assert_delivered(sender, make_action("recovered", thread="v1:cause-2", key="k4", at=SystemClock().wall_ns()))
+        wait_until(lambda: len(pager.groups) > groups_before, what="the end of one cause")
         ended = {alert["labels"]["thread"]: alert["status"] for alert in pager.groups[-1]["alerts"]}
         assert ended == {"v1:cause-1": "firing", "v1:cause-2": "resolved"}
-        assert len(pager.groups) == told + 1, "renewing one is no news"
+        assert len(pager.groups) == groups_before + 1, "renewing one is no news"
 
 
-def test_hostile_texts_are_taken_in(tmp_path: Path) -> None:
+def test_alertmanager_accepts_hostile_text(tmp_path: Path) -> None:
     """Alertmanager accepts and forwards an alert whatever text the message contains."""
     pager = Pager()
-    with served(pager) as receiver, alertmanager(tmp_path, receiver) as url:
-        sender = opened(Alertmanager(id="here", url=url), {}, tmp_path)
-        tell(sender, action("environment-dirty", message=EVIL, thread="v1:evil\n\ud800", at=SystemClock().wall_ns()))
-        until(lambda: pager.groups, what="the alert")
+    with serve_in_thread(pager) as receiver, run_alertmanager(tmp_path, receiver) as url:
+        sender = open_test_sender(Alertmanager(id="here", url=url), {}, tmp_path)
+        assert_delivered(
+            sender,
+            make_action("environment-dirty", message=HOSTILE_MESSAGE, thread="v1:evil\n\ud800", at=SystemClock().wall_ns()),
+        )
+        wait_until(lambda: pager.groups, what="the alert")
         assert pager.groups[0]["alerts"][0]["labels"]["thread"] == "v1:evil \N{REPLACEMENT CHARACTER}"

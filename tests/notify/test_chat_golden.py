@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import get_args
 
 import pytest
-from chat_world import HTTP_KINDS, OCCASIONS, action, mail_settings, opened, settings
+from chat_harness import HTTP_KINDS, OCCASIONS, channel_settings_for, mail_settings, make_action, open_test_sender
 
 from golden_files import check_golden
 from meshkit_chaos.notify.channels.mail.body_rendering import render_mail
@@ -20,21 +20,21 @@ GOLDEN = Path(__file__).parent / "golden"
 @pytest.fixture(scope="module")
 def senders(tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, Sender]:
     folder = tmp_path_factory.mktemp("senders")
-    found = {kind: opened(*settings(kind, "http://127.0.0.1:9"), folder) for kind in HTTP_KINDS}
-    return {**found, "email": opened(mail_settings(25), {}, folder)}
+    found = {kind: open_test_sender(*channel_settings_for(kind, "http://127.0.0.1:9"), folder) for kind in HTTP_KINDS}
+    return {**found, "email": open_test_sender(mail_settings(25), {}, folder)}
 
 
 @pytest.mark.parametrize("occasion", get_args(Occasion))
 @pytest.mark.parametrize("kind", [*HTTP_KINDS, "email"])
-def test_a_message_looks_as_it_did(kind: str, occasion: Occasion, senders: Mapping[str, Sender]) -> None:
+def test_message_matches_golden_file(kind: str, occasion: Occasion, senders: Mapping[str, Sender]) -> None:
     """The rendered request, with its size and budget, matches the golden file byte for byte."""
-    found = senders[kind].render(action(occasion), ())
+    found = senders[kind].render(make_action(occasion), ())
     head = f"{found.method} to {found.target}\n{found.size} of {found.budget} {found.unit}; left out: {list(found.dropped)}\n\n"
     check_golden(GOLDEN / f"{kind}/{occasion}.txt", f"{head}{found.body}\n".replace("\r\n", "\n"))
 
 
 @pytest.mark.parametrize("occasion", get_args(Occasion))
-def test_the_html_of_a_mail_looks_as_it_did(occasion: Occasion) -> None:
+def test_mail_html_matches_golden_file(occasion: Occasion) -> None:
     """The HTML body of a mail, which most recipients see, matches the golden file."""
     check_golden(GOLDEN / f"email/{occasion}.html", render_mail(OCCASIONS[occasion]).html)
 

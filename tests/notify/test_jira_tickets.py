@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from fake_jira import Status
-from served import Fault
-from tracker_world import DAY, START, TOKEN, action, jira
+from threaded_server import Fault
+from tracker_harness import DAY, START, TOKEN, jira, make_action
 
 from meshkit_chaos.measure.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.channels.jira.atlassian_document import to_plain_text
@@ -22,20 +22,20 @@ from meshkit_chaos.notify.delivery_types import (
     RetryLater,
     SendOutcome,
 )
-from thoroughness import some
+from thoroughness import sample_cases
 
 WONT_DO, DONE, TO_DO = "31", "41", "11"
 
 
-def test_the_life_of_a_ticket(tmp_path: Path) -> None:
+def test_ticket_is_opened_updated_closed_and_reopened(tmp_path: Path) -> None:
     """A first failure opens a ticket, later failures comment on it, passes close it, and a new failure reopens it."""
     with jira(tmp_path) as world:
-        assert world.did(action(1, at=START)) == "opened"
-        assert world.did(action(2, at=world.days(1))) == "commented"
-        assert world.did(action(3, "clean", at=world.days(1), clean=1)) == "left"
-        assert world.did(action(4, "clean", at=world.days(2), clean=3)) == "closed"
+        assert world.did(make_action(1, at=START)) == "opened"
+        assert world.did(make_action(2, at=world.days(1))) == "commented"
+        assert world.did(make_action(3, "clean", at=world.days(1), clean=1)) == "left"
+        assert world.did(make_action(4, "clean", at=world.days(2), clean=3)) == "closed"
         assert world.fake.issues["MESH-1"].status.name == "Done", "never the transition that means a refusal"
-        assert world.did(action(5, at=world.days(2))) == "reopened"
+        assert world.did(make_action(5, at=world.days(2))) == "reopened"
     (item,) = world.fake.issues.values()
     assert (item.status.category, len(item.comments), item.fields["assignee"]) == ("new", 3, {"id": "acc-mesh"})
     assert "module:leadership" in item.fields["labels"]
@@ -43,84 +43,84 @@ def test_the_life_of_a_ticket(tmp_path: Path) -> None:
     assert world.fake.wrong == []
 
 
-def test_a_token_with_scopes_works_at_the_gateway(tmp_path: Path) -> None:
+def test_scoped_token_works_through_the_api_gateway(tmp_path: Path) -> None:
     """Service accounts have only scoped tokens.
 
     Requests go to ``api`` and links to the site, and a hint names a missing ``api``.
     """
     with jira(tmp_path, settings={"api": "/ex/jira/1b2c"}, gateway="/ex/jira/1b2c") as world:
-        outcome = world.send(action(1))
+        outcome = world.send(make_action(1))
         assert isinstance(outcome, Delivered)
         assert re.fullmatch(r"http://127\.0\.0\.1:[0-9]+/browse/MESH-1", outcome.receipt.url)
     with jira(tmp_path, gateway="/ex/jira/1b2c") as world:
-        refused = world.send(action(1))
-        assert isinstance(refused, Rejected)
-        assert (refused.who, "`api`" in refused.hint) == ("operator", True)
+        rejected = world.send(make_action(1))
+        assert isinstance(rejected, Rejected)
+        assert (rejected.who, "`api`" in rejected.hint) == ("operator", True)
 
 
-def test_the_sender_finds_its_ticket_without_its_record(tmp_path: Path) -> None:
+def test_ticket_is_found_without_a_delivery_record(tmp_path: Path) -> None:
     """If the history is lost, the ticket is found by its label, or else by the marker in its description."""
     with jira(tmp_path) as world:
-        world.did(action(1))
+        world.did(make_action(1))
         world.thread.clear()
-        assert world.did(action(2)) == "commented"
+        assert world.did(make_action(2)) == "commented"
         world.thread.clear()
         world.fake.issues["MESH-1"].fields["labels"] = ["p1"]
-        assert world.did(action(3)) == "commented"
+        assert world.did(make_action(3)) == "commented"
     assert len(world.fake.issues) == 1
 
 
 @pytest.mark.parametrize("resolution", ["Won't Do", "Won\N{RIGHT SINGLE QUOTATION MARK}t Fix", "Declined"])
-def test_what_a_person_will_not_fix_is_left(tmp_path: Path, resolution: str) -> None:
+def test_ticket_resolved_as_wont_fix_stays_closed(tmp_path: Path, resolution: str) -> None:
     """A ticket that a person declined is not reopened, and the receipt suggests an override instead."""
     with jira(tmp_path) as world:
-        world.did(action(1))
+        world.did(make_action(1))
         world.fake.workflow["51"] = Status(name="Closed", category="done", resolution=resolution)
         world.fake.moved_by_hand("MESH-1", "51")
-        outcome = world.send(action(2, at=world.days(30)))
+        outcome = world.send(make_action(2, at=world.days(30)))
         assert isinstance(outcome, Delivered)
         assert (outcome.receipt.did, "override" in outcome.receipt.note) == ("left", True)
     assert len(world.fake.issues) == 1
 
 
-def test_what_a_person_closed_as_done_comes_back_only_for_a_newer_failure(tmp_path: Path) -> None:
+def test_manually_closed_ticket_reopens_only_for_a_newer_failure(tmp_path: Path) -> None:
     """A failure from before the ticket was closed does not disprove the fix, but a later one reopens the ticket."""
     with jira(tmp_path) as world:
-        world.did(action(1))
+        world.did(make_action(1))
         world.days(2)
         world.fake.moved_by_hand("MESH-1", DONE)
-        assert world.did(action(2, at=START + DAY)) == "left"
-        assert world.did(action(3, at=world.days(1))) == "reopened"
+        assert world.did(make_action(2, at=START + DAY)) == "left"
+        assert world.did(make_action(3, at=world.days(1))) == "reopened"
 
 
-def test_two_tickets_of_one_cause_become_one(tmp_path: Path) -> None:
+def test_duplicate_ticket_is_closed(tmp_path: Path) -> None:
     """The oldest ticket is kept and our newer one is closed with a comment that refers to it. A person's copy stays open."""
     with jira(tmp_path) as world:
-        world.did(action(1))
+        world.did(make_action(1))
         first = world.fake.issues["MESH-1"]
         twin = world.fake.opened_by_hand(first.fields, properties=first.properties, by=first.creator)
         copy = world.fake.opened_by_hand(first.fields)
-        assert world.did(action(2)) == "commented"
+        assert world.did(make_action(2)) == "commented"
     assert [one.status.category for one in (first, twin, copy)] == ["new", "done", "new"]
     assert "ticket MESH-1" in to_plain_text(twin.comments[0][1])
     assert world.fake.wrong == []
 
 
-def test_trap_17_a_creation_repeated_after_a_time_out_makes_one_ticket(tmp_path: Path) -> None:
+def test_trap_17_retry_after_a_timeout_creates_one_ticket(tmp_path: Path) -> None:
     """If the response to a creation is lost, a lookup finds the issue once it is listed, and a resend creates no duplicate."""
     with jira(tmp_path, timeout="1s", lag_s=30.0) as world:
-        assert isinstance(world.send(action(1), None, None, "late"), MaybeDelivered)
-        assert isinstance(world.sender.look_up(action(1), ()), NotFound), "Jira does not list it yet"
+        assert isinstance(world.send(make_action(1), None, None, "late"), MaybeDelivered)
+        assert isinstance(world.sender.look_up(make_action(1), ()), NotFound), "Jira does not list it yet"
         world.days(31 / 86_400)
-        found = world.sender.look_up(action(1), ())
+        found = world.sender.look_up(make_action(1), ())
         assert isinstance(found, Found)
         assert (found.receipt.did, found.receipt.reference) == ("opened", "MESH-1")
-        assert world.did(action(1)) == "opened"
+        assert world.did(make_action(1)) == "opened"
     assert len(world.fake.issues) == 1
 
 
-SURELY_NOT: tuple[Fault, ...] = (HttpResponse(status=429), HttpResponse(status=429, headers={"Retry-After": "30"}))
-PERHAPS: tuple[Fault, ...] = (
+RETRYABLE_FAULTS: tuple[Fault, ...] = (HttpResponse(status=429), HttpResponse(status=429, headers={"Retry-After": "30"}))
+AMBIGUOUS_FAULTS: tuple[Fault, ...] = (
     "cut-before",
     "cut-after",
     "half",
@@ -129,7 +129,7 @@ PERHAPS: tuple[Fault, ...] = (
     HttpResponse.from_json({"errorMessages": ["Something went wrong"]}, status=200),
     HttpResponse(status=201, body=b"{"),
 )
-NEVER: tuple[Fault, ...] = (
+PERMANENT_FAULTS: tuple[Fault, ...] = (
     HttpResponse(status=401, body=b"Client must be authenticated"),
     HttpResponse.from_json({"errorMessages": ["You do not have permission"]}, status=403),
     HttpResponse.from_json({"errorMessages": ["removed"]}, status=410),
@@ -137,45 +137,45 @@ NEVER: tuple[Fault, ...] = (
 )
 
 
-WAITED_FOR: tuple[Fault, ...] = ("silent", "late", "drip")
+TIMEOUT_FAULTS: tuple[Fault, ...] = ("silent", "late", "drip")
 """Faults that each take a full timeout, so they are tested at only one step, and only one of them during a lookup."""
 
 
-def _patience(fault: Fault) -> str:
-    return "1s" if fault in WAITED_FOR else "10s"
+def _timeout_for(fault: Fault) -> str:
+    return "1s" if fault in TIMEOUT_FAULTS else "10s"
 
 
-def _name(value: object) -> str:
+def _param_id(value: object) -> str:
     if isinstance(value, HttpResponse):
         return f"{value.status} {value.body.decode()[:24]}{' Retry-After' if 'Retry-After' in value.headers else ''}"
     return value.__name__ if isinstance(value, type) else str(value)
 
 
-CHANGES = [
-    *((fault, RetryLater) for fault in SURELY_NOT),
-    *((fault, MaybeDelivered) for fault in PERHAPS),
-    *((fault, Rejected) for fault in NEVER),
+FAULT_OUTCOMES = [
+    *((fault, RetryLater) for fault in RETRYABLE_FAULTS),
+    *((fault, MaybeDelivered) for fault in AMBIGUOUS_FAULTS),
+    *((fault, Rejected) for fault in PERMANENT_FAULTS),
 ]
 
 
 @pytest.mark.parametrize(
     ("fault", "expected", "step"),
-    some(
+    sample_cases(
         [
-            *((fault, expected, step) for step in ("opening", "comment", "closing") for fault, expected in CHANGES),
-            *((fault, MaybeDelivered, "opening") for fault in WAITED_FOR),
+            *((fault, expected, step) for step in ("opening", "comment", "closing") for fault, expected in FAULT_OUTCOMES),
+            *((fault, MaybeDelivered, "opening") for fault in TIMEOUT_FAULTS),
         ]
     ),
-    ids=_name,
+    ids=_param_id,
 )
-def test_a_fault_at_the_change_is_told_apart_and_doubles_nothing(
+def test_failed_write_is_classified_and_safe_to_repeat(
     tmp_path: Path, fault: Fault, expected: type[SendOutcome], step: str
 ) -> None:
     """For any fault in a write request, the outcome reflects what is known, and a retry duplicates nothing."""
-    with jira(tmp_path, timeout=_patience(fault)) as world:
+    with jira(tmp_path, timeout=_timeout_for(fault)) as world:
         if step != "opening":
-            world.did(action(1))
-        sent = action(2, "clean", clean=3) if step == "closing" else action(2)
+            world.did(make_action(1))
+        sent = make_action(2, "clean", clean=3) if step == "closing" else make_action(2)
         before = {"opening": 2, "comment": 3, "closing": 5}[step]
         outcome = world.send(sent, *[None] * before, fault)
         if step == "closing" and expected is RetryLater:
@@ -194,16 +194,16 @@ def test_a_fault_at_the_change_is_told_apart_and_doubles_nothing(
     assert world.fake.wrong == []
 
 
-@pytest.mark.parametrize("fault", [*SURELY_NOT, *PERHAPS, *NEVER, "silent"], ids=_name)
-def test_a_fault_while_looking_changes_nothing(tmp_path: Path, fault: Fault) -> None:
+@pytest.mark.parametrize("fault", [*RETRYABLE_FAULTS, *AMBIGUOUS_FAULTS, *PERMANENT_FAULTS, "silent"], ids=_param_id)
+def test_failed_search_opens_no_ticket(tmp_path: Path, fault: Fault) -> None:
     """If the search for an existing ticket fails, no ticket is opened and a lookup reports the failure."""
-    with jira(tmp_path, timeout=_patience(fault)) as world:
-        outcome = world.send(action(1), fault)
+    with jira(tmp_path, timeout=_timeout_for(fault)) as world:
+        outcome = world.send(make_action(1), fault)
         assert isinstance(outcome, RetryLater | Rejected), outcome
         world.faulty.faults = [fault]
-        look = world.sender.look_up(action(1), ())
-        assert isinstance(look, LookupFailed)
-        assert look.retry is (isinstance(outcome, RetryLater))
+        lookup = world.sender.look_up(make_action(1), ())
+        assert isinstance(lookup, LookupFailed)
+        assert lookup.retry is (isinstance(outcome, RetryLater))
     assert world.fake.issues == {}
 
 
@@ -211,15 +211,15 @@ def test_a_fault_while_looking_changes_nothing(tmp_path: Path, fault: Fault) -> 
     ("missing", "note"),
     [("labels", "labels are not on"), ("assignee", "cannot be assigned"), ("labels assignee", "cannot be assigned")],
 )
-def test_what_the_create_screen_does_not_take_is_left_out(tmp_path: Path, missing: str, note: str) -> None:
+def test_field_missing_from_the_create_screen_is_omitted(tmp_path: Path, missing: str, note: str) -> None:
     """The ticket is created without the unsupported field, the receipt notes this, and the ticket can be found again."""
-    taken = frozenset({"project", "issuetype", "summary", "description", "labels", "assignee"}) - set(missing.split())
-    with jira(tmp_path, screen=taken) as world:
-        outcome = world.send(action(1))
+    screen = frozenset({"project", "issuetype", "summary", "description", "labels", "assignee"}) - set(missing.split())
+    with jira(tmp_path, screen=screen) as world:
+        outcome = world.send(make_action(1))
         assert isinstance(outcome, Delivered)
         assert note in outcome.receipt.note
         world.thread.clear()
-        assert world.did(action(2)) == "commented"
+        assert world.did(make_action(2)) == "commented"
     assert len(world.fake.issues) == 1
 
 
@@ -227,10 +227,10 @@ def test_what_the_create_screen_does_not_take_is_left_out(tmp_path: Path, missin
     ("settings", "hint"),
     [({"project": "OTHER"}, "does not exist under this key"), ({"issue_type": "Epic"}, "issue type")],
 )
-def test_what_an_operator_must_repair_is_said(tmp_path: Path, settings: dict[str, str], hint: str) -> None:
+def test_wrong_project_or_issue_type_is_rejected_with_a_hint(tmp_path: Path, settings: dict[str, str], hint: str) -> None:
     """An unknown project or issue type causes a rejection with a hint for the operator."""
     with jira(tmp_path, settings=settings) as world:
-        outcome = world.send(action(1))
+        outcome = world.send(make_action(1))
     assert isinstance(outcome, Rejected)
     assert (outcome.who, hint in outcome.hint) == ("operator", True), outcome
 
@@ -238,36 +238,36 @@ def test_what_an_operator_must_repair_is_said(tmp_path: Path, settings: dict[str
 def test_every_page_is_read(tmp_path: Path) -> None:
     """Search results and comments are read to the last page, so a duplicate or our own comment is found there."""
     with jira(tmp_path) as world:
-        world.did(action(1))
+        world.did(make_action(1))
         first = world.fake.issues["MESH-1"]
         for _ in range(45):
             world.fake.opened_by_hand({**first.fields, "description": None}, by="acc-mona")
         world.fake.opened_by_hand(first.fields, properties=first.properties, by=first.creator)
-        assert world.did(action(2)) == "commented"
+        assert world.did(make_action(2)) == "commented"
         assert world.fake.issues["MESH-47"].status.category == "done", "the double on the third page"
         first.comments += [(world.clock.wall_ns() + 10**9, "talk")] * 50
         first.comments.sort(key=lambda one: one[1] == "talk")
-        assert world.did(action(2)) == "commented"
+        assert world.did(make_action(2)) == "commented"
     assert len(first.comments) == 51
 
 
-def test_a_workflow_that_cannot_be_closed_is_told(tmp_path: Path) -> None:
+def test_workflow_without_a_done_transition_is_reported(tmp_path: Path) -> None:
     """If the only closing transition means "won't do", the ticket stays open and the error points to the workflow."""
     with jira(tmp_path) as world:
-        world.did(action(1))
+        world.did(make_action(1))
         del world.fake.workflow[DONE]
-        outcome = world.send(action(2, "clean", clean=3))
+        outcome = world.send(make_action(2, "clean", clean=3))
     assert isinstance(outcome, Rejected)
     assert "workflow" in outcome.hint
     assert world.fake.issues["MESH-1"].status.category == "new"
 
 
-def test_tickets_without_a_resolution_have_a_time_of_closing(tmp_path: Path) -> None:
+def test_closing_time_is_known_without_a_resolution(tmp_path: Path) -> None:
     """If the workflow sets no resolution, the time at which the status category changed is used as the closing time."""
     with jira(tmp_path) as world:
-        world.did(action(1))
+        world.did(make_action(1))
         world.fake.workflow["61"] = Status(name="Finished", category="done")
         world.days(2)
         world.fake.moved_by_hand("MESH-1", "61")
-        assert world.did(action(2, at=START + DAY)) == "left"
-        assert world.did(action(3, at=world.days(1))) == "reopened"
+        assert world.did(make_action(2, at=START + DAY)) == "left"
+        assert world.did(make_action(3, at=world.days(1))) == "reopened"

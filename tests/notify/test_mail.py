@@ -11,9 +11,9 @@ from email.policy import default
 from pathlib import Path
 
 import pytest
-from chat_world import OCCASIONS, START, action, mail_settings, opened
-from mail_server import PASSWORD, USER, Mailbox, mail_server, raw_server, scripted
-from served import certificates, closed_address
+from chat_harness import OCCASIONS, START, mail_settings, make_action, open_test_sender
+from mail_server import PASSWORD, USER, Mailbox, mail_server, raw_server, reply_in_sequence
+from threaded_server import closed_address, create_certificates
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.notify.channels.connection_settings import ServerReach
@@ -31,18 +31,18 @@ from meshkit_chaos.notify.sender_protocol import Sender
 from meshkit_chaos.scenario.metric_sources import SecretRef, TlsFiles
 from meshkit_chaos.slo import Duration
 
-TRUSTED = ServerReach(timeout=Duration.parse("20s"), tls=TlsFiles(ca="ca.pem"))
+TRUSTED_CONNECTION = ServerReach(timeout=Duration.parse("20s"), tls=TlsFiles(ca="ca.pem"))
 
 
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, ssl.SSLContext]:
     folder = tmp_path_factory.mktemp("tls")
-    return folder, certificates(folder)
+    return folder, create_certificates(folder)
 
 
-def sender(folder: Path, port: int, *, password: str = PASSWORD, **more: object) -> Sender:
-    settings = mail_settings(port, **{"user": USER, "password": SecretRef(env="PASSWORD"), "reach": TRUSTED, **more})
-    return opened(settings, {"PASSWORD": password}, folder)
+def open_mail_sender(folder: Path, port: int, *, password: str = PASSWORD, **more: object) -> Sender:
+    settings = mail_settings(port, **{"user": USER, "password": SecretRef(env="PASSWORD"), "reach": TRUSTED_CONNECTION, **more})
+    return open_test_sender(settings, {"PASSWORD": password}, folder)
 
 
 @pytest.mark.parametrize("security", ["starttls", "tls"])
@@ -50,7 +50,7 @@ def test_a_mail_arrives_over_verified_tls_with_a_password(security: str, tls: tu
     """The mail reaches all recipients from the configured sender, with a plain-text and an HTML body."""
     box = Mailbox()
     with mail_server(box, tls[0], security=security, tls=tls[1]) as port:
-        outcome = sender(tls[0], port, security=security).send(action("first-failure"), ())
+        outcome = open_mail_sender(tls[0], port, security=security).send(make_action("first-failure"), ())
     assert isinstance(outcome, Delivered), outcome
     ((people, mail),) = box.mails
     assert box.users == [USER]
@@ -63,19 +63,19 @@ def test_a_mail_arrives_over_verified_tls_with_a_password(security: str, tls: tu
     assert text is not None
     assert html is not None
     for part in (text.get_content(), html.get_content()):
-        for said in ("9.2s to 9.4s", "▁", "meshkit-chaos run", "0b1e77d", "https://chaos.acme.example/01KG/report.html"):
-            assert said in part, said
+        for expected in ("9.2s to 9.4s", "▁", "meshkit-chaos run", "0b1e77d", "https://chaos.acme.example/01KG/report.html"):
+            assert expected in part, expected
 
 
-def test_a_mail_that_is_sent_twice_has_the_same_id_and_answers_its_thread(tls: tuple[Path, ssl.SSLContext]) -> None:
+def test_resent_mail_keeps_its_id_and_replies_reference_it(tls: tuple[Path, ssl.SSLContext]) -> None:
     """Mail clients can deduplicate a resent mail by its Message-ID, and thread later mails by their references."""
     box = Mailbox()
     with mail_server(box, tls[0], tls=tls[1]) as port:
-        here = sender(tls[0], port)
-        first, second = action("first-failure"), action("still-failing")
-        told = (Delivery(action=first, state="delivered"),)
-        for one, before in ((first, ()), (first, ()), (second, told)):
-            assert isinstance(here.send(one, before), Delivered)
+        mail_sender = open_mail_sender(tls[0], port)
+        first, second = make_action("first-failure"), make_action("still-failing")
+        earlier = (Delivery(action=first, state="delivered"),)
+        for one, before in ((first, ()), (first, ()), (second, earlier)):
+            assert isinstance(mail_sender.send(one, before), Delivered)
     one, again, answer = (mail for _, mail in box.mails)
     assert one["Message-ID"] == again["Message-ID"] != answer["Message-ID"]
     assert box.raw[0] == box.raw[1], "the very same bytes"
@@ -99,15 +99,17 @@ def test_a_mail_that_is_sent_twice_has_the_same_id_and_answers_its_thread(tls: t
         ("RCPT", "450 greylisted", Delivered),
     ],
 )
-def test_what_a_server_answers(command: str, reply: str, expected: type[SendOutcome], tls: tuple[Path, ssl.SSLContext]) -> None:
+def test_smtp_reply_maps_to_the_right_outcome(
+    command: str, reply: str, expected: type[SendOutcome], tls: tuple[Path, ssl.SSLContext]
+) -> None:
     """A 4xx reply is temporary and a 5xx reply permanent. An unexpected reply or disconnect after the data is ambiguous."""
     box = Mailbox(replies={command: [reply]})
     with mail_server(box, tls[0], tls=tls[1]) as port:
-        outcome = sender(tls[0], port).send(action("test"), ())
+        outcome = open_mail_sender(tls[0], port).send(make_action("test"), ())
     assert isinstance(outcome, expected), outcome
 
 
-def test_recipients_that_are_refused_are_named(tls: tuple[Path, ssl.SSLContext], golden) -> None:
+def test_outcome_depends_on_which_recipients_are_rejected(tls: tuple[Path, ssl.SSLContext], golden) -> None:
     """If some recipients are rejected, the receipt names them.
 
     If all are, the mail is rejected, or retried if one got a 4xx.
@@ -119,29 +121,29 @@ def test_recipients_that_are_refused_are_named(tls: tuple[Path, ssl.SSLContext],
     ):
         box = Mailbox(replies={"RCPT": list(replies)})
         with mail_server(box, tls[0], tls=tls[1]) as port:
-            outcome = sender(tls[0], port).send(action("test"), ())
+            outcome = open_mail_sender(tls[0], port).send(make_action("test"), ())
         assert isinstance(outcome, expected), outcome
         if isinstance(outcome, Delivered):
             assert outcome.receipt.note == golden
 
 
-def test_a_wrong_password(tls: tuple[Path, ssl.SSLContext]) -> None:
+def test_wrong_password_is_rejected_without_leaking_it(tls: tuple[Path, ssl.SSLContext]) -> None:
     """A wrong password is an error for the operator to fix, and the error does not contain the password."""
     box = Mailbox()
     with mail_server(box, tls[0], tls=tls[1]) as port:
-        outcome = sender(tls[0], port, password="a-wrong-one").send(action("test"), ())
+        outcome = open_mail_sender(tls[0], port, password="a-wrong-one").send(make_action("test"), ())
     assert isinstance(outcome, Rejected), outcome
     assert outcome.who == "operator"
     assert "a-wrong-one" not in str(outcome)
     assert not box.mails
 
 
-def test_a_certificate_that_is_not_trusted(tls: tuple[Path, ssl.SSLContext]) -> None:
+def test_untrusted_certificate_blocks_the_mail(tls: tuple[Path, ssl.SSLContext]) -> None:
     """No mail is sent to a server with an untrusted certificate, with either STARTTLS or implicit TLS."""
     box = Mailbox()
     for security in ("starttls", "tls"):
         with mail_server(box, tls[0], security=security, tls=tls[1]) as port:
-            outcome = sender(tls[0], port, security=security, reach=ServerReach()).send(action("test"), ())
+            outcome = open_mail_sender(tls[0], port, security=security, reach=ServerReach()).send(make_action("test"), ())
         assert isinstance(outcome, RetryLater), outcome
         assert "certificate" in outcome.why.lower()
     assert not box.mails
@@ -151,10 +153,10 @@ def test_no_starttls_means_nothing_is_sent(tmp_path: Path) -> None:
     """If STARTTLS is configured but the server does not offer it, the mail is not sent unencrypted."""
     box = Mailbox()
     with mail_server(box, tmp_path, security="none", auth=False) as port:
-        outcome = sender(tmp_path, port, reach=ServerReach()).send(action("test"), ())
+        outcome = open_mail_sender(tmp_path, port, reach=ServerReach()).send(make_action("test"), ())
         assert isinstance(outcome, Rejected), outcome
         assert not box.mails
-        plain = opened(mail_settings(port, security="none"), {}, tmp_path).send(action("test"), ())
+        plain = open_test_sender(mail_settings(port, security="none"), {}, tmp_path).send(make_action("test"), ())
         assert isinstance(plain, Delivered), "where the operator asks for no TLS, and there is no password, it is sent"
 
 
@@ -176,15 +178,17 @@ EHLO = b"250-localhost\r\n250 8BITMIME\r\n"
         ((b"220 hi\r\n", EHLO, b"250 ok\r\n", b"250 ok\r\n", b"250 ok\r\n", b"354 go\r\n"), "silent", MaybeDelivered),
     ],
 )
-def test_a_server_that_breaks_off(replies: tuple[bytes, ...], then: str, expected: type[SendOutcome], tmp_path: Path) -> None:
+def test_aborted_smtp_session_maps_to_the_right_outcome(
+    replies: tuple[bytes, ...], then: str, expected: type[SendOutcome], tmp_path: Path
+) -> None:
     """A session that breaks before the server accepts DATA delivered nothing, a later break is ambiguous, and neither hangs."""
-    with raw_server(scripted(*replies, then=then)) as port:
+    with raw_server(reply_in_sequence(*replies, then=then)) as port:
         settings = mail_settings(port, security="none", timeout="500ms" if then == "silent" else "20s")
-        outcome = opened(settings, {}, tmp_path).send(action("test"), ())
+        outcome = open_test_sender(settings, {}, tmp_path).send(make_action("test"), ())
     assert isinstance(outcome, expected), outcome
 
 
-def test_a_slow_drip_does_not_hold_us(tmp_path: Path) -> None:
+def test_slow_greeting_times_out(tmp_path: Path) -> None:
     """The timeout also applies to a server that sends its greeting one byte at a time."""
 
     def drip(connection: socket.socket) -> None:
@@ -193,30 +197,34 @@ def test_a_slow_drip_does_not_hold_us(tmp_path: Path) -> None:
             time.sleep(0.05)  # the delay is what this test is about
 
     with raw_server(drip) as port:
-        outcome = opened(mail_settings(port, security="none", timeout="400ms"), {}, tmp_path).send(action("test"), ())
+        outcome = open_test_sender(mail_settings(port, security="none", timeout="400ms"), {}, tmp_path).send(
+            make_action("test"), ()
+        )
     assert isinstance(outcome, RetryLater)
     assert "400ms" in outcome.why
 
 
-def test_nobody_listens_and_no_such_name(tmp_path: Path) -> None:
+def test_connection_or_dns_failure_is_retried(tmp_path: Path) -> None:
     """Without a connection the mail cannot have arrived, so it is safe to retry."""
     port = int(closed_address().rpartition(":")[2])
     for server in ("127.0.0.1", "nobody.invalid"):
-        outcome = opened(mail_settings(port, server=server, timeout="20s"), {}, tmp_path).send(action("test"), ())
+        outcome = open_test_sender(mail_settings(port, server=server, timeout="20s"), {}, tmp_path).send(
+            make_action("test"), ()
+        )
         assert isinstance(outcome, RetryLater), outcome
 
 
-def test_a_mail_server_cannot_be_asked(tmp_path: Path) -> None:
+def test_mail_has_no_lookup_and_resends_when_unsure(tmp_path: Path) -> None:
     """A mail server cannot be queried, so an ambiguous mail is sent again."""
-    here = opened(mail_settings(25), {}, tmp_path)
-    assert isinstance(here.look_up(action("test"), ()), LookupFailed)
-    assert here.ambiguity_policy == "repeat"
+    mail_sender = open_test_sender(mail_settings(25), {}, tmp_path)
+    assert isinstance(mail_sender.look_up(make_action("test"), ()), LookupFailed)
+    assert mail_sender.ambiguity_policy == "repeat"
 
 
-def test_no_password_without_tls(tmp_path: Path, golden) -> None:
+def test_password_without_tls_is_rejected(tmp_path: Path, golden) -> None:
     """A channel with a password but no TLS fails to open, so nothing is sent."""
     with pytest.raises(CannotRun) as raised:
-        sender(tmp_path, 25, security="none")
+        open_mail_sender(tmp_path, 25, security="none")
     assert str(raised.value) == golden
 
 
@@ -232,23 +240,23 @@ def test_no_password_without_tls(tmp_path: Path, golden) -> None:
         ("Bo\r\nBcc: x <bo@acme.example>", "Bo Bcc: x"),
     ],
 )
-def test_an_address_as_mail_programs_copy_it(written: str, name: str, tmp_path: Path) -> None:
+def test_address_with_a_display_name_is_accepted(written: str, name: str, tmp_path: Path) -> None:
     """Addresses are accepted in the forms that mail clients copy, and a display name cannot inject a header."""
-    here = opened(mail_settings(25, to=(written, "other@acme.example"), sender=written), {}, tmp_path)
-    mail = parsed(here, OCCASIONS["test"])
+    mail_sender = open_test_sender(mail_settings(25, to=(written, "other@acme.example"), sender=written), {}, tmp_path)
+    mail = build_and_parse_mail(mail_sender, OCCASIONS["test"])
     first, _ = mail["To"].addresses
     assert (first.display_name, first.addr_spec) == (name, "bo@acme.example")
     assert mail["From"].addresses[0].addr_spec == "bo@acme.example"
     assert mail["Bcc"] is None
 
 
-def test_threads_hold_where_a_domain_is_long(tmp_path: Path) -> None:
+def test_long_message_ids_are_not_encoded(tmp_path: Path) -> None:
     """Message ids are written verbatim at any length, because mail clients cannot thread encoded ids."""
     domain = "notifications.chaos-engineering.platform.production.eu-central-1.acme.example"
-    here = opened(mail_settings(25, sender=f"chaos@{domain}"), {}, tmp_path)
-    told = tuple(Delivery(action=action("first-failure", number), state="delivered") for number in range(1, 4))
-    mail, _ = here._build_mail(action("still-failing", 9), told)  # type: ignore[attr-defined]  # the test needs the raw bytes
-    first = here._message_id(told[0].action.key)  # type: ignore[attr-defined]  # the test needs the raw headers
+    mail_sender = open_test_sender(mail_settings(25, sender=f"chaos@{domain}"), {}, tmp_path)
+    earlier = tuple(Delivery(action=make_action("first-failure", number), state="delivered") for number in range(1, 4))
+    mail, _ = mail_sender._build_mail(make_action("still-failing", 9), earlier)  # type: ignore[attr-defined]  # the test needs the raw bytes
+    first = mail_sender._message_id(earlier[0].action.key)  # type: ignore[attr-defined]  # the test needs the raw headers
     written = mail.as_bytes()
     assert f"\r\nIn-Reply-To: {first}\r\nReferences: {first}\r\n <".encode() in written
     assert max(len(line) for line in written.split(b"\r\n\r\n")[0].split(b"\r\n")) < 998
@@ -257,8 +265,8 @@ def test_threads_hold_where_a_domain_is_long(tmp_path: Path) -> None:
 
 def test_a_mail_is_dated_when_it_is_sent(tmp_path: Path) -> None:
     """The Date header has the send time, because a delayed mail would otherwise sort below mails that were already read."""
-    here = opened(mail_settings(25), {}, tmp_path)
-    mail, _ = here._build_mail(action("test", at=START - 4 * 24 * 3600 * 10**9), ())  # type: ignore[attr-defined]  # as above
+    mail_sender = open_test_sender(mail_settings(25), {}, tmp_path)
+    mail, _ = mail_sender._build_mail(make_action("test", at=START - 4 * 24 * 3600 * 10**9), ())  # type: ignore[attr-defined]  # as above
     assert mail["Date"] == "Thu, 01 Jan 2026 00:00:00 +0000"
 
 
@@ -266,26 +274,26 @@ def test_a_mail_is_dated_when_it_is_sent(tmp_path: Path) -> None:
     "address",
     ["nobody", "@x.org", "a b@x.org", "a@x.org\r\nBcc: c@x.org", "jörg@x.org", "a@b@c", "a@x.org, b@x.org", "B <b@x.org"],
 )
-def test_addresses_that_not_every_server_takes(address: str, tmp_path: Path, golden) -> None:
+def test_invalid_or_unportable_address_is_rejected(address: str, tmp_path: Path, golden) -> None:
     """An address that not every server accepts is rejected by name, so it cannot inject a header."""
     with pytest.raises(CannotRun) as raised:
-        opened(mail_settings(25, to=(address,)), {}, tmp_path)
+        open_test_sender(mail_settings(25, to=(address,)), {}, tmp_path)
     assert str(raised.value) == golden
 
 
-def parsed(here: Sender, message: Message) -> EmailMessage:
+def build_and_parse_mail(here: Sender, message: Message) -> EmailMessage:
     """Build the mail for a message and parse it as a mail client would."""
-    mail, _ = here._build_mail(action("test", message=message), ())  # type: ignore[attr-defined]  # the tests need the raw bytes
+    mail, _ = here._build_mail(make_action("test", message=message), ())  # type: ignore[attr-defined]  # the tests need the raw bytes
     found = email.message_from_bytes(mail.as_bytes(), policy=default)
     assert isinstance(found, EmailMessage)
     return found
 
 
-def test_names_of_all_languages(tmp_path: Path) -> None:
+def test_non_ascii_domain_and_text_are_preserved(tmp_path: Path) -> None:
     """An international domain is encoded as Punycode, and the subject and body keep their characters."""
-    here = opened(mail_settings(25, to=("chaos@bücher.example",)), {}, tmp_path)
-    found = parsed(
-        here, Message(title="网格 – Führungswechsel ✗", lead="Ωραία", tone="bad", facts=(Fact(label="ü", value="é"),))
+    mail_sender = open_test_sender(mail_settings(25, to=("chaos@bücher.example",)), {}, tmp_path)
+    found = build_and_parse_mail(
+        mail_sender, Message(title="网格 – Führungswechsel ✗", lead="Ωραία", tone="bad", facts=(Fact(label="ü", value="é"),))
     )
     assert found["To"] == "chaos@xn--bcher-kva.example"
     assert found["Subject"] == "网格 – Führungswechsel ✗"
@@ -296,8 +304,10 @@ def test_names_of_all_languages(tmp_path: Path) -> None:
 
 def test_a_title_cannot_add_a_header_or_a_part(tmp_path: Path) -> None:
     """Line breaks of any kind in the title or text cannot add a header or a MIME part."""
-    evil = "x\r\nBcc: victim@x.org\r\n\r\n--=_boundary\u2028\x0bX: y\x00"
-    found = parsed(opened(mail_settings(25), {}, tmp_path), Message(title=evil, lead=f"{evil}\n.\nQUIT", tone="bad"))
+    hostile = "x\r\nBcc: victim@x.org\r\n\r\n--=_boundary\u2028\x0bX: y\x00"
+    found = build_and_parse_mail(
+        open_test_sender(mail_settings(25), {}, tmp_path), Message(title=hostile, lead=f"{hostile}\n.\nQUIT", tone="bad")
+    )
     assert found["Bcc"] is None
     assert "victim" in found["Subject"]
     assert [part.get_content_type() for part in found.walk()] == ["multipart/alternative", "text/plain", "text/html"]
@@ -307,7 +317,9 @@ def test_a_line_with_a_dot_does_not_end_the_mail(tls: tuple[Path, ssl.SSLContext
     """Text after a line with a single dot, which ends the data in SMTP, still arrives."""
     box = Mailbox()
     with mail_server(box, tls[0], tls=tls[1]) as port:
-        sender(tls[0], port).send(action("test", message=Message(title="t", lead="a\n.\n..b\nlast", tone="bad")), ())
+        open_mail_sender(tls[0], port).send(
+            make_action("test", message=Message(title="t", lead="a\n.\n..b\nlast", tone="bad")), ()
+        )
     body = box.mails[0][1].get_body(("plain",))
     assert body is not None
     assert "a\n.\n..b\nlast" in body.get_content().replace("\r\n", "\n")

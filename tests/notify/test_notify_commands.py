@@ -11,18 +11,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from command_lines import Ended, command, write_documents
 from fake_github import FakeGitHub
-from history_builder import evidence_of, written
-from served import Faulty, served
-from virtual_runs import document, scenario_text
+from history_builder import evidence_of, write_results_dir
+from in_process_cli import CommandOutcome, command, write_scenario_files
+from threaded_server import FaultyHandler, serve_in_thread
+from virtual_runs import scenario_file_text, scenario_text
 
 from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.notify.route_matching import RoutedEvent, match_route
 from meshkit_chaos.notify.settings import Route
 
 TOKEN = "ghp_hunter2hunter2hunter2"
-FAILING = document(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))
+FAILING = scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))
 ROUTES = """
 version: 1
 project: mesh
@@ -38,36 +38,36 @@ routes:
 
 
 @dataclass
-class Place:
+class Workspace:
     """A working directory with a routes file, and the fake tracker that the file refers to."""
 
     folder: Path
     fake: FakeGitHub
-    door: Faulty
+    door: FaultyHandler
 
-    def notify(self, what: str, *arguments: object, routes: bool = True) -> Ended:
+    def notify(self, what: str, *arguments: object, routes: bool = True) -> CommandOutcome:
         more = ("--routes", self.folder / "routes.yaml") if routes else ()
         place = () if what in ("test", "lint") else ("--history", self.folder / "history")
         return command("notify", what, *arguments, *more, *place)
 
     def results(self, text: str | None = None) -> Path:
-        return written(evidence_of(text), self.folder / "out")
+        return write_results_dir(evidence_of(text), self.folder / "out")
 
 
 @pytest.fixture
-def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Place]:
+def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workspace]:
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
     fake = FakeGitHub(token=TOKEN)
-    door = Faulty(fake)
-    with served(door) as api:
+    door = FaultyHandler(fake)
+    with serve_in_thread(door) as api:
         occasions = "first-failure, still-failing, changed, recovered, nightly-missing"
         (tmp_path / "routes.yaml").write_text(ROUTES.format(api=api, occasions=occasions), encoding="utf-8")
         (tmp_path / "token").write_text(TOKEN, encoding="utf-8")
-        yield Place(tmp_path, fake, door)
+        yield Workspace(tmp_path, fake, door)
 
 
-def test_a_failure_becomes_one_ticket(place: Place) -> None:
+def test_a_failure_becomes_one_ticket(place: Workspace) -> None:
     """``notify send`` ingests results and opens one ticket, even if repeated.
 
     Its exit code reflects delivery, not the verdict.
@@ -85,13 +85,13 @@ def test_a_failure_becomes_one_ticket(place: Place) -> None:
     assert command("history", "list", "--history", place.folder / "history").code == 0
 
 
-def test_a_pass_that_nobody_asked_for_is_told_to_nobody(place: Place) -> None:
+def test_unrouted_pass_sends_nothing(place: Workspace) -> None:
     """If no route matches, nothing is sent and the command succeeds."""
     ended = place.notify("send", place.results())
     assert (ended.code, len(place.fake.issues)) == (0, 0), ended
 
 
-def test_what_cannot_be_delivered_is_kept_and_seen(place: Place, golden) -> None:
+def test_undelivered_message_is_kept_and_shown_in_status(place: Workspace, golden) -> None:
     """During an outage, ``send`` exits with code 2 and ``status`` lists the message. The next flush delivers it once."""
     place.door.faults[:] = [HttpResponse(status=503)] * 20
     ended = place.notify("send", place.results(FAILING), "--wait", "0s")
@@ -109,7 +109,7 @@ def test_what_cannot_be_delivered_is_kept_and_seen(place: Place, golden) -> None
     assert "delivered" in place.notify("status", "--all", routes=False).out
 
 
-def test_preview_shows_it_and_does_nothing(place: Place, golden) -> None:
+def test_preview_shows_messages_without_side_effects(place: Workspace, golden) -> None:
     """A preview shows the channel, route and size without a secret, a history or a request, and matches what is sent later."""
     (place.folder / "token").unlink()
     out = place.results(FAILING)
@@ -131,7 +131,7 @@ def test_preview_shows_it_and_does_nothing(place: Place, golden) -> None:
     assert again.err == golden
 
 
-def test_preview_explains_what_no_route_takes(place: Place) -> None:
+def test_preview_explains_unrouted_events(place: Workspace) -> None:
     """With ``--explain``, the preview shows why each route matches each event or not, including unrouted events."""
     out = place.results(FAILING)
     ended = place.notify("preview", out, "--explain")
@@ -139,12 +139,12 @@ def test_preview_explains_what_no_route_takes(place: Place) -> None:
     assert "summary: the nightly run (no route matches)" in ended.out
     assert "no match  gate: the route matches only gate-blocked" in ended.out
     assert "matches  what-goes-wrong: route what-goes-wrong" in ended.out
-    told = place.notify("preview", out, "--explain", "--format", "json").data
-    assert len(told["messages"]) == 1
-    assert [one["occasion"] for one in told["explained"]] == ["first-failure", "summary"]
+    report = place.notify("preview", out, "--explain", "--format", "json").data
+    assert len(report["messages"]) == 1
+    assert [one["occasion"] for one in report["explained"]] == ["first-failure", "summary"]
 
 
-def test_a_channel_can_be_tried_out(place: Place) -> None:
+def test_notify_test_checks_a_channel(place: Workspace) -> None:
     """``notify test`` opens and closes a ticket. With a wrong token, it exits with code 2 and does not print the token."""
     ended = place.notify("test", "tickets")
     assert ended.code == 0, ended
@@ -157,7 +157,7 @@ def test_a_channel_can_be_tried_out(place: Place) -> None:
     assert place.notify("test", "nonsense").code == 4
 
 
-def test_a_missing_secret_is_told_and_nothing_is_lost(place: Place) -> None:
+def test_missing_secret_is_reported_and_messages_are_kept(place: Workspace) -> None:
     """If a secret is missing, the command names it and exits with code 2, and a later flush sends the pending messages."""
     (place.folder / "token").unlink()
     ended = place.notify("send", place.results(FAILING))
@@ -168,7 +168,7 @@ def test_a_missing_secret_is_told_and_nothing_is_lost(place: Place) -> None:
     assert len(place.fake.issues) == 1
 
 
-def test_people_settle_what_was_refused(place: Place) -> None:
+def test_rejected_message_can_be_resolved_manually(place: Workspace) -> None:
     """A dead message stays in ``notify status`` until someone retries or drops it."""
     (place.folder / "token").write_text("wrong-token-wrong", encoding="utf-8")
     assert place.notify("send", place.results(FAILING)).code == 2
@@ -184,7 +184,7 @@ def test_people_settle_what_was_refused(place: Place) -> None:
     assert place.notify("resolve", row["key"], "--drop", routes=False).code == 4
 
 
-def test_a_job_that_is_run_again_is_not_green_for_what_was_refused(place: Place, golden) -> None:
+def test_rerun_job_fails_while_its_message_is_dead(place: Workspace, golden) -> None:
     """Sending the same results again exits with code 2 and names their dead message, until a person resolves it."""
     out = place.results(FAILING)
     (place.folder / "token").write_text("wrong", encoding="utf-8")
@@ -200,7 +200,7 @@ def test_a_job_that_is_run_again_is_not_green_for_what_was_refused(place: Place,
     assert len(place.fake.issues) == 1
 
 
-def test_a_folder_that_is_no_result_is_refused_and_the_rest_told(place: Place) -> None:
+def test_invalid_results_directory_does_not_block_the_others(place: Workspace) -> None:
     """An invalid directory causes exit code 2, but the other results are still ingested and reported."""
     (place.folder / "empty").mkdir()
     ended = place.notify("send", place.folder / "empty", place.results(FAILING))
@@ -209,7 +209,7 @@ def test_a_folder_that_is_no_result_is_refused_and_the_rest_told(place: Place) -
     assert len(place.fake.issues) == 1
 
 
-def test_what_was_told_travels_to_the_next_job(place: Place) -> None:
+def test_delivery_state_is_shared_through_push_and_pull(place: Workspace) -> None:
     """Jobs that pull, send and push on empty disks create one ticket, even if the first job could not send it."""
     share, out = place.folder / "share", place.results(FAILING)
     place.door.faults[:] = [HttpResponse(status=503)] * 20
@@ -225,10 +225,10 @@ def test_what_was_told_travels_to_the_next_job(place: Place) -> None:
         assert command("history", "push", share, *history).code == 0
         assert command("history", "verify", *history).code == 0
     assert len(place.fake.issues) == 1
-    assert sum(asked.startswith("POST") for asked in place.fake.asked) == 1
+    assert sum(request.startswith("POST") for request in place.fake.asked) == 1
 
 
-def test_it_can_be_stopped(place: Place) -> None:
+def test_sigterm_stops_sending_and_keeps_the_message(place: Workspace) -> None:
     """On SIGTERM, as from a cancelled CI job, the command exits at once with code 2 and leaves the message pending."""
 
     async def give_up(_: Request) -> HttpResponse:
@@ -247,7 +247,7 @@ def test_it_can_be_stopped(place: Place) -> None:
     assert list((place.folder / "history" / "artifacts" / "deliveries").rglob("*.json")), "and its record is kept"
 
 
-def test_a_blocked_gate_is_told(place: Place) -> None:
+def test_gate_decision_is_read_from_json_or_log(place: Workspace) -> None:
     """``--decision`` accepts the gate's JSON output or its log, and rejects any other file."""
     out = place.results(FAILING)
     policy = place.folder / "chaos-gate.yaml"
@@ -266,7 +266,7 @@ def test_a_blocked_gate_is_told(place: Place) -> None:
     assert place.notify("preview", "--decision", policy).code == 4
 
 
-def test_a_nightly_that_did_not_come_is_told(place: Place) -> None:
+def test_watch_reports_a_missing_nightly_run(place: Workspace) -> None:
     """``notify watch`` reports a missing run once, based on the policy's schedule, and is an error without a schedule."""
     policy = place.folder / "chaos-gate.yaml"
     base = 'version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: ["*"]}]\n'
@@ -279,7 +279,7 @@ def test_a_nightly_that_did_not_come_is_told(place: Place) -> None:
     assert [issue.state for issue in place.fake.issues.values()] == ["open"]
 
 
-def test_lint_reads_only(place: Place) -> None:
+def test_lint_checks_the_routes_file_without_secrets(place: Workspace) -> None:
     """Lint needs no secrets. It exits with code 0 for a valid file, and with code 4 and a line number for an invalid one."""
     (place.folder / "token").unlink()
     assert place.notify("lint").code == 0
@@ -290,11 +290,11 @@ def test_lint_reads_only(place: Place) -> None:
     assert place.notify("lint", "--format", "json").code == 4
 
 
-def test_documents_are_written_for_the_history(place: Place) -> None:
+def test_history_written_by_send_passes_verification(place: Workspace) -> None:
     """``notify send`` stores results as completely as ``history import`` does."""
     assert place.notify("send", place.results(FAILING)).code == 0
     assert command("history", "verify", "--history", place.folder / "history").code == 0
-    assert write_documents(place.folder / "docs").exists()
+    assert write_scenario_files(place.folder / "docs").exists()
 
 
 def test_projects_with_the_same_cause_get_separate_tickets(place, monkeypatch):
@@ -306,7 +306,7 @@ def test_projects_with_the_same_cause_get_separate_tickets(place, monkeypatch):
     for project in ("one", "two", "three"):
         monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", project)
         (place.folder / "routes.yaml").write_text(routes.replace("project: mesh", f"project: {project}"))
-        assert place.notify("send", written(evidence_of(FAILING), place.folder / project)).code == 0
+        assert place.notify("send", write_results_dir(evidence_of(FAILING), place.folder / project)).code == 0
     assert (len(place.fake.issues), place.fake.wrong) == (3, [])
 
 
@@ -314,7 +314,7 @@ def test_projects_with_the_same_cause_get_separate_tickets(place, monkeypatch):
     ("branch", "taken"),
     [("origin/main", True), ("refs/heads/main", True), ("refs/remotes/origin/main", True), ("fork/main", False)],
 )
-def test_a_route_takes_a_branch_as_ci_services_spell_it(branch, taken):
+def test_route_matches_ci_spellings_of_a_branch(branch, taken):
     """A route for ``main`` matches the ref names that CI services use, and a route with such a name works too."""
     topic = RoutedEvent(occasion="summary", subject={"branch": branch})
     assert match_route(Route(id="r", to=("chat",), subject={"branch": "main"}), topic).taken == taken
@@ -328,7 +328,7 @@ def test_projects_that_share_only_a_remote_get_separate_tickets(place, monkeypat
         monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", project)
         (place.folder / "routes.yaml").write_text(routes.replace("project: mesh", f"project: {project}"))
         assert command("history", "pull", "remote", *history).code == 0
-        assert place.notify("send", written(evidence_of(FAILING), place.folder / str(job))).code == 0
+        assert place.notify("send", write_results_dir(evidence_of(FAILING), place.folder / str(job))).code == 0
         assert command("history", "push", "remote", *history).code == 0
         shutil.rmtree(place.folder / "history")
     assert (len(place.fake.issues), place.fake.wrong) == (3, [])

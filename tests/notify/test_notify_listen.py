@@ -31,7 +31,7 @@ routes:
 
 
 @contextmanager
-def listening(folder: Path, *words: str) -> Iterator[tuple[str, subprocess.Popen[str]]]:
+def start_listener(folder: Path, *words: str) -> Iterator[tuple[str, subprocess.Popen[str]]]:
     """Run ``notify listen`` in a subprocess, and yield its URL and the process, which is always killed afterwards."""
     address = folder / "address.txt"
     process = subprocess.Popen(
@@ -58,9 +58,9 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_what_is_signed_is_printed_once_and_nothing_else_is(folder: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
+def test_listen_prints_only_correctly_signed_messages(folder: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """A test message is printed once. Requests that are unsigned or signed with another secret are rejected."""
-    with listening(folder, "--count", "1") as (address, process):
+    with start_listener(folder, "--count", "1") as (address, process):
         for header in ("", signature("another", b"{}", at_s=SystemClock().wall_ns() // 10**9)):
             assert httpx2.post(address, content=b"{}", headers={HEADER: header}, trust_env=False).status_code == 401
         monkeypatch.setenv("CHAOS_WEBHOOK", address)
@@ -73,7 +73,7 @@ def test_what_is_signed_is_printed_once_and_nothing_else_is(folder: Path, monkey
     assert SECRET not in out + err
 
 
-def test_a_first_routes_file_is_right_as_it_is(tmp_path: Path) -> None:
+def test_init_writes_a_routes_file_that_passes_lint(tmp_path: Path) -> None:
     """The routes file that ``notify init`` writes loads without errors or warnings."""
     assert run(["notify", "init", str(tmp_path)]) == 0
     loaded = load_routing((tmp_path / "chaos-notify.yaml").read_bytes(), path="chaos-notify.yaml")
@@ -81,14 +81,14 @@ def test_a_first_routes_file_is_right_as_it_is(tmp_path: Path) -> None:
     assert loaded.problems == ()
 
 
-def test_our_own_routes_have_only_the_warnings_that_they_own_up_to() -> None:
+def test_own_routes_file_has_only_the_expected_warning() -> None:
     """This project's routes file sends only to GitHub issues, which causes warning MC407 and nothing else."""
     loaded = load_routing((ROOT / "chaos-notify.yaml").read_bytes(), path="chaos-notify.yaml")
     assert loaded.value is not None
     assert {problem.rule for problem in loaded.problems} == {"MC407"}
 
 
-def test_preview_shows_an_issue_of_the_repository_that_only_the_workflow_knows(
+def test_preview_outside_a_workflow_uses_a_placeholder_repository(
     folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Outside GitHub Actions the repository is unknown, so the preview shows a placeholder for its name."""

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-import tracker_world
-from chat_world import HTTP_KINDS, Kind, action, arrived, world
+import tracker_harness
+from chat_harness import HTTP_KINDS, Kind, make_action, open_channel, received_messages
 from fake_github import FakeGitHub
-from served import Fault
-from tracker_world import TOKEN, World, github, jira
+from threaded_server import Fault
+from tracker_harness import TOKEN, TrackerHarness, github, jira
 
 from meshkit_chaos.measure.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.delivery_types import (
@@ -68,33 +68,33 @@ RESPONSES: list[tuple[Kind, HttpResponse, type[SendOutcome]]] = [
 ]
 
 
-def _name(value: object) -> str:
+def _param_id(value: object) -> str:
     if isinstance(value, HttpResponse):
         return f"{value.status} {value.body[-30:].decode()}"
     return value.__name__ if isinstance(value, type) else str(value)
 
 
-@pytest.mark.parametrize(("kind", "response", "expected"), RESPONSES, ids=_name)
+@pytest.mark.parametrize(("kind", "response", "expected"), RESPONSES, ids=_param_id)
 def test_only_the_documented_response_is_a_delivery(
     kind: Kind, response: HttpResponse, expected: type[SendOutcome], tmp_path: Path
 ) -> None:
     """Any other 2xx response is retried, ambiguous or rejected, depending on what it shows."""
-    with world(kind, tmp_path, response, timeout="20s") as here:
-        outcome = here.send(action("test"))
+    with open_channel(kind, tmp_path, response, timeout="20s") as harness:
+        outcome = harness.send(make_action("test"))
     assert isinstance(outcome, expected), outcome
 
 
 @pytest.mark.parametrize("page", PAGES)
 @pytest.mark.parametrize("kind", HTTP_KINDS)
-def test_a_web_page_in_front_of_the_service_is_no_delivery(kind: Kind, page: str, tmp_path: Path) -> None:
+def test_web_page_in_front_of_the_service_is_not_a_delivery(kind: Kind, page: str, tmp_path: Path) -> None:
     """The error points at a login page, and the next attempt delivers the message once the page is gone."""
-    with world(kind, tmp_path, PAGES[page], timeout="20s") as here:
-        outcome = here.send(action("test"))
+    with open_channel(kind, tmp_path, PAGES[page], timeout="20s") as harness:
+        outcome = harness.send(make_action("test"))
         assert isinstance(outcome, MaybeDelivered), outcome
         assert "login page" in outcome.why
         assert ('"Sign in"' in outcome.why) == (page == "login")
-        assert isinstance(here.send(action("test")), Delivered)
-        assert len(arrived(here.fake)) == 1
+        assert isinstance(harness.send(make_action("test")), Delivered)
+        assert len(received_messages(harness.fake)) == 1
 
 
 @pytest.mark.parametrize(
@@ -106,41 +106,41 @@ def test_a_web_page_in_front_of_the_service_is_no_delivery(kind: Kind, page: str
         HttpResponse.from_json({"ok": True, "messages": [], "has_more": True}),
         HttpResponse.from_json({"ok": True, "messages": [], "has_more": True, "response_metadata": "none"}),
     ],
-    ids=_name,
+    ids=_param_id,
 )
 def test_an_incomplete_slack_history_does_not_prove_absence(response: HttpResponse, tmp_path: Path) -> None:
     """An incomplete history is a failed lookup, because "not found" would make the outbox post the message again."""
-    with world("slack", tmp_path, response, timeout="20s") as here:
-        look = here.sender.look_up(action("test"), ())
-    assert isinstance(look, LookupFailed), look
-    assert look.retry
+    with open_channel("slack", tmp_path, response, timeout="20s") as harness:
+        lookup = harness.sender.look_up(make_action("test"), ())
+    assert isinstance(lookup, LookupFailed), lookup
+    assert lookup.retry
 
 
-def _opening(here: World) -> NotifyAction:
-    return tracker_world.action(1)
+def _prepare_opening(here: TrackerHarness) -> NotifyAction:
+    return tracker_harness.make_action(1)
 
 
-def _closing(here: World) -> NotifyAction:
-    here.did(tracker_world.action(1))
-    return tracker_world.action(2, "clean", clean=3)
+def _prepare_closing(here: TrackerHarness) -> NotifyAction:
+    here.did(tracker_harness.make_action(1))
+    return tracker_harness.make_action(2, "clean", clean=3)
 
 
-def _reopening(here: World) -> NotifyAction:
-    here.did(_closing(here))
-    return tracker_world.action(3, at=here.days(1))
+def _prepare_reopening(here: TrackerHarness) -> NotifyAction:
+    here.did(_prepare_closing(here))
+    return tracker_harness.make_action(3, at=here.days(1))
 
 
-def _closing_a_duplicate(here: World) -> NotifyAction:
-    here.did(tracker_world.action(1))
+def _prepare_closing_duplicate(here: TrackerHarness) -> NotifyAction:
+    here.did(tracker_harness.make_action(1))
     (first,) = here.fake.issues.values()
     if isinstance(here.fake, FakeGitHub):
         here.fake.opened_by_hand(title=first.title, body=first.body, labels=tuple(first.labels), by=first.author)
     else:
         here.fake.opened_by_hand(first.fields, properties=first.properties, by=first.creator)
-    return tracker_world.action(2)
+    return tracker_harness.make_action(2)
 
 
-STEPS = (_opening, _closing, _reopening, _closing_a_duplicate)
+STEPS = (_prepare_opening, _prepare_closing, _prepare_reopening, _prepare_closing_duplicate)
 NOT_FROM_THE_TRACKER = (
     LOGIN_PAGE,
     HttpResponse(),
@@ -149,32 +149,32 @@ NOT_FROM_THE_TRACKER = (
 )
 
 
-def _request_count(tracker: Callable, step: Callable[[World], NotifyAction], folder: Path) -> int:
-    with tracker(folder) as here:
-        sent = step(here)
-        before = len(here.faulty.requests)
-        here.did(sent)
-        return len(here.faulty.requests) - before
+def _request_count(tracker: Callable, step: Callable[[TrackerHarness], NotifyAction], folder: Path) -> int:
+    with tracker(folder) as harness:
+        sent = step(harness)
+        before = len(harness.faulty.requests)
+        harness.did(sent)
+        return len(harness.faulty.requests) - before
 
 
 @pytest.mark.parametrize("step", STEPS)
 @pytest.mark.parametrize("tracker", [github, jira])
 def test_every_request_of_a_tracker_is_checked(
-    tracker: Callable, step: Callable[[World], NotifyAction], tmp_path: Path
+    tracker: Callable, step: Callable[[TrackerHarness], NotifyAction], tmp_path: Path
 ) -> None:
     """A 2xx response that is not from the tracker stops the attempt at any request, and a later attempt completes the step."""
     for position in range(_request_count(tracker, step, tmp_path)):
         for response in NOT_FROM_THE_TRACKER:
-            with tracker(tmp_path) as here:
-                sent = step(here)
-                outcome = here.send(sent, *[None] * position, response)
+            with tracker(tmp_path) as harness:
+                sent = step(harness)
+                outcome = harness.send(sent, *[None] * position, response)
                 assert isinstance(outcome, RetryLater | MaybeDelivered), (
-                    here.faulty.requests[-1].path,
+                    harness.faulty.requests[-1].path,
                     position,
                     response,
                     outcome,
                 )
-                here.did(sent)
+                harness.did(sent)
 
 
 @pytest.mark.parametrize(
@@ -185,75 +185,75 @@ def test_every_request_of_a_tracker_is_checked(
         (LOGIN_PAGE, RetryLater),
         (HttpResponse(status=401), Rejected),
     ],
-    ids=_name,
+    ids=_param_id,
 )
 def test_github_must_name_the_tokens_account(response: HttpResponse, expected: type[SendOutcome], tmp_path: Path) -> None:
     """An unlabelled issue is recognised by its author, so an unknown account must not read as "there is no ticket"."""
-    with github(tmp_path, may_label=False) as here:
-        sent = _closing(here)
-        here.fake.issues[1].association = "NONE"
-        outcome = here.send(sent, None, None, response, thread=())
-        assert here.faulty.requests[-1].path == "/user"
+    with github(tmp_path, may_label=False) as harness:
+        sent = _prepare_closing(harness)
+        harness.fake.issues[1].association = "NONE"
+        outcome = harness.send(sent, None, None, response, thread=())
+        assert harness.faulty.requests[-1].path == "/user"
     assert isinstance(outcome, expected), outcome
 
 
 @pytest.mark.parametrize("step", STEPS)
 @pytest.mark.parametrize("reason", ["AUTHENTICATED_FAILED", "AUTHENTICATION_DENIED", "OUT, AUTHENTICATED_FAILED"])
 def test_an_expired_jira_token_is_a_permanent_failure(
-    reason: str, step: Callable[[World], NotifyAction], tmp_path: Path
+    reason: str, step: Callable[[TrackerHarness], NotifyAction], tmp_path: Path
 ) -> None:
     """The empty results that Jira gives an anonymous user are not trusted. With a new token, the same delivery succeeds."""
-    with jira(tmp_path) as here:
-        sent = step(here)
-        here.fake.anonymous = {"X-Seraph-LoginReason": reason}
-        outcome, look = here.send(sent), here.sender.look_up(sent, here.thread)
-        here.fake.anonymous = None
-        assert here.did(sent) != "left"
+    with jira(tmp_path) as harness:
+        sent = step(harness)
+        harness.fake.anonymous = {"X-Seraph-LoginReason": reason}
+        outcome, lookup = harness.send(sent), harness.sender.look_up(sent, harness.thread)
+        harness.fake.anonymous = None
+        assert harness.did(sent) != "left"
     assert isinstance(outcome, Rejected), outcome
     assert (outcome.who, "expired" in outcome.hint, TOKEN in str(outcome)) == ("operator", True, False)
-    assert isinstance(look, LookupFailed)
-    assert not look.retry
+    assert isinstance(lookup, LookupFailed)
+    assert not lookup.retry
 
 
 @pytest.mark.parametrize("status", [200, 400, 403, 404])
-def test_a_jira_token_that_expires_between_two_requests(status: int, tmp_path: Path) -> None:
+def test_jira_token_expiring_between_requests_is_reported(status: int, tmp_path: Path) -> None:
     """The failed login is reported, whichever request encounters it first."""
     expired = HttpResponse.from_json({"errorMessages": ["no"]}, status=status, X_Seraph_LoginReason="AUTHENTICATED_FAILED")
-    for position in range(_request_count(jira, _closing, tmp_path)):
-        with jira(tmp_path) as here:
-            outcome = here.send(_closing(here), *[None] * position, expired)
+    for position in range(_request_count(jira, _prepare_closing, tmp_path)):
+        with jira(tmp_path) as harness:
+            outcome = harness.send(_prepare_closing(harness), *[None] * position, expired)
         assert isinstance(outcome, Rejected), outcome
         assert "AUTHENTICATED_FAILED" in outcome.why
 
 
 @pytest.mark.parametrize("headers", [{}, {"X-Seraph-LoginReason": "OK"}], ids=["header-stripped", "permission-lost"])
 @pytest.mark.parametrize("step", STEPS[1:])
-def test_a_hidden_jira_item_is_not_a_deleted_one(
-    step: Callable[[World], NotifyAction], headers: dict[str, str], tmp_path: Path
+def test_hidden_jira_issue_is_not_treated_as_deleted(
+    step: Callable[[TrackerHarness], NotifyAction], headers: dict[str, str], tmp_path: Path
 ) -> None:
     """If the headers show no failed login, an invisible project is reported as a missing permission."""
-    with jira(tmp_path) as here:
-        sent = step(here)
-        here.fake.anonymous = headers
-        outcome = here.send(sent)
+    with jira(tmp_path) as harness:
+        sent = step(harness)
+        harness.fake.anonymous = headers
+        outcome = harness.send(sent)
     assert isinstance(outcome, Rejected), outcome
     assert "Browse projects" in outcome.hint
 
 
-@pytest.mark.parametrize("project", [None, *NOT_FROM_THE_TRACKER], ids=_name)
-def test_a_deleted_jira_item_needs_a_visible_project(project: Fault | None, tmp_path: Path) -> None:
+@pytest.mark.parametrize("project", [None, *NOT_FROM_THE_TRACKER], ids=_param_id)
+def test_jira_issue_counts_as_deleted_only_in_a_visible_project(project: Fault | None, tmp_path: Path) -> None:
     """Only Jira's own description of the project confirms that there is nothing left to close."""
-    with jira(tmp_path) as here:
-        sent = _closing(here)
-        here.fake.issues.clear()
-        outcome = here.send(sent, None, None, None, project)
-        assert here.faulty.requests[-1].path == "/rest/api/3/project/MESH"
+    with jira(tmp_path) as harness:
+        sent = _prepare_closing(harness)
+        harness.fake.issues.clear()
+        outcome = harness.send(sent, None, None, None, project)
+        assert harness.faulty.requests[-1].path == "/rest/api/3/project/MESH"
     assert isinstance(outcome, Delivered if project is None else RetryLater), outcome
 
 
 def test_an_incomplete_jira_search_opens_no_ticket(tmp_path: Path) -> None:
     """An empty page that is not the last one does not prove that the cause has no ticket."""
-    with jira(tmp_path) as here:
-        outcome = here.send(_opening(here), HttpResponse.from_json({"issues": [], "isLast": False}))
+    with jira(tmp_path) as harness:
+        outcome = harness.send(_prepare_opening(harness), HttpResponse.from_json({"issues": [], "isLast": False}))
     assert isinstance(outcome, RetryLater), outcome
-    assert not here.fake.issues
+    assert not harness.fake.issues

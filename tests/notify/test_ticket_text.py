@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from contract import ADF
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 from msgspec import structs
-from tracker_world import CAUSE, DAY, START, action, message
+from openapi_contract import ADF
+from tracker_harness import CAUSE, DAY, START, make_action, make_message
 
 from golden_files import check_golden
 from meshkit_chaos.notify.channels.github.issue_markdown import MAX_CHARS, parse_handle, render_issue_text, utf16_length
@@ -35,44 +35,44 @@ from meshkit_chaos.notify.ticket_text import (
 )
 from thoroughness import examples
 
-OWNED = TrackerOwner(name="mesh-team", assignee="octocat", mention="octocat")
+OWNER = TrackerOwner(name="mesh-team", assignee="octocat", mention="octocat")
 OPEN = TrackerTicket(reference="12", order=12, open=True, url="https://github.example/acme/mesh/issues/12")
 CLOSED = structs.replace(OPEN, open=False, closed_at=START - 3 * DAY)
 
 
-def texts() -> dict[str, tuple[TextBlock, ...]]:
+def sample_texts() -> dict[str, tuple[TextBlock, ...]]:
     """Return a sample of every kind of description and comment, by name."""
     return {
-        "opened": build_description(action(1), TicketStep(do="open", reason="the failure has no ticket"), OWNED),
+        "opened": build_description(make_action(1), TicketStep(do="open", reason="the failure has no ticket"), OWNER),
         "opened-again": build_description(
-            action(1), TicketStep(do="open", reason="the last one is old", earlier=CLOSED), OWNED
+            make_action(1), TicketStep(do="open", reason="the last one is old", earlier=CLOSED), OWNER
         ),
-        "still-failing": build_comment(action(2), TicketStep(do="comment", reason="the scenario still fails", on=OPEN)),
-        "changed": build_comment(action(3, "changed"), TicketStep(do="comment", reason="the failure changed", on=OPEN)),
+        "still-failing": build_comment(make_action(2), TicketStep(do="comment", reason="the scenario still fails", on=OPEN)),
+        "changed": build_comment(make_action(3, "changed"), TicketStep(do="comment", reason="the failure changed", on=OPEN)),
         "reopened": build_comment(
-            action(4),
+            make_action(4),
             TicketStep(do="reopen", reason="resolved at 2025-12-29 00:00Z, but failed again at 2026-01-01 00:00Z", on=CLOSED),
         ),
         "closed": build_comment(
-            action(5, "clean", clean=3, title="leader-killed passes", lead="Three nights without a failure.", tone="good"),
+            make_action(5, "clean", clean=3, title="leader-killed passes", lead="Three nights without a failure.", tone="good"),
             TicketStep(do="close", reason="3 consecutive passes", on=OPEN),
         ),
         "flapping": build_comment(
-            action(6, "clean", clean=3, flapping=True, lead="Three nights without a failure.", tone="good"),
+            make_action(6, "clean", clean=3, flapping=True, lead="Three nights without a failure.", tone="good"),
             TicketStep(
                 do="comment",
                 reason="3 consecutive passes, but the failure has returned so often that you must close the ticket yourself",
                 on=OPEN,
             ),
         ),
-        "duplicate": build_duplicate_comment(action(7), OPEN),
+        "duplicate": build_duplicate_comment(make_action(7), OPEN),
     }
 
 
-@pytest.mark.parametrize("name", sorted(texts()))
-def test_each_text_is_written_as_in_its_golden_files(name: str) -> None:
+@pytest.mark.parametrize("name", sorted(sample_texts()))
+def test_ticket_text_matches_golden_files(name: str) -> None:
     """The GitHub Markdown and the Jira ADF of each text match their golden files."""
-    blocks = texts()[name]
+    blocks = sample_texts()[name]
     check_golden(Path(__file__).parent / "golden/tickets" / f"{name}.md", render_issue_text(blocks)[0])
     document, dropped = atlassian_document.build_document(blocks)
     assert not dropped
@@ -82,17 +82,17 @@ def test_each_text_is_written_as_in_its_golden_files(name: str) -> None:
     )
 
 
-@pytest.mark.parametrize("name", sorted(texts()))
+@pytest.mark.parametrize("name", sorted(sample_texts()))
 def test_both_formats_hold_both_markers(name: str) -> None:
     """The ticket and delivery markers are found in the Markdown and in the ADF's plain text, and other keys are not."""
-    blocks = texts()[name]
+    blocks = sample_texts()[name]
     number = {"opened": 1, "opened-again": 1, "still-failing": 2, "changed": 3, "reopened": 4, "closed": 5, "flapping": 6}
-    sent = action(number.get(name, 7))
+    sent = make_action(number.get(name, 7))
     for text in (render_issue_text(blocks)[0], atlassian_document.to_plain_text(atlassian_document.build_document(blocks)[0])):
         assert has_ticket_marker(text, ticket_key(sent))
         assert has_delivery_marker(text, delivery_key(sent))
-        assert not has_ticket_marker(text, ticket_key(action(1))[::-1])
-        assert not has_delivery_marker(text, delivery_key(action(99)))
+        assert not has_ticket_marker(text, ticket_key(make_action(1))[::-1])
+        assert not has_delivery_marker(text, delivery_key(make_action(99)))
 
 
 @pytest.mark.parametrize(
@@ -157,7 +157,7 @@ MESSAGES = st.builds(
 )
 
 
-def tokens(text: str) -> Iterator[Token]:
+def markdown_tokens(text: str) -> Iterator[Token]:
     """Yield all block and inline tokens of a Markdown text."""
     parser = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
     for token in parser.parse(text):
@@ -167,12 +167,12 @@ def tokens(text: str) -> Iterator[Token]:
 
 @settings(max_examples=examples(60), deadline=None)
 @given(told=MESSAGES, reason=WORDS)
-@example(told=message(lead="<script>", command="x\n```\n<script>"), reason="-->")
+@example(told=make_message(lead="<script>", command="x\n```\n<script>"), reason="-->")
 def test_no_content_becomes_markup_on_github(told: Message, reason: str) -> None:
     """Content cannot add HTML, images, non-HTTP links, mentions, issue references or markers to a GitHub issue."""
-    sent = structs.replace(action(1), message=told, reason=reason)
-    text, _ = render_issue_text(build_description(sent, TicketStep(do="open", reason="the failure has no ticket"), OWNED))
-    seen = list(tokens(text))
+    sent = structs.replace(make_action(1), message=told, reason=reason)
+    text, _ = render_issue_text(build_description(sent, TicketStep(do="open", reason="the failure has no ticket"), OWNER))
+    seen = list(markdown_tokens(text))
     assert not [
         token for token in seen if token.type in {"html_inline", "image", "table_open", "blockquote_open", "s_open", "hr"}
     ]
@@ -190,11 +190,11 @@ def test_no_content_becomes_markup_on_github(told: Message, reason: str) -> None
 
 @settings(max_examples=examples(60), deadline=None)
 @given(told=MESSAGES, reason=WORDS)
-def test_every_content_is_a_document_for_jira(told: Message, reason: str) -> None:
+def test_any_content_renders_to_valid_adf_for_jira(told: Message, reason: str) -> None:
     """The result matches Atlassian's schema and has only HTTP links, and content cannot inject a marker."""
-    sent = structs.replace(action(1), message=told, reason=reason)
+    sent = structs.replace(make_action(1), message=told, reason=reason)
     document, _ = atlassian_document.build_document(
-        build_description(sent, TicketStep(do="open", reason="the failure has no ticket"), OWNED)
+        build_description(sent, TicketStep(do="open", reason="the failure has no ticket"), OWNER)
     )
     assert [error.message for error in ADF.iter_errors(document)] == []
     assert atlassian_document.json_length(document) <= atlassian_document.MAX_CHARS
@@ -211,22 +211,24 @@ def test_every_content_is_a_document_for_jira(told: Message, reason: str) -> Non
     filler=st.sampled_from(["x", "😀", "&", "@", "`", '"', "\\", "\N{COMBINING ACUTE ACCENT}"]),
     length=st.integers(0, 2500),
 )
-def test_no_length_breaks_a_limit(count: int, filler: str, length: int) -> None:
+def test_long_content_is_truncated_to_the_limits(count: int, filler: str, length: int) -> None:
     """Text of any length fits the tracker's limit, keeps its marker, and states how many parts were omitted."""
     points = tuple(Point(text=f"{number} {filler * length}") for number in range(count))
-    told = message(sections=(Section(heading="What failed", points=points),), title=filler * length, lead=filler * length)
+    long_message = make_message(
+        sections=(Section(heading="What failed", points=points),), title=filler * length, lead=filler * length
+    )
     blocks = build_description(
-        structs.replace(action(1), message=told), TicketStep(do="open", reason="the failure has no ticket"), OWNED
+        structs.replace(make_action(1), message=long_message), TicketStep(do="open", reason="the failure has no ticket"), OWNER
     )
     text, dropped = render_issue_text(blocks)
     document, dropped_too = atlassian_document.build_document(blocks)
     assert utf16_length(text) <= MAX_CHARS
     assert atlassian_document.json_length(document) <= atlassian_document.MAX_CHARS
-    for left, told_text in ((dropped, text), (dropped_too, atlassian_document.to_plain_text(document))):
-        assert bool(left) is bool(re.search(r"\d+ parts", told_text))
-        assert has_ticket_marker(told_text, ticket_key(action(1)))
-        assert f"{len(left)} parts" in told_text or not left
-    assert 0 < len(ticket_title(told)) <= 240
+    for left, rendered in ((dropped, text), (dropped_too, atlassian_document.to_plain_text(document))):
+        assert bool(left) is bool(re.search(r"\d+ parts", rendered))
+        assert has_ticket_marker(rendered, ticket_key(make_action(1)))
+        assert f"{len(left)} parts" in rendered or not left
+    assert 0 < len(ticket_title(long_message)) <= 240
 
 
 @pytest.mark.parametrize(
@@ -242,7 +244,7 @@ def test_no_length_breaks_a_limit(count: int, filler: str, length: int) -> None:
         ("a" * 60, ""),
     ],
 )
-def test_only_what_can_be_a_handle_is_mentioned(name: str, found: str) -> None:
+def test_only_valid_github_handles_are_mentioned(name: str, found: str) -> None:
     """A name that is not a valid GitHub user or team is not turned into a mention."""
     assert parse_handle(name) == found
 
@@ -256,13 +258,13 @@ def test_only_what_can_be_a_handle_is_mentioned(name: str, found: str) -> None:
         max_leaves=20,
     )
 )
-def test_any_document_of_others_can_be_read(node: object) -> None:
+def test_malformed_adf_can_be_converted_to_text(node: object) -> None:
     """Conversion to plain text never fails, whatever people or other tools wrote into a description."""
     assert isinstance(atlassian_document.to_plain_text(node), str)
 
 
-def test_a_cause_is_the_same_whatever_the_action() -> None:
+def test_ticket_key_depends_only_on_the_cause() -> None:
     """The ticket key is derived from the cause, and the delivery key from the action."""
-    assert ticket_key(action(1)) == ticket_key(action(2))
-    assert delivery_key(action(1)) != delivery_key(action(2))
-    assert ticket_key(action(1)) != ticket_key(action(1, cause=f"{CAUSE}x"))
+    assert ticket_key(make_action(1)) == ticket_key(make_action(2))
+    assert delivery_key(make_action(1)) != delivery_key(make_action(2))
+    assert ticket_key(make_action(1)) != ticket_key(make_action(1, cause=f"{CAUSE}x"))

@@ -1,4 +1,4 @@
-"""Packs are tried as a user types them: whole command lines are built by the tests of the run."""
+"""Makes the command line helpers of the run tests importable, so that packs are tested as users run them."""
 
 from __future__ import annotations
 

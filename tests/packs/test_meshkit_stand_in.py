@@ -18,10 +18,10 @@ import pytest
 from meshkit_chaos.authoring.packs import find_pack
 from meshkit_chaos.environments.kinds.process.member_specs import free_ports
 
-ANSWERS = Path(__file__).parent / "meshkit_answers"
+RECORDED_RESPONSES = Path(__file__).parent / "meshkit_answers"
 NODES = 3
 WITHIN_S = 60.0
-SAMPLE = re.compile(r"^(\w+)\{(.*)\} \S+ \d{13}$")
+SAMPLE_LINE = re.compile(r"^(\w+)\{(.*)\} \S+ \d{13}$")
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +46,7 @@ def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
     addresses = {f"node-{number + 1}": f"http://127.0.0.1:{ports[3 * number + 1]}" for number in range(NODES)}
     try:
         until = time.monotonic() + WITHIN_S
-        while not all(settled(address) for address in addresses.values()):
+        while not all(is_node_settled(address) for address in addresses.values()):
             assert time.monotonic() < until, "the stand-ins did not find each other"
             time.sleep(0.05)
         yield addresses
@@ -56,16 +56,16 @@ def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
             process.wait()
 
 
-def asked(address: str, path: str) -> str:
+def fetch_text(address: str, path: str) -> str:
     with urllib.request.urlopen(f"{address}{path}", timeout=5) as answer:
         return str(answer.read().decode())
 
 
-def settled(address: str) -> bool:
+def is_node_settled(address: str) -> bool:
     """Return whether a node knows all its peers and a leader that has renewed its lease."""
     try:
-        peers = json.loads(asked(address, "/control/peers"))["peers"]
-        led = json.loads(asked(address, "/control/leaders"))["tokens"]
+        peers = json.loads(fetch_text(address, "/control/peers"))["peers"]
+        led = json.loads(fetch_text(address, "/control/leaders"))["tokens"]
     except OSError:
         return False
     return len(
@@ -73,13 +73,13 @@ def settled(address: str) -> bool:
     ) == NODES and bool(led)
 
 
-def shape(value: Any) -> Any:
+def describe_shape(value: Any) -> Any:
     """Return the keys and value types of a JSON value. A list gives the distinct shapes of its items."""
     match value:
         case dict():
-            return {key: shape(inner) for key, inner in value.items()}
+            return {key: describe_shape(inner) for key, inner in value.items()}
         case list():
-            return [json.loads(one) for one in sorted({json.dumps(shape(inner)) for inner in value})]
+            return [json.loads(one) for one in sorted({json.dumps(describe_shape(inner)) for inner in value})]
         case str() if re.match(r"\d{4}-\d\d-\d\dT", value):
             return "instant"
         case bool():
@@ -90,49 +90,49 @@ def shape(value: Any) -> Any:
 
 
 @pytest.mark.parametrize("name", ["leaders", "peers", "upgrade"])
-def test_answers_have_the_keys_and_kinds_of_a_real_node(mesh: dict[str, str], name: str) -> None:
+def test_responses_have_the_shape_of_a_real_node(mesh: dict[str, str], name: str) -> None:
     """Each control API response has the same keys and value types as a real node's."""
-    real = json.loads((ANSWERS / f"{name}.json").read_text("utf-8"))
-    assert shape(json.loads(asked(mesh["node-1"], f"/control/{name}"))) == shape(real)
+    real = json.loads((RECORDED_RESPONSES / f"{name}.json").read_text("utf-8"))
+    assert describe_shape(json.loads(fetch_text(mesh["node-1"], f"/control/{name}"))) == describe_shape(real)
 
 
-def events(text: str) -> list[dict[str, Any]]:
+def parse_event_stream(text: str) -> list[dict[str, Any]]:
     return [json.loads(line.removeprefix("data: ")) for line in text.splitlines() if line.startswith("data: ")]
 
 
 def test_the_stream_of_events_has_the_keys_of_a_real_node(mesh: dict[str, str]) -> None:
     """The stream starts with the current lease, and its events have the same keys and kind numbers as real ones."""
-    real = events((ANSWERS / "events.txt").read_text("utf-8"))
+    real = parse_event_stream((RECORDED_RESPONSES / "events.txt").read_text("utf-8"))
     with urllib.request.urlopen(f"{mesh['node-1']}/control/events/leadership", timeout=30) as stream:
-        seen = events("".join(stream.readline().decode() for _ in range(4)))
-    assert [shape(event) for event in seen] == [shape(real[0])] * 2
+        seen = parse_event_stream("".join(stream.readline().decode() for _ in range(4)))
+    assert [describe_shape(event) for event in seen] == [describe_shape(real[0])] * 2
     assert seen[0]["eventKind"] == real[0]["eventKind"] == 0
 
 
-def families(page: str) -> dict[str, tuple[str, str]]:
+def parse_metric_families(page: str) -> dict[str, tuple[str, str]]:
     """Return the type and unit of each metric."""
     kinds = dict(re.findall(r"^# TYPE (\S+) (\S+)$", page, re.MULTILINE))
     units = dict(re.findall(r"^# UNIT (\S+) (\S+)$", page, re.MULTILINE))
     return {name: (kind, units.get(name, "")) for name, kind in kinds.items()}
 
 
-def labels(page: str) -> dict[str, set[str]]:
+def parse_label_names(page: str) -> dict[str, set[str]]:
     """Return the label names of each series name."""
     found: dict[str, set[str]] = {}
     for line in page.splitlines():
-        if (sample := SAMPLE.match(line)) is not None:
+        if (sample := SAMPLE_LINE.match(line)) is not None:
             found.setdefault(sample[1], set()).update(re.findall(r'(\w+)="', sample[2]))
     return found
 
 
 def test_metrics_have_the_names_units_and_labels_of_a_real_node(mesh: dict[str, str]) -> None:
     """Every stand-in metric exists on a real node with the same type, unit and labels, and only a few real ones are missing."""
-    real = "".join((ANSWERS / f"metrics-{who}.txt").read_text("utf-8") for who in ("leader", "follower"))
-    pages = [asked(address, "/metrics") for address in mesh.values()]
+    real = "".join((RECORDED_RESPONSES / f"metrics-{who}.txt").read_text("utf-8") for who in ("leader", "follower"))
+    pages = [fetch_text(address, "/metrics") for address in mesh.values()]
     page = "".join(pages)
-    assert families(page).items() <= families(real).items()
-    assert labels(page).items() <= labels(real).items()
-    assert families(real).keys() - families(page).keys() <= {
+    assert parse_metric_families(page).items() <= parse_metric_families(real).items()
+    assert parse_label_names(page).items() <= parse_label_names(real).items()
+    assert parse_metric_families(real).keys() - parse_metric_families(page).keys() <= {
         "mesh_leadership_split_brain_total_events_total",  # no split brain occurred here
         "omnirelay_peer_lease_unhealthy",
         "omnirelay_peer_lease_pending_reassignments",
@@ -140,15 +140,15 @@ def test_metrics_have_the_names_units_and_labels_of_a_real_node(mesh: dict[str, 
     assert all(one.endswith("# EOF\n") for one in pages)
 
 
-def test_a_drained_leader_hands_on_and_a_resumed_node_may_lead_again(mesh: dict[str, str]) -> None:
+def test_drained_leader_hands_over_and_can_resume(mesh: dict[str, str]) -> None:
     """``POST /control/upgrade/drain`` makes the leader release its lease, and another node leads with a higher fence token."""
-    (before,) = json.loads(asked(mesh["node-1"], "/control/leaders"))["tokens"]
+    (before,) = json.loads(fetch_text(mesh["node-1"], "/control/leaders"))["tokens"]
     old = mesh[before["leaderId"]]
     request = urllib.request.Request(f"{old}/control/upgrade/drain", data=b'{"reason": "test"}')
     with urllib.request.urlopen(request, timeout=5) as answer:
         assert json.loads(answer.read())["state"] == 2
     until = time.monotonic() + WITHIN_S
-    while not (now := json.loads(asked(old, "/control/leaders"))["tokens"]) or now[0]["leaderId"] == before["leaderId"]:
+    while not (now := json.loads(fetch_text(old, "/control/leaders"))["tokens"]) or now[0]["leaderId"] == before["leaderId"]:
         assert time.monotonic() < until, "nobody else leads"
         time.sleep(0.02)
     assert now[0]["fenceToken"] > before["fenceToken"]

@@ -6,15 +6,15 @@ import re
 from pathlib import Path
 
 import pytest
-from command_lines import command
+from in_process_cli import command
 
 from meshkit_chaos.authoring.packs import list_packs
 
-ROW = re.compile(r"^\| `([a-z0-9-]+)` \| ", re.MULTILINE)
-ID = re.compile(r"^  - id: (\S+)$", re.MULTILINE)
-SMOKE = re.compile(r"^    tags: \[smoke\]$", re.MULTILINE)
+README_ROW = re.compile(r"^\| `([a-z0-9-]+)` \| ", re.MULTILINE)
+SCENARIO_ID = re.compile(r"^  - id: (\S+)$", re.MULTILINE)
+SMOKE_TAG = re.compile(r"^    tags: \[smoke\]$", re.MULTILINE)
 LONGEST_LINE = 100
-FIRST = "meshkit-chaos run --tag smoke"
+FIRST_COMMAND = "meshkit-chaos run --tag smoke"
 
 
 @pytest.fixture(params=[pack.name for pack in list_packs()])
@@ -22,7 +22,7 @@ def laid_down(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytes
     """The working directory after ``init --mesh NAME``."""
     monkeypatch.chdir(tmp_path)
     made = command("init", "--mesh", request.param)
-    assert (made.code, made.err) == (0, f"next: {FIRST}\n")
+    assert (made.code, made.err) == (0, f"next: {FIRST_COMMAND}\n")
     return tmp_path
 
 
@@ -31,7 +31,7 @@ def scenario_files(folder: Path) -> list[Path]:
     return sorted(found, key=lambda file: file.stem)
 
 
-def test_its_documents_lint_clean(laid_down: Path) -> None:
+def test_pack_files_lint_clean(laid_down: Path) -> None:
     """None of a pack's YAML files has a lint error or warning."""
     linted = command("lint", *(file.name for file in sorted(laid_down.glob("*.yaml"))))
     assert linted.code == 0, linted.out
@@ -39,23 +39,23 @@ def test_its_documents_lint_clean(laid_down: Path) -> None:
 
 
 @pytest.mark.slow
-def test_its_tests_come_out_as_they_say(laid_down: Path) -> None:
+def test_pack_scenario_tests_pass(laid_down: Path) -> None:
     """Each scenario file has a passing test file, in which every key objective fails at least once."""
     for file in scenario_files(laid_down):
         tested = command("test", file.with_suffix(".test.yaml").name, "--strict")
         assert tested.code == 0, tested.out
 
 
-def test_its_page_tells_each_scenario_once(laid_down: Path) -> None:
+def test_pack_readme_lists_each_scenario_once(laid_down: Path) -> None:
     """The README's table lists exactly the pack's scenarios in order, and its heading fits on one line of a list."""
     page = (laid_down / "README.md").read_text("utf-8")
-    written = [name for file in scenario_files(laid_down) for name in ID.findall(file.read_text("utf-8"))]
-    assert ROW.findall(page) == written
+    written = [name for file in scenario_files(laid_down) for name in SCENARIO_ID.findall(file.read_text("utf-8"))]
+    assert README_ROW.findall(page) == written
     assert len(page.partition("\n")[0]) <= LONGEST_LINE
 
 
 def test_one_scenario_gives_the_first_verdict(laid_down: Path) -> None:
     """Exactly one scenario, in the default file, is tagged smoke, so the first suggested command finishes quickly."""
-    tagged = [file.name for file in scenario_files(laid_down) for _ in SMOKE.findall(file.read_text("utf-8"))]
+    tagged = [file.name for file in scenario_files(laid_down) for _ in SMOKE_TAG.findall(file.read_text("utf-8"))]
     assert tagged == ["chaos-scenarios.yaml"]
-    assert f"\n{FIRST} " in (laid_down / "README.md").read_text("utf-8")
+    assert f"\n{FIRST_COMMAND} " in (laid_down / "README.md").read_text("utf-8")

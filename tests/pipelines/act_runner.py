@@ -26,7 +26,7 @@ STANDINS = Path(__file__).parent / "standins"
 
 
 @dataclass(frozen=True)
-class Ended:
+class WorkflowResult:
     """The outcome of one workflow run: its exit code, its output, each job's result and the failed steps.
 
     The jobs of a matrix share one id, which counts as failed if any of them failed.
@@ -38,26 +38,26 @@ class Ended:
     failed_steps: tuple[str, ...]
 
     @classmethod
-    def read(cls, code: int, output: str) -> Ended:
+    def read(cls, code: int, output: str) -> WorkflowResult:
         """Parse the JSON log that `act` printed."""
         said: list[str] = []
         jobs: dict[str, str] = {}
         steps: list[str] = []
         for line in output.splitlines():
             try:
-                told = json.loads(line)
+                record = json.loads(line)
             except ValueError:
-                told = {"msg": line}
-            said.append(str(told.get("msg", "")).rstrip("\n"))
-            if (result := told.get("jobResult")) and jobs.get(told["jobID"]) != "failure":
-                jobs[told["jobID"]] = result
-            if told.get("stepResult") == "failure" and told.get("stage") == "Main" and len(told.get("stepID", [])) == 1:
-                steps.append(told["step"])
+                record = {"msg": line}
+            said.append(str(record.get("msg", "")).rstrip("\n"))
+            if (result := record.get("jobResult")) and jobs.get(record["jobID"]) != "failure":
+                jobs[record["jobID"]] = result
+            if record.get("stepResult") == "failure" and record.get("stage") == "Main" and len(record.get("stepID", [])) == 1:
+                steps.append(record["step"])
         return cls(code, "\n".join(said), jobs, tuple(dict.fromkeys(steps)))
 
 
 @dataclass
-class Forge:
+class ActRepository:
     """A repository with its artifacts and history remote, in a test's directory. ``fill`` writes its initial files."""
 
     folder: Path
@@ -93,7 +93,7 @@ class Forge:
         self.git("commit", "--quiet", "--allow-empty", "--message", message)
         return self.git("rev-parse", "HEAD").strip()
 
-    def act(self, event: str, workflow: str, *words: str, inputs: Mapping[str, str] = MappingProxyType({})) -> Ended:
+    def act(self, event: str, workflow: str, *words: str, inputs: Mapping[str, str] = MappingProxyType({})) -> WorkflowResult:
         """Run one workflow for one event and wait for it to finish."""
         self.events += 1
         self.artifacts.mkdir()
@@ -147,7 +147,7 @@ class Forge:
             timeout=480,
             check=False,
         )
-        return Ended.read(done.returncode, done.stdout)
+        return WorkflowResult.read(done.returncode, done.stdout)
 
     @property
     def temporary(self) -> Path:
@@ -181,8 +181,8 @@ def copy_project(to: Path) -> None:
     The policy loses its schedule, because tests run at any hour, and accepts simulated runs, because some tests use them.
     Packages that hold only code are symlinked, so that jobs do not clone and compile them again. Tests must not write to them.
     """
-    rooms = [path.parent for path in ROOT.glob("src/meshkit_chaos/*/__init__.py")]
-    linked = [room.relative_to(ROOT) for room in rooms if not any(room.rglob("*.yaml"))]
+    packages = [path.parent for path in ROOT.glob("src/meshkit_chaos/*/__init__.py")]
+    linked = [package.relative_to(ROOT) for package in packages if not any(package.rglob("*.yaml"))]
     left_out = [f":!{folder}" for folder in ("tests", "docs", "bench", *linked)]
     listed = git(ROOT, "ls-files", "--cached", "--others", "--exclude-standard", "-z", "--", *left_out)
     for name in filter(None, listed.split("\0")):
@@ -191,7 +191,7 @@ def copy_project(to: Path) -> None:
             target = to / name
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(source, target)
-    for room in linked:
-        (to / room).symlink_to(ROOT / room)
+    for package in linked:
+        (to / package).symlink_to(ROOT / package)
     policy = to / "chaos-gate.yaml"
     policy.write_text(re.sub(r"^nightly:.*\n", "simulated: accepted\n", policy.read_text(), flags=re.MULTILINE))

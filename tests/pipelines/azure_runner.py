@@ -18,11 +18,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from shipped import parsed
+from shipped_pipelines import parse_pipeline_yaml
 
 _PARAMETER = re.compile(r"\$\{\{ parameters\.(\w+) \}\}")
-_WRAPPED = re.compile(r"\$\{\{ if (eq|ne)\(trim\(parameters\.(\w+)\), ''\) \}\}")
-_WORD = re.compile(r"\$\{\{ if eq\(parameters\.(\w+), '([\w-]+)'\) \}\}")
+_IF_BLANK = re.compile(r"\$\{\{ if (eq|ne)\(trim\(parameters\.(\w+)\), ''\) \}\}")
+_IF_EQUALS = re.compile(r"\$\{\{ if eq\(parameters\.(\w+), '([\w-]+)'\) \}\}")
 _EACH = re.compile(r"\$\{\{ each variable in parameters\.(\w+) \}\}")
 _RESULT = re.compile(r"\$\[ dependencies\.(\w+)\.result \]")
 _IF_VARIABLE = re.compile(r"and\(succeeded\(\), eq\(variables\['(\w+)'\], '(\w+)'\)\)")
@@ -33,7 +33,7 @@ _VARIABLE = re.compile(r"\$\(([\w.]+)\)")
 
 
 @dataclass
-class Ran:
+class AzureJobResult:
     """The outcome of a job: Succeeded or Failed, the steps that ran, the steps that failed, and the output."""
 
     result: str = "Succeeded"
@@ -68,21 +68,21 @@ class Agent:
         return self.run_folder / "artifacts"
 
     def run(
-        self, name: str, parameters: dict[str, str] | None = None, *, again: dict[str, Ran] | None = None
-    ) -> dict[str, Ran]:
+        self, name: str, parameters: dict[str, str] | None = None, *, again: dict[str, AzureJobResult] | None = None
+    ) -> dict[str, AzureJobResult]:
         """Run every job of a pipeline. Omitted parameters take their defaults.
 
         Pass the previous result as ``again`` to rerun only its failed jobs and the jobs that depend on them.
         """
         text = (self.repository / "azure-pipelines" / name).read_text(encoding="utf-8")
-        pipeline = parsed(text)
+        pipeline = parse_pipeline_yaml(text)
         values = self._values(pipeline, parameters or {})
         self.variables |= {key: self._variables(value) for key, value in pipeline.get("variables", {}).items()}
         self.attempt = self.attempt + 1 if again else 1
         self.runs += not again
         self.artifacts.mkdir(parents=True, exist_ok=bool(again))
-        jobs: dict[str, Ran] = {}
-        for job in self._expanded(_filled(pipeline["jobs"], values), "jobs"):
+        jobs: dict[str, AzureJobResult] = {}
+        for job in self._expanded(_substitute_parameters(pipeline["jobs"], values), "jobs"):
             needs = [job["dependsOn"]] if isinstance(job.get("dependsOn"), str) else job.get("dependsOn", [])
             failed = any(need not in jobs or jobs[need].result == "Failed" for need in needs)
             if failed and job.get("condition", "succeeded()") == "succeeded()":
@@ -107,12 +107,12 @@ class Agent:
         assert not missing, f"needed: {missing}"
         return {name: given.get(name, item.get("default")) for name, item in declared.items()}
 
-    def _job(self, name: str, job: dict[str, Any], own: dict[str, str]) -> Ran:
+    def _job(self, name: str, job: dict[str, Any], own: dict[str, str]) -> AzureJobResult:
         """Run one job with its own variables ``own``. A deployment job has its steps in its life cycle hooks.
 
         Approvals are ignored, because an agent runs whatever the server has let through.
         """
-        ran = Ran()
+        ran = AzureJobResult()
         folder = self.run_folder / f"{name}-{self.attempt}"
         work = folder / "s"
         work.mkdir(parents=True)
@@ -139,12 +139,14 @@ class Agent:
         self.variables = common
         return ran
 
-    def _is_due(self, condition: str, ran: Ran) -> bool:
-        asked = _IF_VARIABLE.fullmatch(condition)
-        assert asked or condition in ("succeeded()", "always()"), condition
+    def _is_due(self, condition: str, ran: AzureJobResult) -> bool:
+        variable_check = _IF_VARIABLE.fullmatch(condition)
+        assert variable_check or condition in ("succeeded()", "always()"), condition
         if condition == "always()":
             return True
-        return ran.result == "Succeeded" and (asked is None or self.variables.get(asked[1], "") == asked[2])
+        return ran.result == "Succeeded" and (
+            variable_check is None or self.variables.get(variable_check[1], "") == variable_check[2]
+        )
 
     def _expanded(self, items: list[dict[str, Any]], kind: str) -> list[dict[str, Any]]:
         """Return the jobs or steps with their templates expanded."""
@@ -153,8 +155,10 @@ class Agent:
             if "template" not in item:
                 found.append(item)
                 continue
-            template = parsed((self.repository / "azure-pipelines" / item["template"]).read_text(encoding="utf-8"))
-            found += self._expanded(_filled(template[kind], self._values(template, item.get("parameters", {}))), kind)
+            template = parse_pipeline_yaml((self.repository / "azure-pipelines" / item["template"]).read_text(encoding="utf-8"))
+            found += self._expanded(
+                _substitute_parameters(template[kind], self._values(template, item.get("parameters", {}))), kind
+            )
         return found
 
     def _variables(self, text: str) -> str:
@@ -162,20 +166,22 @@ class Agent:
         text = _COUNTER.sub(str(self.runs + 1), text)
         return _VARIABLE.sub(lambda found: self.variables.get(found[1], found[0]), text)
 
-    def _step(self, step: dict[str, Any], work: Path, environment: dict[str, str], ran: Ran) -> bool:
+    def _step(self, step: dict[str, Any], work: Path, environment: dict[str, str], ran: AzureJobResult) -> bool:
         match step:
             case {"checkout": "self"}:
-                return _done(["git", "clone", "--quiet", "--no-local", str(self.repository), "."], work, environment, ran)
+                return _run_command(
+                    ["git", "clone", "--quiet", "--no-local", str(self.repository), "."], work, environment, ran
+                )
             case {"download": "none"}:
                 return True
             case {"bash": str(script)}:
                 file = work.parent / "script.sh"
                 file.write_text(self._variables(script))
                 extra = {key: self._variables(str(value)) for key, value in step.get("env", {}).items()}
-                return _done(["bash", "--noprofile", "--norc", str(file)], work, {**environment, **extra}, ran)
+                return _run_command(["bash", "--noprofile", "--norc", str(file)], work, {**environment, **extra}, ran)
             case {"publish": str(path), "artifact": str(name)}:
                 place = self.artifacts / self._variables(name)
-                return not place.exists() and _copied(work / path, place)  # an artifact name is unique within a run
+                return not place.exists() and _copy_artifact(work / path, place)  # an artifact name is unique within a run
             case {"task": str(task), **rest}:
                 inputs = {key: self._variables(str(value)) for key, value in rest.get("inputs", {}).items()}
                 return self._task(task, inputs, work, environment)
@@ -184,7 +190,7 @@ class Agent:
     def _task(self, task: str, inputs: dict[str, str], work: Path, environment: dict[str, str]) -> bool:
         match task:
             case "UsePythonVersion@0":
-                environment["PATH"] = f"{_new_python(work.parent / 'python')}{os.pathsep}{environment['PATH']}"
+                environment["PATH"] = f"{_create_virtualenv(work.parent / 'python')}{os.pathsep}{environment['PATH']}"
                 return True
             case "DownloadSecureFile@1":
                 name = inputs["secureFile"]
@@ -192,49 +198,51 @@ class Agent:
                     Path(self.variables["Agent.TempDirectory"], name).write_text(self.secure_files[name])
                 return name in self.secure_files
             case "PublishTestResults@2":
-                return _published(work / inputs["testResultsFiles"], inputs)
+                return _publish_test_results(work / inputs["testResultsFiles"], inputs)
             case "DownloadPipelineArtifact@2":
                 pattern = inputs["itemPattern"].removesuffix("/**")
-                return all(_copied(found, Path(inputs["targetPath"]) / found.name) for found in self.artifacts.glob(pattern))
+                return all(
+                    _copy_artifact(found, Path(inputs["targetPath"]) / found.name) for found in self.artifacts.glob(pattern)
+                )
         raise AssertionError(f"this runner does not know the task {task}")
 
 
-def _filled(value: Any, parameters: dict[str, str]) -> Any:
+def _substitute_parameters(value: Any, parameters: dict[str, str]) -> Any:
     """Substitute ``${{ parameters.x }}`` in a YAML value, and keep the ``${{ if … }}`` blocks whose condition is true."""
     if isinstance(value, dict):
         filled: dict[str, Any] = {}
         for key, item in value.items():
             if not key.startswith("${{"):
-                filled[key] = _filled(item, parameters)
+                filled[key] = _substitute_parameters(item, parameters)
             elif each := _EACH.fullmatch(key):
                 assert item == {"${{ variable.key }}": "${{ variable.value }}"}
                 filled |= parameters[each[1]]
-            elif _holds(key, parameters):
-                filled |= _filled(item, parameters)
+            elif _evaluate_expression(key, parameters):
+                filled |= _substitute_parameters(item, parameters)
         return filled
     if isinstance(value, list):
-        return [item for each in value for item in _items(each, parameters)]
+        return [item for each in value for item in _expand_list_item(each, parameters)]
     return _PARAMETER.sub(lambda found: parameters[found[1]], value) if isinstance(value, str) else value
 
 
-def _items(value: Any, parameters: dict[str, str]) -> list[Any]:
+def _expand_list_item(value: Any, parameters: dict[str, str]) -> list[Any]:
     """Return the item itself, or, for a ``${{ if … }}`` item, all or none of the items below it."""
     wrapped = next(iter(value)) if isinstance(value, dict) else ""
     if not wrapped.startswith("${{"):
-        return [_filled(value, parameters)]
-    items: list[Any] = _filled(value[wrapped], parameters) if _holds(wrapped, parameters) else []
+        return [_substitute_parameters(value, parameters)]
+    items: list[Any] = _substitute_parameters(value[wrapped], parameters) if _evaluate_expression(wrapped, parameters) else []
     return items
 
 
-def _holds(expression: str, parameters: dict[str, str]) -> bool:
-    if word := _WORD.fullmatch(expression):
+def _evaluate_expression(expression: str, parameters: dict[str, str]) -> bool:
+    if word := _IF_EQUALS.fullmatch(expression):
         return parameters[word[1]] == word[2]
-    asked = _WRAPPED.fullmatch(expression)
-    assert asked, f"this runner does not know the expression {expression}"
-    return (parameters[asked[2]].strip() == "") is (asked[1] == "eq")
+    blank_check = _IF_BLANK.fullmatch(expression)
+    assert blank_check, f"this runner does not know the expression {expression}"
+    return (parameters[blank_check[2]].strip() == "") is (blank_check[1] == "eq")
 
 
-def _done(command: list[str], work: Path, environment: dict[str, str], ran: Ran) -> bool:
+def _run_command(command: list[str], work: Path, environment: dict[str, str], ran: AzureJobResult) -> bool:
     """Run a command as an agent does, and assert that it prints no logging command that could turn a failure green."""
     done = subprocess.run(
         command,
@@ -252,7 +260,7 @@ def _done(command: list[str], work: Path, environment: dict[str, str], ran: Ran)
     return done.returncode == 0
 
 
-def _published(file: Path, inputs: dict[str, str]) -> bool:
+def _publish_test_results(file: Path, inputs: dict[str, str]) -> bool:
     """Mimic PublishTestResults, which fails on a missing file or on failed tests only if its inputs say so."""
     if not file.is_file():
         return inputs.get("failTaskOnMissingResultsFile", "false").lower() != "true"
@@ -261,7 +269,7 @@ def _published(file: Path, inputs: dict[str, str]) -> bool:
     return not (bad and inputs.get("failTaskOnFailedTests", "false").lower() == "true")
 
 
-def _copied(source: Path, target: Path) -> bool:
+def _copy_artifact(source: Path, target: Path) -> bool:
     if source.is_dir():
         shutil.copytree(source, target)
     elif source.is_file():
@@ -270,7 +278,7 @@ def _copied(source: Path, target: Path) -> bool:
     return source.exists()
 
 
-def _new_python(place: Path) -> Path:
+def _create_virtualenv(place: Path) -> Path:
     """Create a virtual environment that sees the tests' own packages, so that installs do not download them again."""
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(place)], check=True, timeout=300)
     site = next(place.glob("lib/python*/site-packages"))

@@ -1,4 +1,4 @@
-"""Processes of a lab are looked for as its own tests do it; trackers, chats and a kept mesh are those of other tests."""
+"""Fixtures for the pipeline tests, which reuse the lab, tracker, chat and file mesh helpers of other test directories."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-for room in ("lab", "notify", "cli", "history", "run"):
-    sys.path.insert(0, str(Path(__file__).parents[1] / room))
+for directory in ("lab", "notify", "cli", "history", "run"):
+    sys.path.insert(0, str(Path(__file__).parents[1] / directory))
 
 
 @pytest.fixture(scope="session")

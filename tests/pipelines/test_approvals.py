@@ -6,14 +6,14 @@ import json
 from pathlib import Path
 
 import pytest
-from fake_forge import APPROVAL, STAGE, azure_approval, timeline
+from fake_approvals_api import APPROVAL_ID, STAGE_ID, azure_approval, make_azure_timeline
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.pipelines.approvals import azure_approver, find_approval_id, github_approver
 
 
-def approval(login: str, state: str = "approved", environment: str = "chaos-override") -> dict[str, object]:
+def make_github_approval(login: str, state: str = "approved", environment: str = "chaos-override") -> dict[str, object]:
     """Return one GitHub approval entry, including fields that the product does not read."""
     return {
         "state": state,
@@ -23,48 +23,56 @@ def approval(login: str, state: str = "approved", environment: str = "chaos-over
     }
 
 
-def asked(*entries: object) -> str:
+def find_github_approver(*entries: object) -> str:
     return github_approver(json.dumps(entries).encode(), environment="chaos-override", authors=("kim",))
 
 
-def test_another_person_is_named() -> None:
+def test_github_approver_is_the_last_other_person() -> None:
     """The last approver is returned. The author and approvals of other environments do not count."""
-    assert asked(approval("lee")) == "lee"
-    assert asked(approval("lee"), approval("mia"), approval("Kim"), approval("nobody", environment="production")) == "mia"
+    assert find_github_approver(make_github_approval("lee")) == "lee"
+    assert (
+        find_github_approver(
+            make_github_approval("lee"),
+            make_github_approval("mia"),
+            make_github_approval("Kim"),
+            make_github_approval("nobody", environment="production"),
+        )
+        == "mia"
+    )
 
 
 @pytest.mark.parametrize(
     "entries",
     [
         (),
-        (approval("kim"),),
-        (approval("KIM "),),
-        (approval("lee", environment="production"),),
-        (approval("lee", environment="chaos-override-2"),),
-        (approval("lee", state="pending"),),
-        (approval("lee", state="rejected"),),
-        (approval("mia"), approval("lee", state="rejected")),
+        (make_github_approval("kim"),),
+        (make_github_approval("KIM "),),
+        (make_github_approval("lee", environment="production"),),
+        (make_github_approval("lee", environment="chaos-override-2"),),
+        (make_github_approval("lee", state="pending"),),
+        (make_github_approval("lee", state="rejected"),),
+        (make_github_approval("mia"), make_github_approval("lee", state="rejected")),
     ],
 )
-def test_without_an_approval_by_somebody_else_there_is_none(entries: tuple[object, ...]) -> None:
+def test_github_requires_approval_by_another_person(entries: tuple[object, ...]) -> None:
     """An environment without required reviewers records no approver, so it cannot grant an override."""
     with pytest.raises(CannotRun):
-        asked(*entries)
+        find_github_approver(*entries)
 
 
 @pytest.mark.parametrize("data", [b"", b"{}", b"[{}]", b'[{"state": "approved"}]', b"<html>"])
-def test_what_is_no_answer_is_no_approval(data: bytes) -> None:
+def test_malformed_github_response_is_rejected(data: bytes) -> None:
     """An error page or an incomplete response is rejected with a clear error."""
     with pytest.raises(UsageError, match="not GitHub's list"):
         github_approver(data, environment="chaos-override", authors=("kim",))
 
 
-def test_who_ran_it_again_is_no_second_person(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_neither_requester_nor_rerunner_can_approve(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Both the person who requested the run and the person who reran it count as authors."""
     file = tmp_path / "approvals.json"
     words = ["pipelines", "approver", str(file), "--environment", "chaos-override", "--author", "kim", "--author", "lee"]
     for people, code in ((("kim",), 2), (("lee",), 2), (("kim", "mia", "lee"), 0)):
-        file.write_text(json.dumps([approval(login) for login in people]))
+        file.write_text(json.dumps([make_github_approval(login) for login in people]))
         assert run(words) == code
     assert capsys.readouterr().out == "mia\n"
 
@@ -73,7 +81,7 @@ def test_the_command_prints_the_login_only(tmp_path: Path, capsys: pytest.Captur
     """The command prints only the login, for use in scripts, and prints nothing if there is no approver."""
     file = tmp_path / "approvals.json"
     words = ["pipelines", "approver", str(file), "--environment", "chaos-override", "--author", "kim"]
-    file.write_text(json.dumps([approval("lee")]))
+    file.write_text(json.dumps([make_github_approval("lee")]))
     assert run(words) == 0
     assert capsys.readouterr().out == "lee\n"
     file.write_text("[]")
@@ -81,18 +89,20 @@ def test_the_command_prints_the_login_only(tmp_path: Path, capsys: pytest.Captur
     assert capsys.readouterr().out == ""
 
 
-KIM = ("kim@example.org", "id-of-kim")
+AUTHOR_IDENTITIES = ("kim@example.org", "id-of-kim")
 
 
-def azure(*approvals: object, authors: tuple[str, ...] = KIM) -> str:
+def find_azure_approver(*approvals: object, authors: tuple[str, ...] = AUTHOR_IDENTITIES) -> str:
     return azure_approver(json.dumps({"count": len(approvals), "value": approvals}).encode(), authors=authors)
 
 
-def test_another_person_is_named_on_azure() -> None:
+def test_azure_approver_is_the_last_other_person() -> None:
     """The last approver is returned. The author, identified by address or id, does not count."""
-    assert azure(azure_approval(("approved", "lee"))) == "lee@example.org"
-    assert azure(azure_approval(("approved", "lee"), ("approved", "mia"), ("approved", "kim"))) == "mia@example.org"
-    assert azure(azure_approval(("approved", "lee"), ("skipped", ""))) == "lee@example.org"
+    assert find_azure_approver(azure_approval(("approved", "lee"))) == "lee@example.org"
+    assert (
+        find_azure_approver(azure_approval(("approved", "lee"), ("approved", "mia"), ("approved", "kim"))) == "mia@example.org"
+    )
+    assert find_azure_approver(azure_approval(("approved", "lee"), ("skipped", ""))) == "lee@example.org"
 
 
 @pytest.mark.parametrize(
@@ -112,24 +122,24 @@ def test_another_person_is_named_on_azure() -> None:
         azure_approval(("approved", "mia"), ("rejected", "lee")),
     ],
 )
-def test_without_an_approval_by_somebody_else_there_is_none_on_azure(approval: object) -> None:
+def test_azure_requires_approval_by_another_person(approval: object) -> None:
     """Only a completed approval by another person counts, not a bypassed, pending or timed-out one."""
     with pytest.raises(CannotRun):
-        azure(approval)
+        find_azure_approver(approval)
 
 
-def test_an_author_is_known_by_either_name(golden) -> None:
+def test_author_is_matched_by_address_or_id(golden) -> None:
     """The id also identifies the author, because a guest's address may differ from their name in Azure."""
     with pytest.raises(CannotRun) as raised:
-        azure(azure_approval(("approved", "kim")), authors=("kim@home", "ID-OF-KIM"))
+        find_azure_approver(azure_approval(("approved", "kim")), authors=("kim@home", "ID-OF-KIM"))
     assert str(raised.value) == golden
 
 
 @pytest.mark.parametrize("authors", [(), ("",), ("kim@example.org", " ")])
-def test_an_author_without_a_name_is_refused(authors: tuple[str, ...], golden) -> None:
+def test_blank_author_is_rejected(authors: tuple[str, ...], golden) -> None:
     """A missing or blank author is rejected, because no approver could be distinguished from them."""
     with pytest.raises(UsageError) as raised:
-        azure(azure_approval(("approved", "lee")), authors=authors)
+        find_azure_approver(azure_approval(("approved", "lee")), authors=authors)
     assert str(raised.value) == golden
 
 
@@ -146,26 +156,26 @@ def test_an_author_without_a_name_is_refused(authors: tuple[str, ...], golden) -
         b'{"value": [{"status": "approved", "steps": [{"status": "approved", "actualApprover": {"displayName": "Lee"}}]}]}',
     ],
 )
-def test_what_is_no_answer_of_azure_is_no_approval(data: bytes) -> None:
+def test_malformed_azure_response_is_rejected(data: bytes) -> None:
     """A sign-in page, an incomplete response, and zero or several approvals are all rejected."""
     with pytest.raises(UsageError, match="Azure's list"):
-        azure_approver(data, authors=KIM)
+        azure_approver(data, authors=AUTHOR_IDENTITIES)
 
 
 def test_the_approval_of_a_stage_is_found_in_the_timeline() -> None:
     """The approval is found through its parent records, so approvals of other stages are ignored."""
-    assert find_approval_id(json.dumps(timeline(APPROVAL)).encode(), stage="__default") == APPROVAL
+    assert find_approval_id(json.dumps(make_azure_timeline(APPROVAL_ID)).encode(), stage="__default") == APPROVAL_ID
     other = {"id": "s2", "type": "Stage", "name": "deploy", "identifier": "deploy"}
-    later = {"id": STAGE.replace("0", "1"), "type": "Checkpoint.Approval", "parentId": "s2"}
-    records = [*timeline(APPROVAL)["records"], other, later]  # type: ignore[misc]  # the records are a list
-    assert find_approval_id(json.dumps({"records": records}).encode(), stage="__default") == APPROVAL
+    later = {"id": STAGE_ID.replace("0", "1"), "type": "Checkpoint.Approval", "parentId": "s2"}
+    records = [*make_azure_timeline(APPROVAL_ID)["records"], other, later]  # type: ignore[misc]  # the records are a list
+    assert find_approval_id(json.dumps({"records": records}).encode(), stage="__default") == APPROVAL_ID
 
 
-@pytest.mark.parametrize("approvals", [(), (APPROVAL, STAGE.replace("0", "1"))])
-def test_none_and_several_approvals_of_a_stage_are_refused(approvals: tuple[str, ...]) -> None:
+@pytest.mark.parametrize("approvals", [(), (APPROVAL_ID, STAGE_ID.replace("0", "1"))])
+def test_stage_needs_exactly_one_approval(approvals: tuple[str, ...]) -> None:
     """With none, no approval was requested. With several, Azure does not say which belongs to the environment."""
     with pytest.raises(CannotRun):
-        find_approval_id(json.dumps(timeline(*approvals)).encode(), stage="__default")
+        find_approval_id(json.dumps(make_azure_timeline(*approvals)).encode(), stage="__default")
 
 
 @pytest.mark.parametrize(
@@ -175,32 +185,42 @@ def test_none_and_several_approvals_of_a_stage_are_refused(approvals: tuple[str,
         b"null",
         b"<html>",
         b'{"records": [{}]}',
-        json.dumps(timeline(APPROVAL, stage="deploy")).encode(),
-        json.dumps(timeline("1&approvalIds=2")).encode(),
+        json.dumps(make_azure_timeline(APPROVAL_ID, stage="deploy")).encode(),
+        json.dumps(make_azure_timeline("1&approvalIds=2")).encode(),
         b'{"records": [{"id": "a", "type": "Stage", "parentId": "b"}, {"id": "b", "type": "Stage", "parentId": "a"}]}',
     ],
 )
-def test_what_is_no_timeline_is_refused(data: bytes) -> None:
+def test_malformed_timeline_is_rejected(data: bytes) -> None:
     """Invalid JSON, another stage's timeline, a malformed id and a cycle of parents are all rejected."""
     with pytest.raises(UsageError, match="timeline"):
         find_approval_id(data, stage="__default")
 
 
-def test_the_commands_for_azure_print_one_word(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_azure_commands_print_only_the_value(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The commands print only an id or an address, for use in scripts, and print nothing if there is none."""
     file = tmp_path / "answer.json"
-    file.write_text(json.dumps(timeline(APPROVAL)))
+    file.write_text(json.dumps(make_azure_timeline(APPROVAL_ID)))
     assert run(["pipelines", "approval-id", str(file), "--stage", "__default"]) == 0
-    assert capsys.readouterr().out == f"{APPROVAL}\n"
-    words = ["pipelines", "approver", str(file), "--from", "azure", "--author", KIM[0], "--author", KIM[1]]
-    for approval, code, said in [
+    assert capsys.readouterr().out == f"{APPROVAL_ID}\n"
+    words = [
+        "pipelines",
+        "approver",
+        str(file),
+        "--from",
+        "azure",
+        "--author",
+        AUTHOR_IDENTITIES[0],
+        "--author",
+        AUTHOR_IDENTITIES[1],
+    ]
+    for approval, code, expected in [
         (azure_approval(("approved", "lee")), 0, "lee@example.org\n"),
         (azure_approval(("approved", "kim")), 2, ""),
         (None, 4, ""),
     ]:
         file.write_text(json.dumps({"value": [approval]}))
         assert run(words) == code
-        assert capsys.readouterr().out == said
+        assert capsys.readouterr().out == expected
 
 
 @pytest.mark.parametrize(
@@ -212,8 +232,8 @@ def test_the_commands_for_azure_print_one_word(tmp_path: Path, capsys: pytest.Ca
         ("--from", "azure"),
     ],
 )
-def test_options_of_the_other_platform_are_refused(tmp_path: Path, words: tuple[str, ...]) -> None:
+def test_options_of_other_platform_are_rejected(tmp_path: Path, words: tuple[str, ...]) -> None:
     """GitHub needs --environment because its response covers several. Azure's covers one approval and rejects the option."""
     file = tmp_path / "approvals.json"
-    file.write_text(json.dumps([approval("lee")]))
+    file.write_text(json.dumps([make_github_approval("lee")]))
     assert run(["pipelines", "approver", str(file), *words]) == 4

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 from act_runner import copy_project, git
-from azure_runner import Agent, Ran
-from fake_forge import azure_api, azure_approval
+from azure_runner import Agent, AzureJobResult
+from fake_approvals_api import azure_approval, serve_azure_approvals
 from fake_github import FakeGitHub
-from served import served
+from threaded_server import serve_in_thread
 
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.dashboard.shared.paths import run_page
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 LAB, SIMULATED = "src/meshkit_chaos/demo/etcd-lab.yaml", "src/meshkit_chaos/starter/simulated-mesh.yaml"
 
 
-def commit(agent: Agent, message: str) -> None:
+def commit_all(agent: Agent, message: str) -> None:
     """Commit all changes, and make later pipeline runs use that commit."""
     git(agent.repository, "add", "--all")
     git(agent.repository, "commit", "--quiet", "--allow-empty", "--message", message)
@@ -47,7 +47,7 @@ def agent(tmp_path: Path, issues: FakeGitHub) -> Iterator[Agent]:
     git(repository, "add", "--all")
     git(repository, "commit", "--quiet", "--message", "as it is")
     kept = {name: os.environ[name] for name in ("PATH", "HOME", "LANG", "MESHKIT_CHAOS_MACHINE") if name in os.environ}
-    with served(issues) as address:
+    with serve_in_thread(issues) as address:
         yield Agent(
             repository=repository,
             folder=tmp_path / "agent",
@@ -96,7 +96,7 @@ def test_on_demand_takes_its_parameters_as_data(agent: Agent) -> None:
 
 
 @pytest.mark.lab
-def test_on_demand_runs_what_is_asked_for(agent: Agent) -> None:
+def test_on_demand_runs_requested_scenario(agent: Agent) -> None:
     """The requested scenario and seed run on the lab and the results are kept.
 
     A busy machine may make the run inconclusive and red.
@@ -108,7 +108,7 @@ def test_on_demand_runs_what_is_asked_for(agent: Agent) -> None:
     assert (job.failed == []) is (verdict == "pass"), job.said
 
 
-RELEASE = """\
+RELEASE_PIPELINE = """\
 jobs:
   - template: chaos-release-gate.yml
   - job: release
@@ -118,15 +118,15 @@ jobs:
 """
 
 
-def test_a_night_opens_the_gate_for_its_commit_and_for_no_other(agent: Agent, issues: FakeGitHub) -> None:
+def test_nightly_run_opens_gate_only_for_its_commit(agent: Agent, issues: FakeGitHub) -> None:
     """After a nightly run, a release of that commit goes out and a release of an untested commit is blocked.
 
     This test uses the simulated environment. Other tests cover the slower lab.
     """
     nightly = agent.repository / "azure-pipelines/chaos-nightly.yml"
     nightly.write_text(nightly.read_text().replace(LAB, SIMULATED))
-    (agent.repository / "azure-pipelines/release.yml").write_text(RELEASE)
-    commit(agent, "a simulated night")
+    (agent.repository / "azure-pipelines/release.yml").write_text(RELEASE_PIPELINE)
+    commit_all(agent, "a simulated night")
     night = agent.run("chaos-nightly.yml")
     jobs = ("chaos_1", "chaos_2", "history", "gate", "chaos_tell", "dashboard")
     assert {name: job.failed for name, job in night.items()} == {name: [] for name in jobs}, night
@@ -141,20 +141,20 @@ def test_a_night_opens_the_gate_for_its_commit_and_for_no_other(agent: Agent, is
     assert opened["chaos_release_gate"].failed == [], opened["chaos_release_gate"].said
     assert "released" in opened["release"].said
 
-    commit(agent, "not tested by any night")
+    commit_all(agent, "not tested by any night")
     closed = agent.run("release.yml")
     assert closed["chaos_release_gate"].failed == ["Check the release gate"]
     assert "release" not in closed
 
 
-def test_failed_jobs_that_are_run_again_publish_again_and_a_failure_stays_one(agent: Agent, issues: FakeGitHub) -> None:
+def test_rerun_publishes_again_but_failure_still_blocks(agent: Agent, issues: FakeGitHub) -> None:
     """If the rerun passes, its job turns green and both results are kept, but the gate stays blocked."""
     nightly = agent.repository / "azure-pipelines/chaos-nightly.yml"
     nightly.write_text(nightly.read_text().replace(LAB, SIMULATED))
     scenarios = agent.repository / "src/meshkit_chaos/demo/chaos-scenarios.yaml"
     good = scenarios.read_text()
     scenarios.write_text(good.replace("within: 5s}", "within: 500ms}", 1))
-    commit(agent, "a limit that the simulated mesh misses")
+    commit_all(agent, "a limit that the simulated mesh misses")
     first = agent.run("chaos-nightly.yml")
     assert {name for name, job in first.items() if job.failed} == {"chaos_1", "gate"}, first
     scenarios.write_text(good)
@@ -167,34 +167,38 @@ def test_failed_jobs_that_are_run_again_publish_again_and_a_failure_stays_one(ag
     assert len(issues.issues) == 1
 
 
-OVERRIDE = {
+OVERRIDE_PARAMETERS = {
     "overrideScenario": "leader-killed",
     "overrideObjective": "converge-one-leader",
     "overrideAccept": "5s",
     "overrideReason": "slow elections are known; fixed next week",
     "overrideTicket": "MESH-123",
 }
-KIM = {"Build.RequestedForEmail": "kim@example.org", "Build.RequestedForId": "id-of-kim", "Build.QueuedById": "id-of-kim"}
+REQUESTER_VARIABLES = {
+    "Build.RequestedForEmail": "kim@example.org",
+    "Build.RequestedForId": "id-of-kim",
+    "Build.QueuedById": "id-of-kim",
+}
 
 
-def asked(agent: Agent, approval: dict[str, object] | None) -> dict[str, Ran]:
+def run_release_with_override(agent: Agent, approval: dict[str, object] | None) -> dict[str, AzureJobResult]:
     """Run a release that requests an override, with Azure reporting the given approval."""
     agent.variables |= {
-        **KIM,
+        **REQUESTER_VARIABLES,
         "Build.BuildId": "42",
         "System.StageName": "__default",
         "System.TeamProject": "My project",
         "System.TeamProjectId": "project-id",
     }
-    lines = "".join(f"      {name}: {json.dumps(text)}\n" for name, text in OVERRIDE.items())
-    asking = RELEASE.replace("chaos-release-gate.yml\n", f"chaos-release-gate.yml\n    parameters:\n{lines}")
+    lines = "".join(f"      {name}: {json.dumps(text)}\n" for name, text in OVERRIDE_PARAMETERS.items())
+    asking = RELEASE_PIPELINE.replace("chaos-release-gate.yml\n", f"chaos-release-gate.yml\n    parameters:\n{lines}")
     (agent.repository / "azure-pipelines/asking.yml").write_text(asking)
-    with azure_api(build="42", approval=approval, token="stand-in") as address:
+    with serve_azure_approvals(build="42", approval=approval, token="stand-in") as address:
         agent.variables["System.CollectionUri"] = address
         return agent.run("asking.yml")
 
 
-def test_an_override_opens_the_gate_where_another_person_approved_it(agent: Agent, issues: FakeGitHub) -> None:
+def test_override_opens_gate_only_if_another_person_approved(agent: Agent, issues: FakeGitHub) -> None:
     """A failed nightly run blocks the release and opens one ticket. Only another person's approval opens the gate.
 
     A missing approval, the author's own and a rejected one leave it blocked. The approved override is saved with its approver
@@ -204,7 +208,7 @@ def test_an_override_opens_the_gate_where_another_person_approved_it(agent: Agen
     nightly.write_text(nightly.read_text().replace(LAB, SIMULATED))
     scenarios = agent.repository / "src/meshkit_chaos/demo/chaos-scenarios.yaml"
     scenarios.write_text(scenarios.read_text().replace("within: 5s}", "within: 500ms}", 1))
-    commit(agent, "a limit that the simulated mesh misses")
+    commit_all(agent, "a limit that the simulated mesh misses")
     night = agent.run("chaos-nightly.yml")
     assert (night["history"].result, night["gate"].result) == ("Succeeded", "Failed"), night
     assert night["chaos_tell"].failed == [], night["chaos_tell"].said
@@ -217,12 +221,12 @@ def test_an_override_opens_the_gate_where_another_person_approved_it(agent: Agen
         (azure_approval(("approved", "kim")), "nobody but kim@example.org"),
         (azure_approval(("rejected", "lee"), status="rejected"), "rejected by lee@example.org"),
     ]:
-        blocked = asked(agent, approval)
+        blocked = run_release_with_override(agent, approval)
         assert reason in blocked["chaos_override"].said
         assert blocked["chaos_override"].failed == ["Record the override and its approver"]
         assert blocked["chaos_release_gate"].failed == ["Check the release gate"], blocked["chaos_release_gate"].said
         assert "release" not in blocked
-    opened = asked(agent, azure_approval(("approved", "lee")))
+    opened = run_release_with_override(agent, azure_approval(("approved", "lee")))
     assert [job.failed for job in opened.values()] == [[], [], []], opened
     assert "released" in opened["release"].said
     kept = (agent.artifacts / "chaos-override-1-1/chaos-overrides.yaml").read_text()

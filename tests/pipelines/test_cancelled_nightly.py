@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 from act_runner import ROOT
-from github_steps import cancel, start, step_of
-from lab_runs import Corner, wait_for
+from github_steps import cancel_step, find_step, start_step
+from lab_runs import Sandbox, wait_for
 
+from command_stopping import stop_command
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import parse_lines
-from stopping import stop_command
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 NIGHTLY = (ROOT / ".github/workflows/chaos-nightly.yml").read_text()
@@ -35,9 +35,9 @@ def write_slower_demo(workspace: Path) -> None:
 
 
 @pytest.fixture
-def corner(tmp_path: Path, etcd: None) -> Iterator[Corner]:
+def corner(tmp_path: Path, etcd: None) -> Iterator[Sandbox]:
     """A job's workspace. Any processes left in it are ended afterwards."""
-    place = Corner(tmp_path)
+    place = Sandbox(tmp_path)
     write_slower_demo(tmp_path)
     place.extra = {
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
@@ -54,21 +54,21 @@ def corner(tmp_path: Path, etcd: None) -> Iterator[Corner]:
         place.sweep()
 
 
-def step(corner: Corner, name: str) -> subprocess.Popen[bytes]:
-    return start(
-        step_of(NIGHTLY, "chaos", name), folder=corner.folder, variables=corner.variables(), output=corner.folder / "said.txt"
+def start_nightly_step(corner: Sandbox, name: str) -> subprocess.Popen[bytes]:
+    return start_step(
+        find_step(NIGHTLY, "chaos", name), folder=corner.folder, variables=corner.variables(), output=corner.folder / "said.txt"
     )
 
 
-def later_step(corner: Corner, name: str) -> int:
+def run_always_step(corner: Sandbox, name: str) -> int:
     """Run a step that has ``if: always()``, and return its exit code."""
-    assert step_of(NIGHTLY, "chaos", name)["if"] == "always()"
-    return step(corner, name).wait(timeout=300)
+    assert find_step(NIGHTLY, "chaos", name)["if"] == "always()"
+    return start_nightly_step(corner, name).wait(timeout=300)
 
 
-def running_into_a_fault(corner: Corner) -> subprocess.Popen[bytes]:
+def start_and_wait_for_fault(corner: Sandbox) -> subprocess.Popen[bytes]:
     """Start the step that runs the scenarios, and return once its fault is injected."""
-    process = step(corner, "Run the scenarios")
+    process = start_nightly_step(corner, "Run the scenarios")
     journals = corner.folder / "chaos-results" / "runs"
 
     def injected() -> bool:
@@ -80,34 +80,34 @@ def running_into_a_fault(corner: Corner) -> subprocess.Popen[bytes]:
     return process
 
 
-def assert_nothing_left(corner: Corner) -> None:
+def assert_nothing_left(corner: Sandbox) -> None:
     wait_for(lambda: not corner.alive(), within=60, what=corner.left)
     assert not corner.data_folders()
 
 
 @pytest.mark.slow
-def test_a_cancelled_run_rolls_back_at_the_first_signal(corner: Corner) -> None:
+def test_a_cancelled_run_rolls_back_at_the_first_signal(corner: Sandbox) -> None:
     """SIGINT is enough, because meshkit-chaos is the step's entry process. The rollback and publish steps then work."""
-    process = running_into_a_fault(corner)
-    assert cancel(process) == ["SIGINT"]
+    process = start_and_wait_for_fault(corner)
+    assert cancel_step(process) == ["SIGINT"]
     assert process.returncode == 2
-    assert later_step(corner, "Roll back any remaining faults") == 0
+    assert run_always_step(corner, "Roll back any remaining faults") == 0
     assert_nothing_left(corner)
-    assert later_step(corner, "Publish the verdict") == 2
+    assert run_always_step(corner, "Publish the verdict") == 2
     results = read_results(corner.folder / "chaos-results")
     assert [run.outcome for run in results.verdict.runs] == ["aborted"]
     assert "Inconclusive" in (corner.folder / "summary-page.md").read_text()
 
 
 @pytest.mark.slow
-def test_a_run_that_hangs_is_killed_with_its_tree_and_undone_by_the_next_step(corner: Corner) -> None:
+def test_hung_run_is_killed_and_rolled_back_by_next_step(corner: Sandbox) -> None:
     """A stopped runner ignores SIGINT and SIGTERM. After SIGKILL of its tree, the step that always runs cleans up."""
-    process = running_into_a_fault(corner)
+    process = start_and_wait_for_fault(corner)
     stop_command(process.pid)
-    assert cancel(process) == ["SIGINT", "SIGTERM", "SIGKILL"]
-    assert later_step(corner, "Roll back any remaining faults") == 0
+    assert cancel_step(process) == ["SIGINT", "SIGTERM", "SIGKILL"]
+    assert run_always_step(corner, "Roll back any remaining faults") == 0
     assert_nothing_left(corner)
-    assert later_step(corner, "Publish the verdict") == 2
+    assert run_always_step(corner, "Publish the verdict") == 2
     results = read_results(corner.folder / "chaos-results")
     assert results.verdict.verdict != "pass"
     assert (corner.folder / "chaos-results" / "junit.xml").is_file()

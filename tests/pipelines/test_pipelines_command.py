@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from shipped import ACTION, ROOT, own_files, parsed
+from shipped_pipelines import COMPOSITE_ACTION, ROOT, parse_pipeline_yaml, read_own_pipelines
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.pipelines.action_pins import PINS
@@ -21,7 +21,7 @@ from meshkit_chaos.pipelines.action_pins import PINS
 INIT = ("pipelines", "init", "github", "--env", "etcd-lab.yaml")
 
 
-def test_what_this_repository_runs_is_what_the_templates_say(tmp_path: Path) -> None:
+def test_own_pipelines_match_the_templates(tmp_path: Path) -> None:
     """The command at the top of each checked-in file regenerates that file byte for byte."""
     written: dict[str, str] = {}
     (tmp_path / "chaos-notify.yaml").write_text((ROOT / "chaos-notify.yaml").read_text())
@@ -32,19 +32,19 @@ def test_what_this_repository_runs_is_what_the_templates_say(tmp_path: Path) -> 
         assert run([*words[1:], "--dir", str(tmp_path)]) == 0
     for path in sorted(tmp_path.rglob("*.yml")):
         written[path.relative_to(tmp_path).as_posix()] = path.read_text(encoding="utf-8")
-    own = own_files()
-    del own[ACTION]
+    own = read_own_pipelines()
+    del own[COMPOSITE_ACTION]
     assert written == own
 
 
 def test_the_composite_action_has_the_same_pins() -> None:
     """The composite action is not generated, so it must use the same pinned commits as the templates."""
-    used = re.findall(r"uses: (.*)", own_files()[ACTION])
+    used = re.findall(r"uses: (.*)", read_own_pipelines()[COMPOSITE_ACTION])
     assert used
     assert set(used) <= {str(pin) for pin in PINS.values()}
 
 
-def test_init_writes_and_says_what(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_init_prints_the_files_it_wrote(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Init prints the paths on stdout, as text or as JSON."""
     assert run(INIT) == 0
     places = capsys.readouterr().out.split()
@@ -54,15 +54,15 @@ def test_init_writes_and_says_what(own_state: Path, capsys: pytest.CaptureFixtur
     assert "azure-pipelines/chaos-nightly.yml" in json.loads(capsys.readouterr().out)
 
 
-def test_init_says_which_documents_are_missing(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_init_reports_missing_yaml_files(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A misspelt environment file or a missing policy is reported before a nightly run fails because of it."""
     (own_state / "chaos-scenarios.yaml").write_text("version: 1")
     assert run(["pipelines", "init", "github", "--env", "mish.yaml", "--env", "an-id-of-one-that-is-up"]) == 0
-    told = [line.split()[1] for line in capsys.readouterr().err.splitlines() if "does not exist yet" in line]
-    assert told == ["chaos-scenarios.test.yaml", "mish.yaml", "chaos-gate.yaml"]
+    missing = [line.split()[1] for line in capsys.readouterr().err.splitlines() if "does not exist yet" in line]
+    assert missing == ["chaos-scenarios.test.yaml", "mish.yaml", "chaos-gate.yaml"]
 
 
-ATTACHED = """\
+ATTACHED_ENVIRONMENT = """\
 version: 1
 name: staging
 kind: attached
@@ -71,31 +71,31 @@ levers: {kill: {do: [ssh, a, kill], undo_with: start}, start: {do: [ssh, a, star
 observe: {up: {command: [ssh, a, up], prints: "yes"}}
 ready: {command: [ssh, a, up], within: 3s}
 """
-FROM = "python -m pip install 'meshkit-chaos{extra} @ git+https://forge.example/mesh/chaos@" + "5" * 40 + "'"
+INSTALL_COMMAND = "python -m pip install 'meshkit-chaos{extra} @ git+https://forge.example/mesh/chaos@" + "5" * 40 + "'"
 
 
-def test_init_says_which_nights_could_not_run(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_init_warns_about_environments_that_cannot_run(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
     """Init warns about disallowed commands, unreachable hosts and missing lab binaries, and each warning goes
     away once fixed.
     """
-    (own_state / "staging.yaml").write_text(ATTACHED)
+    (own_state / "staging.yaml").write_text(ATTACHED_ENVIRONMENT)
     (own_state / "etcd-lab.yaml").write_text((ROOT / "src/meshkit_chaos/demo/etcd-lab.yaml").read_text())
     words = ("pipelines", "init", "github", "--force", "--env", "staging.yaml", "--env", "etcd-lab.yaml", "--install")
 
-    def told(*more: str) -> list[str]:
+    def init_notes(*more: str) -> list[str]:
         assert run([*words, *more]) == 0
-        said = capsys.readouterr().err.splitlines()
-        return [line for line in said if line.startswith(("note: staging.yaml: ", "note: etcd-lab.yaml: ", "note: nothing"))]
+        lines = capsys.readouterr().err.splitlines()
+        return [line for line in lines if line.startswith(("note: staging.yaml: ", "note: etcd-lab.yaml: ", "note: nothing"))]
 
-    commands, reach, lab = told(FROM.format(extra=""))
+    commands, reach, lab = init_notes(INSTALL_COMMAND.format(extra=""))
     assert "--allow-commands" in commands
     assert "a.mesh.internal" in reach
     assert "--runs-on" in reach
     assert "meshkit-chaos[lab]" in lab
-    (own_state / "staging.yaml").write_text(f"{ATTACHED}lease: staging\n")
-    assert told(FROM.format(extra="[lab]"))[2] == golden
-    (own_state / "staging.yaml").write_text(ATTACHED)
-    assert told(FROM.format(extra="[lab]"), "--allow-commands", "--runs-on", "mesh") == []
+    (own_state / "staging.yaml").write_text(f"{ATTACHED_ENVIRONMENT}lease: staging\n")
+    assert init_notes(INSTALL_COMMAND.format(extra="[lab]"))[2] == golden
+    (own_state / "staging.yaml").write_text(ATTACHED_ENVIRONMENT)
+    assert init_notes(INSTALL_COMMAND.format(extra="[lab]"), "--allow-commands", "--runs-on", "mesh") == []
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_init_says_which_nights_could_not_run(own_state: Path, capsys: pytest.Ca
         ("/srv/mesh.git", False),
     ],
 )
-def test_init_says_what_an_enterprise_server_does_not_know(
+def test_init_warns_about_github_enterprise_server(
     own_state: Path, capsys: pytest.CaptureFixture[str], origin: str, told: bool
 ) -> None:
     """Init warns about the limits of GitHub Enterprise Server before the first release runs into them."""
@@ -124,9 +124,7 @@ def test_init_says_what_an_enterprise_server_does_not_know(
     assert "Enterprise" not in capsys.readouterr().err
 
 
-def test_no_queue_is_asked_for_where_the_files_are_for_an_enterprise_server(
-    own_state: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_check_requires_no_queue_on_enterprise_server(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Enterprise Server artifact actions in one file exempt all files, including the watch workflow, which
     has no such action.
     """
@@ -142,7 +140,7 @@ def test_no_queue_is_asked_for_where_the_files_are_for_an_enterprise_server(
     assert run(["pipelines", "check"]) == 0
 
 
-NEEDS = {
+EXAMPLE_REQUIREMENTS = {
     "examples/etcd/etcd-5.yaml": {"lab", "network", "sysctl"},
     "examples/etcd-load/etcd-load.yaml": {"lab", "--native"},
     "src/meshkit_chaos/packs/nats/nats.yaml": {"nats-server"},
@@ -153,46 +151,46 @@ NEEDS = {
 }
 
 
-@pytest.mark.parametrize("example", NEEDS)
-def test_init_says_what_each_example_needs_of_a_hosted_machine(
-    own_state: Path, capsys: pytest.CaptureFixture[str], example: str
-) -> None:
+@pytest.mark.parametrize("example", EXAMPLE_REQUIREMENTS)
+def test_init_lists_requirements_of_each_example(own_state: Path, capsys: pytest.CaptureFixture[str], example: str) -> None:
     """Init lists what each example needs on a hosted runner, and following its advice removes all notes."""
     shutil.copytree((ROOT / example).parent, own_state, dirs_exist_ok=True)
     name = Path(example).name
 
-    def told(*more: str) -> list[str]:
+    def init_notes(*more: str) -> list[str]:
         assert run(["pipelines", "init", "github", "--force", "--env", name, *more]) == 0
-        said = capsys.readouterr().err.splitlines()
-        return [line for line in said if line.startswith(f"note: {name}: ")]
+        notes = capsys.readouterr().err.splitlines()
+        return [line for line in notes if line.startswith(f"note: {name}: ")]
 
-    said = told("--install", FROM.format(extra=""))
-    assert len(said) == len(NEEDS[example])
-    assert all(any(need in line for line in said) for need in NEEDS[example]), said
-    mended = ["--install", FROM.format(extra="[lab,network]"), *(["--native"] if "--native" in NEEDS[example] else [])]
+    notes = init_notes("--install", INSTALL_COMMAND.format(extra=""))
+    assert len(notes) == len(EXAMPLE_REQUIREMENTS[example])
+    assert all(any(need in line for line in notes) for need in EXAMPLE_REQUIREMENTS[example]), notes
+    fixed = [
+        "--install",
+        INSTALL_COMMAND.format(extra="[lab,network]"),
+        *(["--native"] if "--native" in EXAMPLE_REQUIREMENTS[example] else []),
+    ]
     programs = "sudo apt-get install --yes nats-server redis-server redis-sentinel zookeeper faketime"
     namespaces = "sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 && sudo chmod 666 /dev/net/tun"
-    assert told(*mended, "--install", programs, "--install", namespaces) == []
+    assert init_notes(*fixed, "--install", programs, "--install", namespaces) == []
 
 
-def test_secrets_of_environments_reach_the_run_and_its_undoing_and_nothing_else(
-    own_state: Path, capsys: pytest.CaptureFixture[str], golden
-) -> None:
+def test_environment_secrets_reach_only_run_and_rollback(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
     """Only the run and rollback steps get the secrets of actions and of the metrics server.
 
     Pull requests get none, and a secret that is read from a file is not available to any nightly run.
     """
     server = "{url: 'https://prom.example', every: 1s, bearer: {env: PROM_TOKEN}, member_value: '${member.host}'}"
     more = f"secrets: {{TOKEN: {{env: MESH_TOKEN}}, KEY: {{file: key.txt}}}}\nmetrics: {{prometheus: {server}}}\n"
-    (own_state / "staging.yaml").write_text(ATTACHED + more)
+    (own_state / "staging.yaml").write_text(ATTACHED_ENVIRONMENT + more)
     words = ("--env", "staging.yaml", "--simulated", "mesh.yaml")
     assert run(["pipelines", "init", "github", *words]) == 0
-    said = capsys.readouterr().err
-    assert said == golden
+    printed = capsys.readouterr().err
+    assert printed == golden
     given = {
         (path.stem, job, step["name"])
         for path in (own_state / ".github/workflows").glob("*.yml")
-        for job, one in parsed(path.read_text())["jobs"].items()
+        for job, one in parse_pipeline_yaml(path.read_text())["jobs"].items()
         for step in one["steps"]
         if step.get("env", {}).get("MESH_TOKEN") == "${{ secrets.MESH_TOKEN }}" and "PROM_TOKEN" in step["env"]
     }
@@ -200,31 +198,29 @@ def test_secrets_of_environments_reach_the_run_and_its_undoing_and_nothing_else(
     later = ("chaos-recover", "recover", "Roll back faults left by the nightly run")
     assert given == {later, *((name, "chaos", step) for name in ("chaos-nightly", "chaos-on-demand") for step in runs)}
     assert run(["pipelines", "init", "azure", *words]) == 0
-    steps = parsed((own_state / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
+    steps = parse_pipeline_yaml((own_state / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
     assert {step["displayName"] for step in steps if "MESH_TOKEN" in step.get("env", {})} == runs
     assert "MESH_TOKEN" not in (own_state / "azure-pipelines/chaos-pull-request.yml").read_text()
 
 
-def test_init_says_which_environment_is_wrong_and_pull_requests_lint_every_document(
-    own_state: Path, capsys: pytest.CaptureFixture[str], golden
-) -> None:
+def test_init_and_pull_requests_lint_the_yaml_files(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
     """Init reports an invalid environment now, and pull requests lint every file that nightly runs and the gate read."""
-    (own_state / "staging.yaml").write_text(ATTACHED.replace("members:", "membres:"))
+    (own_state / "staging.yaml").write_text(ATTACHED_ENVIRONMENT.replace("members:", "membres:"))
     assert run([*INIT, "--env", "staging.yaml", "--env", "an-id"]) == 0
     assert capsys.readouterr().err == golden
-    steps = parsed((own_state / ".github/workflows/chaos-pull-request.yml").read_text())["jobs"]["documents"]["steps"]
+    steps = parse_pipeline_yaml((own_state / ".github/workflows/chaos-pull-request.yml").read_text())["jobs"]["documents"][
+        "steps"
+    ]
     (linted,) = [step["run"].split()[5:] for step in steps if " lint " in step.get("run", "")]
     assert linted == ["chaos-scenarios.yaml", "chaos-scenarios.test.yaml", "etcd-lab.yaml", "staging.yaml", "chaos-gate.yaml"]
 
 
-def test_without_an_install_the_files_are_written_and_fail_where_they_would_install(
-    own_state: Path, capsys: pytest.CaptureFixture[str], golden
-) -> None:
+def test_setup_step_fails_without_install_command(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
     """The step explains what to fill in, and never requests the unowned package name from an index."""
     for platform, place in (("github", ".github/actions/chaos-setup/action.yml"), ("azure", "azure-pipelines/chaos-setup.yml")):
         assert run([*INIT[:2], platform, *INIT[3:]]) == 0
         assert capsys.readouterr().err == golden
-        document = parsed((own_state / place).read_text())
+        document = parse_pipeline_yaml((own_state / place).read_text())
         steps = document["runs"]["steps"] if platform == "github" else document["steps"]
         script = steps[-1].get("run") or steps[-1]["bash"]
         done = subprocess.run(["bash", "-e", "-c", script], capture_output=True, text=True, timeout=300, check=False)
@@ -232,19 +228,19 @@ def test_without_an_install_the_files_are_written_and_fail_where_they_would_inst
         assert done.stderr == golden
 
 
-def test_scenarios_run_on_the_machine_that_was_named_and_on_no_other_job(own_state: Path) -> None:
+def test_runs_on_applies_only_to_scenario_job(own_state: Path) -> None:
     """The jobs that evaluate and notify stay on hosted runners, because they need no access to the system under test."""
     assert run([*INIT, "--runs-on", "self-hosted", "--runs-on", "staging"]) == 0
-    nightly = parsed((own_state / ".github/workflows/chaos-nightly.yml").read_text())["jobs"]
+    nightly = parse_pipeline_yaml((own_state / ".github/workflows/chaos-nightly.yml").read_text())["jobs"]
     assert {name for name, job in nightly.items() if job["runs-on"] != "ubuntu-24.04"} == {"chaos"}
     assert nightly["chaos"]["runs-on"] == ["self-hosted", "staging"]
     assert run(["pipelines", "init", "azure", *INIT[3:], "--runs-on", "Our pool"]) == 0
-    jobs = parsed((own_state / "azure-pipelines/chaos-nightly.yml").read_text())["jobs"]
+    jobs = parse_pipeline_yaml((own_state / "azure-pipelines/chaos-nightly.yml").read_text())["jobs"]
     assert [job["pool"] for job in jobs if job["pool"] != {"vmImage": "ubuntu-24.04"}] == [{"name": "Our pool"}]
     assert run(["pipelines", "init", "azure", *INIT[3:], "--force", "--runs-on", "a", "--runs-on", "b"]) == 4
 
 
-def test_init_overwrites_nothing_unless_told(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_init_overwrites_nothing_without_force(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """If one file exists, none is written. With --force, all are."""
     mine = own_state / ".github" / "workflows" / "chaos-nightly.yml"
     mine.parent.mkdir(parents=True)
@@ -271,7 +267,7 @@ def test_init_overwrites_nothing_unless_told(own_state: Path, capsys: pytest.Cap
         (),
     ],
 )
-def test_init_refuses_what_would_mean_something_else(own_state: Path, words: tuple[str, ...]) -> None:
+def test_init_rejects_unsafe_arguments(own_state: Path, words: tuple[str, ...]) -> None:
     """No argument can become an expression, a path outside the repository, or a second command."""
     assert run(["pipelines", "init", "github", *words]) == 4
     assert list(own_state.iterdir()) == []
@@ -290,34 +286,32 @@ routes:
 """
 
 
-def test_init_gives_each_secret_that_the_routes_name_to_the_steps_that_tell(
-    own_state: Path, capsys: pytest.CaptureFixture[str], golden
-) -> None:
+def test_route_secrets_reach_only_notify_steps(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
     """Only notify steps get the routes' secrets. Issue write permission is requested only if GitHub's own token is used."""
     (own_state / "chaos-notify.yaml").write_text(ROUTES.replace("TOKEN}}", "GITHUB_TOKEN}}", 1))
     assert run([*INIT, "--routes", "chaos-notify.yaml"]) == 0
     assert capsys.readouterr().err == golden
     for name in ("nightly", "on-demand", "tell", "watch"):
         text = (own_state / f".github/workflows/chaos-{name}.yml").read_text()
-        assert [place for place in steps_of(text) if "SLACK_TOKEN" in place[1].get("env", {})] == [
+        assert [place for place in list_steps(text) if "SLACK_TOKEN" in place[1].get("env", {})] == [
             (job, step)
-            for job, step in steps_of(text)
+            for job, step in list_steps(text)
             if step.get("name") in ("Send notifications", "Check for a missing nightly run")
         ]
-        writing = [job for job in parsed(text)["jobs"].values() if job["permissions"].get("issues")]
+        writing = [job for job in parse_pipeline_yaml(text)["jobs"].values() if job["permissions"].get("issues")]
         assert len(writing) == 1
     (own_state / "chaos-notify.yaml").write_text(ROUTES)
     assert run([*INIT, "--routes", "chaos-notify.yaml", "--force"]) == 0
     assert "issues: write" not in (own_state / ".github/workflows/chaos-nightly.yml").read_text()
 
 
-def steps_of(workflow: str) -> list[tuple[str, dict[str, Any]]]:
+def list_steps(workflow: str) -> list[tuple[str, dict[str, Any]]]:
     """Return every step of a workflow with the id of its job."""
-    return [(name, step) for name, job in parsed(workflow)["jobs"].items() for step in job["steps"]]
+    return [(name, step) for name, job in parse_pipeline_yaml(workflow)["jobs"].items() for step in job["steps"]]
 
 
 @pytest.mark.parametrize("text", [None, "version: 1\n", ROUTES.replace("{env: TOKEN}", "{env: GITHUB_PAT}")])
-def test_init_with_routes_that_cannot_be_used_writes_nothing(own_state: Path, text: str | None) -> None:
+def test_init_with_invalid_routes_writes_nothing(own_state: Path, text: str | None) -> None:
     """Secret names come from the routes file, so it must exist, be valid and use only names that GitHub allows."""
     if text is not None:
         (own_state / "chaos-notify.yaml").write_text(text)
@@ -326,9 +320,7 @@ def test_init_with_routes_that_cannot_be_used_writes_nothing(own_state: Path, te
 
 
 @pytest.mark.parametrize("schedule", ["", 'nightly: {cron: "17 2 * * *"}\n'], ids=["none", "one"])
-def test_init_says_when_the_watch_could_not_know_when_a_night_is_due(
-    own_state: Path, schedule: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_init_warns_if_policy_has_no_schedule(own_state: Path, schedule: str, capsys: pytest.CaptureFixture[str]) -> None:
     """Without a schedule in the policy, the watch workflow would fail every day, so init warns about it."""
     (own_state / "chaos-notify.yaml").write_text(ROUTES)
     policy = "version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: [a]}\n"
@@ -337,7 +329,7 @@ def test_init_says_when_the_watch_could_not_know_when_a_night_is_due(
     assert ("chaos-watch will fail until you add one" in capsys.readouterr().err) is (not schedule)
 
 
-def test_init_allows_commands_only_where_nobody_elses_documents_are_run(own_state: Path) -> None:
+def test_allow_commands_never_applies_to_pull_requests(own_state: Path) -> None:
     """Nightly, on-demand and recovery workflows may run commands, but a pull request never may."""
     assert run([*INIT, "--simulated", "mesh.yaml", "--allow-commands"]) == 0
     folder = own_state / ".github/workflows"
@@ -345,16 +337,16 @@ def test_init_allows_commands_only_where_nobody_elses_documents_are_run(own_stat
     assert allowed == {"chaos-nightly", "chaos-on-demand", "chaos-recover"}
 
 
-def test_init_deploys_to_pages_only_when_asked(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_init_deploys_to_pages_only_on_request(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
     """A public page is opt-in. Only its job gets the deploy permission, and Azure rejects the option."""
     nightly = own_state / ".github/workflows/chaos-nightly.yml"
     assert run(INIT) == 0
-    jobs = parsed(nightly.read_text())["jobs"]
+    jobs = parse_pipeline_yaml(nightly.read_text())["jobs"]
     assert "dashboard" in jobs
     assert "pages" not in jobs
     assert "pages-artifact" not in nightly.read_text()
     assert run([*INIT, "--pages", "--force"]) == 0
-    jobs = parsed(nightly.read_text())["jobs"]
+    jobs = parse_pipeline_yaml(nightly.read_text())["jobs"]
     writing = {name: [right for right, may in job["permissions"].items() if may == "write"] for name, job in jobs.items()}
     assert {name: rights for name, rights in writing.items() if rights} == {
         "history": ["contents"],
@@ -366,7 +358,7 @@ def test_init_deploys_to_pages_only_when_asked(own_state: Path, capsys: pytest.C
     assert capsys.readouterr().err == golden
 
 
-def test_check_ends_as_it_says(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_check_exit_codes_and_positions(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Check exits with 0 if clean, 1 on problems, 2 if nothing was checked and 4 if unreadable. Every format has positions."""
     assert run(["pipelines", "check"]) == 2
     assert run(INIT) == 0
@@ -387,7 +379,7 @@ def test_check_ends_as_it_says(own_state: Path, capsys: pytest.CaptureFixture[st
     assert run(["pipelines", "check", "nowhere.yml"]) == 4
 
 
-def test_check_of_pipelines_without_us_is_no_pass(own_state: Path) -> None:
+def test_check_does_not_pass_without_meshkit_chaos(own_state: Path) -> None:
     """If no file calls meshkit-chaos, nothing was checked and the exit code is 2."""
     (own_state / "a.yml").write_text("jobs:\n  a:\n    steps:\n    - run: make\n")
     assert run(["pipelines", "check", "a.yml"]) == 2

@@ -1,4 +1,4 @@
-"""Whole runs are built by the tests of the run."""
+"""Makes the helpers in ``tests/run``, which build full runs, importable."""
 
 from __future__ import annotations
 

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import pytest
-from virtual_runs import ENVIRONMENT, document, plan_of, scenario_text
+from virtual_runs import ENVIRONMENT, plan_of, scenario_file_text, scenario_text
 
 from meshkit_chaos.errors import CannotRun
 
 WITH_CLIENT = ENVIRONMENT.replace("count: 3", "count: 4") + "clients: [{name: load, command: [load]}]\n"
 
 
-def planned(target: str, given: str, *, fault: str = "partition", environment: str = WITH_CLIENT) -> None:
+def plan_link_fault(target: str, given: str, *, fault: str = "partition", environment: str = WITH_CLIENT) -> None:
     steps = f"[{{fault: {fault}, id: it, target: {target}, with: {given}, hold: 2s}}]"
-    plan_of(document(scenario_text(steps=steps)), environment=environment)
+    plan_of(scenario_file_text(scenario_text(steps=steps)), environment=environment)
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ def planned(target: str, given: str, *, fault: str = "partition", environment: s
 )
 def test_names_of_members_clients_and_roles_can_be_planned(target: str, given: str) -> None:
     """Peers and bridges can be given as members, clients or roles."""
-    planned(target, given)
+    plan_link_fault(target, given)
 
 
 @pytest.mark.parametrize(
@@ -41,17 +41,17 @@ def test_names_of_members_clients_and_roles_can_be_planned(target: str, given: s
         ("{count: 1}", '{peers: "node-1, node-2, node-3, node-4"}', "1 targets, but only 0 members remain besides"),
     ],
 )
-def test_names_that_fit_nobody_are_refused(target: str, given: str, said: str) -> None:
+def test_unknown_or_impossible_names_are_rejected(target: str, given: str, said: str) -> None:
     """An unknown name is rejected with a suggestion, and an empty side of the partition with an explanation."""
     with pytest.raises(CannotRun, match=said):
-        planned(target, given)
+        plan_link_fault(target, given)
 
 
-def test_a_port_that_the_member_lacks_is_refused(golden) -> None:
+def test_unknown_port_is_rejected(golden) -> None:
     """A port must be one of the names that the environment defines."""
-    planned("{names: [node-1]}", "{port: client}", fault="port-blocked")
+    plan_link_fault("{names: [node-1]}", "{port: client}", fault="port-blocked")
     with pytest.raises(CannotRun) as raised:
-        planned("{names: [node-1]}", "{port: clint}", fault="port-blocked")
+        plan_link_fault("{names: [node-1]}", "{port: clint}", fault="port-blocked")
     assert str(raised.value) == golden
 
 
@@ -63,10 +63,10 @@ def test_a_port_that_the_member_lacks_is_refused(golden) -> None:
         ("packet-loss", "{loss: 10%, burst: 3}", "loss in bursts"),
     ],
 )
-def test_what_the_kernel_is_not_asked_for_is_refused_by_name(fault: str, given: str, said: str) -> None:
+def test_options_that_netem_lacks_are_rejected_by_name(fault: str, given: str, said: str) -> None:
     """If the environment selects netem, unsupported options are rejected by the plan instead of failing in the run."""
     real = ENVIRONMENT.replace("kind: simulated", "kind: process\ncommand: [sleep, '9']\nnetwork: {backend: netem}")
     real = real.partition("simulated: {")[0]
     with pytest.raises(CannotRun, match=f"{said} is not supported with netem"):
-        planned("{names: [node-1]}", given, fault=fault, environment=real)
-    planned("{names: [node-1]}", given, fault=fault, environment=real.replace("netem", "auto"))
+        plan_link_fault("{names: [node-1]}", given, fault=fault, environment=real)
+    plan_link_fault("{names: [node-1]}", given, fault=fault, environment=real.replace("netem", "auto"))

@@ -8,7 +8,17 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from virtual_runs import ENVIRONMENT, INDICATORS, SECOND, described, document, plan_for, plan_of, read_file, scenario_text
+from virtual_runs import (
+    ENVIRONMENT,
+    INDICATORS,
+    SECOND,
+    parse_test_environment,
+    parse_test_scenarios,
+    plan_for,
+    plan_of,
+    scenario_file_text,
+    scenario_text,
+)
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.json_codec import encode
@@ -43,13 +53,15 @@ NAMES = st.sampled_from([f"node-{number}" for number in range(1, 13)])
 
 def with_target(target: Target, *, fault: str = "kill", members: int | None = 2) -> Scenario:
     """Return a scenario whose only fault has this target, without linting it."""
-    scenario = read_file(document()).scenarios[0]
+    scenario = parse_test_scenarios(scenario_file_text()).scenarios[0]
     step = FaultStep(id="it", fault=fault, target=target, hold=Duration(3 * SECOND))
     return msgspec.structs.replace(scenario, steps=(step,), blast_radius=BlastRadius(members=members))
 
 
-def refusal(scenario: Scenario, *, capabilities: Callable[[Capabilities], Capabilities] = lambda given_: given_) -> str:
-    lab = described()
+def plan_rejection_message(
+    scenario: Scenario, *, capabilities: Callable[[Capabilities], Capabilities] = lambda given_: given_
+) -> str:
+    lab = parse_test_environment()
     with pytest.raises(CannotRun) as refused:
         make_plan(scenario, lab, capabilities(capabilities_of(lab)), seed=1)
     assert refused.value.exit_code == 2
@@ -77,7 +89,9 @@ def test_a_held_fault_is_inject_hold_revert() -> None:
 
 def test_a_momentary_fault_is_reverted_at_once() -> None:
     """A restart is over once it is injected, so its revert follows without a hold."""
-    plan = plan_of(document(scenario_text(steps="[{fault: restart, id: it, target: {count: 1}}, {wait: 1s, id: rest}]")))
+    plan = plan_of(
+        scenario_file_text(scenario_text(steps="[{fault: restart, id: it, target: {count: 1}}, {wait: 1s, id: rest}]"))
+    )
     assert shape(plan) == [("inject", "it", ()), ("revert", "it.revert", ("it",)), ("hold", "rest", ("it.revert",))]
 
 
@@ -85,7 +99,7 @@ def test_branches_begin_together_and_are_waited_for_together() -> None:
     """Parallel branches start after the preceding step, and the next step waits for every branch."""
     branches = "{fault: pause, id: a, target: {names: [node-1]}, hold: 1s}, [{wait: 2s, id: b}, {wait: 3s, id: c}]"
     steps = f"[{{wait: 1s, id: first}}, {{parallel: [{branches}]}}, {{wait: 1s, id: last}}]"
-    nodes = {name: after for _, name, after in shape(plan_of(document(scenario_text(steps=steps))))}
+    nodes = {name: after for _, name, after in shape(plan_of(scenario_file_text(scenario_text(steps=steps))))}
     assert nodes["a"] == nodes["b"] == ("first",)
     assert nodes["c"] == ("b",)
     assert nodes["last"] == ("a.revert", "c")
@@ -106,12 +120,12 @@ def test_a_revert_step_waits_for_its_injection() -> None:
     assert undo.after == ("it",)
 
 
-def test_a_revert_of_nothing_is_refused(golden) -> None:
+def test_revert_without_an_earlier_fault_is_rejected(golden) -> None:
     """A revert that precedes its fault, or names an unknown one, would wait for ever."""
     step = FaultStep(id="it", fault="kill", target=Target(count=1))
     for steps in ((RevertStep(id="undo", revert="it"), step), (step, RevertStep(id="undo", revert="other"))):
-        told = refusal(msgspec.structs.replace(with_target(Target(count=1)), steps=steps))
-        assert told == golden
+        message = plan_rejection_message(msgspec.structs.replace(with_target(Target(count=1)), steps=steps))
+        assert message == golden
 
 
 STEPS = st.recursive(
@@ -127,7 +141,7 @@ STEPS = st.recursive(
 )
 
 
-def built(drawn: object, numbers: list[int]) -> Step:
+def build_step(drawn: object, numbers: list[int]) -> Step:
     assert isinstance(drawn, tuple)
     numbers.append(len(numbers))
     name = f"s{len(numbers)}"
@@ -139,14 +153,14 @@ def built(drawn: object, numbers: list[int]) -> Step:
         return WaitStep(id=name, wait=Duration(SECOND))
     if kind == "until":
         return UntilStep(id=name, until="one-leader", timeout=Duration(SECOND))
-    return ParallelStep(id=name, branches=tuple(tuple(built(one, numbers) for one in branch) for branch in more))
+    return ParallelStep(id=name, branches=tuple(tuple(build_step(one, numbers) for one in branch) for branch in more))
 
 
 @given(st.lists(STEPS, min_size=1, max_size=4))
-def test_nodes_come_behind_what_they_come_after(drawn: list[object]) -> None:
+def test_compiled_nodes_are_in_dependency_order(drawn: list[object]) -> None:
     """Every compiled graph is in an executable order, with unique ids and no unknown dependencies."""
     numbers: list[int] = []
-    nodes = compile_steps(tuple(built(one, numbers) for one in drawn))
+    nodes = compile_steps(tuple(build_step(one, numbers) for one in drawn))
     seen: set[str] = set()
     for node in nodes:
         assert set(node.after) <= seen
@@ -164,14 +178,14 @@ def test_nodes_come_behind_what_they_come_after(drawn: list[object]) -> None:
         (Target(share=Ratio(1.0)), "3 members exceed the blast radius of 2"),
     ],
 )
-def test_what_cannot_be_hit_is_refused(target: Target, said: str) -> None:
+def test_impossible_target_is_rejected(target: Target, said: str) -> None:
     """An unknown member or role is rejected with a suggestion, and so is a target that exceeds the blast radius."""
-    assert said in refusal(with_target(target))
+    assert said in plan_rejection_message(with_target(target))
 
 
-def test_a_missing_lever_is_refused(golden) -> None:
+def test_missing_action_is_rejected(golden) -> None:
     """If the environment lacks an action that the fault or its undo needs, the rejection names that action."""
-    lacking = refusal(
+    lacking = plan_rejection_message(
         with_target(Target(count=1), fault="pause"),
         capabilities=lambda had: msgspec.structs.replace(had, levers=("kill", "start", "pause")),
     )
@@ -187,21 +201,21 @@ def test_all_reasons_come_at_once() -> None:
             FaultStep(id="b", fault="kill", target=Target(role="leadr", names=("nod-1",))),
         ),
     )
-    told = refusal(scenario)
+    message = plan_rejection_message(scenario)
     for part in ("no fault 'kil'", "no role 'leadr'", "no member 'nod-1'"):
-        assert part in told
+        assert part in message
 
 
-def test_metrics_without_an_address_are_refused(golden) -> None:
+def test_metric_indicators_without_a_metrics_source_are_rejected(golden) -> None:
     """Indicators that read metrics cannot be measured if the environment has no ``metrics`` section."""
-    lab = msgspec.structs.replace(described(), metrics=None)
+    lab = msgspec.structs.replace(parse_test_environment(), metrics=None)
     with pytest.raises(CannotRun) as raised:
-        make_plan(read_file(document()).scenarios[0], lab, capabilities_of(lab), seed=1)
+        make_plan(parse_test_scenarios(scenario_file_text()).scenarios[0], lab, capabilities_of(lab), seed=1)
     assert str(raised.value) == golden
 
 
 @given(st.lists(NAMES, min_size=1, max_size=12, unique=True), st.integers(0, 12), st.integers(0, 2**63 - 1))
-def test_a_draw_takes_so_many_of_the_candidates(candidates: list[str], count: int, seed: int) -> None:
+def test_choose_targets_returns_the_requested_count(candidates: list[str], count: int, seed: int) -> None:
     """The choice has the requested size and the declared order, and is the same for the same seed and node."""
     drawn = choose_targets(tuple(candidates), count=count, seed=seed, node="it")
     assert len(drawn) == min(count, len(candidates))
@@ -210,7 +224,7 @@ def test_a_draw_takes_so_many_of_the_candidates(candidates: list[str], count: in
 
 
 @given(st.permutations([f"node-{number}" for number in range(1, 8)]), st.integers(0, 1000))
-def test_a_draw_does_not_depend_on_the_order(candidates: list[str], seed: int) -> None:
+def test_target_choice_does_not_depend_on_the_order(candidates: list[str], seed: int) -> None:
     """Only the names and the seed determine which members are chosen."""
     assert set(choose_targets(tuple(candidates), count=3, seed=seed, node="it")) == set(
         choose_targets(tuple(sorted(candidates)), count=3, seed=seed, node="it")
@@ -254,25 +268,25 @@ def test_a_share_is_rounded_up(share: float, of: int, expected: int) -> None:
         (BlastRadius(members=3, share=Ratio(0.2)), 10, 2),
     ],
 )
-def test_the_blast_radius_is_a_minority_unless_said(radius: BlastRadius, members: int, expected: int) -> None:
+def test_blast_radius_defaults_to_a_minority(radius: BlastRadius, members: int, expected: int) -> None:
     """The default is a minority of at least one. A share is rounded down, and the smaller of two limits applies."""
     assert blast_limit(radius, members) == expected
 
 
-def test_a_deadline_comes_behind_the_planned_revert() -> None:
+def test_deadline_is_after_the_planned_revert() -> None:
     """The deadline allows for the hold, the slowest actions and the rollback, so a punctual run is never cut off."""
     (inject,) = [node for node in plan_of().nodes if isinstance(node, InjectNode)]
     (hold,) = [node for node in plan_of().nodes if isinstance(node, HoldNode)]
     assert inject.deadline > hold.lasting + Duration(5 * SECOND)
-    longer = plan_of(document(scenario_text(steps="[{fault: kill, id: it, target: {count: 1}, hold: 33s}]")))
+    longer = plan_of(scenario_file_text(scenario_text(steps="[{fault: kill, id: it, target: {count: 1}, hold: 33s}]")))
     (slow,) = [node for node in longer.nodes if isinstance(node, InjectNode)]
     assert slow.deadline - inject.deadline == Duration(30 * SECOND)
 
 
-def test_a_fault_that_only_the_rollback_undoes_is_held_through_the_observation() -> None:
+def test_deadline_of_a_fault_without_revert_covers_the_observation() -> None:
     """The deadline of a fault that only the rollback reverts is after everything that is observed while it is active."""
     plan = plan_of(
-        document(
+        scenario_file_text(
             scenario_text(
                 steps="[{fault: kill, id: it, target: {count: 1}}]", objectives="[{converge: one-leader, within: 40s}]"
             )
@@ -282,14 +296,14 @@ def test_a_fault_that_only_the_rollback_undoes_is_held_through_the_observation()
     assert inject.deadline > Duration(41 * SECOND)
 
 
-def test_the_limit_of_a_run_holds_all_that_may_take_time() -> None:
+def test_run_limit_covers_everything_that_takes_time() -> None:
     """The limit covers prerequisites, the timeout, every revert and verification, so the watchdog ends no punctual run."""
     short = plan_of()
     waits = "prerequisites: [{indicator: one-leader, within: 50s}, {check: {tcp: {address: 'h:1'}}, within: 40s}]"
-    asked = plan_of(document(scenario_text(more=waits)))
-    assert asked.limit - short.limit == Duration(90 * SECOND)
+    with_waits = plan_of(scenario_file_text(scenario_text(more=waits)))
+    assert with_waits.limit - short.limit == Duration(90 * SECOND)
     several = plan_of(
-        document(
+        scenario_file_text(
             scenario_text(
                 steps="[{fault: kill, id: a, target: {names: [node-1]}}, {fault: pause, id: b, target: {names: [node-2]}}]",
                 more="blast_radius: {members: 2}",
@@ -307,22 +321,22 @@ def test_the_environments_ready_time_counts() -> None:
     assert slow.nodes[0].deadline > quick.nodes[0].deadline  # type: ignore[union-attr]  # the first node injects
 
 
-def test_the_plan_holds_what_it_was_made_of() -> None:
+def test_plan_contains_its_inputs() -> None:
     """A plan contains the scenario, environment, capabilities and seed, so a record needs nothing else."""
-    lab = described()
-    scenario = read_file(document(indicators=INDICATORS)).scenarios[0]
+    lab = parse_test_environment()
+    scenario = parse_test_scenarios(scenario_file_text(indicators=INDICATORS)).scenarios[0]
     plan = plan_for(scenario, lab, seed=3)
     assert (plan.scenario, plan.environment, plan.seed) == (scenario, lab, 3)
     assert plan.capabilities.members == ("node-1", "node-2", "node-3")
     assert msgspec.json.decode(msgspec.json.encode(plan.capabilities), type=Capabilities) == plan.capabilities
 
 
-def test_draining_is_refused_where_nothing_says_how(golden) -> None:
+def test_drain_is_rejected_if_the_environment_does_not_define_it(golden) -> None:
     """``drain: first`` requires ``drain`` in an environment of real members. A simulated system has nothing to drain."""
     steps = "[{fault: stop, id: it, target: {role: leader}, with: {drain: first}, hold: 2s}]"
-    plan_of(document(scenario_text(steps=steps)))
+    plan_of(scenario_file_text(scenario_text(steps=steps)))
     real = ENVIRONMENT.replace("kind: simulated", "kind: process\ncommand: [mesh]").partition("simulated: {")[0]
     with pytest.raises(CannotRun) as raised:
-        plan_of(document(scenario_text(steps=steps)), environment=real)
+        plan_of(scenario_file_text(scenario_text(steps=steps)), environment=real)
     assert str(raised.value) == golden
-    plan_of(document(scenario_text(steps=steps)), environment=real + "drain: {http: {url: http://mesh/drain}}\n")
+    plan_of(scenario_file_text(scenario_text(steps=steps)), environment=real + "drain: {http: {url: http://mesh/drain}}\n")

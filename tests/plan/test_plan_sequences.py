@@ -7,7 +7,15 @@ from itertools import pairwise
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from virtual_runs import ENVIRONMENT, SECOND, described, document, plan_of, read_file, scenario_text
+from virtual_runs import (
+    ENVIRONMENT,
+    SECOND,
+    parse_test_environment,
+    parse_test_scenarios,
+    plan_of,
+    scenario_file_text,
+    scenario_text,
+)
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.json_codec import decode, encode
@@ -27,16 +35,16 @@ from meshkit_chaos.slo import Duration
 OPTIONAL = "[{converge: one-leader, within: 5s, disturbance: optional}]"
 
 
-def planned(steps: str, *, members: int = 2, seed: int = 1, environment: str = ENVIRONMENT) -> Plan:
-    text = document(scenario_text(steps=steps, objectives=OPTIONAL, more=f"blast_radius: {{members: {members}}}"))
+def plan_steps(steps: str, *, members: int = 2, seed: int = 1, environment: str = ENVIRONMENT) -> Plan:
+    text = scenario_file_text(scenario_text(steps=steps, objectives=OPTIONAL, more=f"blast_radius: {{members: {members}}}"))
     return plan_of(text, environment=environment, seed=seed)
 
 
-def refused(steps: str, *, members: int) -> str:
-    text = document(scenario_text(steps=steps, objectives=OPTIONAL, more=f"blast_radius: {{members: {members}}}"))
-    lab = described()
+def steps_rejection_message(steps: str, *, members: int) -> str:
+    text = scenario_file_text(scenario_text(steps=steps, objectives=OPTIONAL, more=f"blast_radius: {{members: {members}}}"))
+    lab = parse_test_environment()
     with pytest.raises(CannotRun) as caught:
-        make_plan(read_file(text, lab).scenarios[0], lab, capabilities_of(lab), seed=1)
+        make_plan(parse_test_scenarios(text, lab).scenarios[0], lab, capabilities_of(lab), seed=1)
     return caught.value.message
 
 
@@ -44,10 +52,10 @@ def shape(plan: Plan) -> dict[str, tuple[str, ...]]:
     return {node.id: node.after for node in plan.nodes}
 
 
-def test_a_repetition_begins_when_it_is_due_and_the_one_before_is_over() -> None:
+def test_repetition_waits_for_its_interval_and_the_previous_one() -> None:
     """A repetition starts when ``every`` has elapsed and the previous one has ended, whichever is later."""
     steps = "[{repeat: 2, every: 5s, id: r, steps: [{fault: kill, id: k, target: {count: 1}, hold: 1s}]}]"
-    nodes = shape(planned(steps))
+    nodes = shape(plan_steps(steps))
     assert nodes["k.1"] == ()
     assert nodes["r.1.every"] == ()
     assert set(nodes["k.2"]) == {"k.1.revert", "r.1.every"}
@@ -56,28 +64,28 @@ def test_a_repetition_begins_when_it_is_due_and_the_one_before_is_over() -> None
 
 def test_repetitions_nest() -> None:
     """In nested repeats, every node has a unique id with the iteration numbers, outermost first."""
-    plan = planned("[{repeat: 2, steps: [{repeat: 2, steps: [{fault: restart, id: k, target: {count: 1}}]}]}]")
+    plan = plan_steps("[{repeat: 2, steps: [{repeat: 2, steps: [{fault: restart, id: k, target: {count: 1}}]}]}]")
     injects = [node.id for node in plan.nodes if isinstance(node, InjectNode)]
     assert injects == ["k.1.1", "k.1.2", "k.2.1", "k.2.2"]
     assert {step_of(name) for name in injects} == {"k"}
 
 
-def test_a_revert_in_a_repetition_is_of_that_one() -> None:
+def test_revert_in_a_repeat_targets_its_own_iteration() -> None:
     """A revert inside a repeat undoes the injection of the same iteration."""
-    plan = planned("[{repeat: 2, steps: [{fault: kill, id: k, target: {count: 1}}, {wait: 1s}, {revert: k, id: undo}]}]")
+    plan = plan_steps("[{repeat: 2, steps: [{fault: kill, id: k, target: {count: 1}}, {wait: 1s}, {revert: k, id: undo}]}]")
     assert [(node.id, node.injection) for node in plan.nodes if isinstance(node, RevertNode)] == [
         ("undo.1", "k.1"),
         ("undo.2", "k.2"),
     ]
 
 
-def test_a_ramp_is_spelled_out() -> None:
+def test_ramp_is_expanded_into_adjust_nodes() -> None:
     """Each ramp step waits for its share of the time, and the revert follows both the last step and the hold."""
     step = (
         "{fault: latency, id: slow, target: {role: leader}, with: {delay: 10ms}, hold: 4s,"
         " ramp: {parameter: delay, to: 40ms, over: 3s, steps: 3}}"
     )
-    plan = planned(f"[{step}]")
+    plan = plan_steps(f"[{step}]")
     moves = [node for node in plan.nodes if isinstance(node, AdjustNode)]
     assert [node.step.parameters["delay"] for node in moves] == ["20ms", "30ms", "40ms"]
     waits = [node.lasting for node in plan.nodes if isinstance(node, HoldNode) and node.id.startswith("slow.ramp")]
@@ -87,7 +95,7 @@ def test_a_ramp_is_spelled_out() -> None:
 
 
 @given(st.integers(0, 2**32), st.integers(1, 3000))
-def test_jitter_stays_within_what_it_may_be(seed: int, most: int) -> None:
+def test_jitter_stays_within_its_limit(seed: int, most: int) -> None:
     """A random jitter is a whole number of milliseconds between zero and the limit."""
     span = seeded_jitter(Duration(most * 10**6), seed=seed, node="x")
     assert 0 <= span.ns <= most * 10**6
@@ -100,7 +108,9 @@ def test_jitter_is_in_the_plan() -> None:
     steps = "[{wait: 1s, jitter: 2s, id: w}, {fault: kill, target: {count: 1}, hold: 1s}]"
 
     def waited(seed: int) -> Duration:
-        return next(node.lasting for node in planned(steps, seed=seed).nodes if isinstance(node, HoldNode) and node.id == "w")
+        return next(
+            node.lasting for node in plan_steps(steps, seed=seed).nodes if isinstance(node, HoldNode) and node.id == "w"
+        )
 
     assert waited(1) == waited(1)
     assert len({waited(seed) for seed in range(10)}) > 5
@@ -108,7 +118,7 @@ def test_jitter_is_in_the_plan() -> None:
 
 def test_a_rolling_restart_is_planned_member_by_member() -> None:
     """The plan lists each member once, in a fixed order, with a pause between them."""
-    plan = planned("[{fault: rolling-restart, id: roll, target: {share: 100%}, with: {pause: 3s}}]", members=1)
+    plan = plan_steps("[{fault: rolling-restart, id: roll, target: {share: 100%}, with: {pause: 3s}}]", members=1)
     injects = [node for node in plan.nodes if isinstance(node, InjectNode)]
     assert sorted(node.step.target.names for node in injects) == [("node-1",), ("node-2",), ("node-3",)]
     pauses = [node.lasting for node in plan.nodes if isinstance(node, HoldNode)]
@@ -126,10 +136,10 @@ def test_a_rolling_restart_is_planned_member_by_member() -> None:
         "[{fault: kill, id: a, target: {count: 1}}, {parallel: [[{wait: 1s}, {fault: pause, target: {count: 1}, hold: 1s}]]}]",
     ],
 )
-def test_what_surely_exceeds_the_blast_radius_is_refused(steps: str, golden) -> None:
+def test_certain_blast_radius_violation_is_rejected(steps: str, golden) -> None:
     """Members that are certain to be under a fault at once are counted before the run, whichever members they will be."""
-    assert refused(steps, members=1) == golden
-    assert planned(steps, members=2)
+    assert steps_rejection_message(steps, members=1) == golden
+    assert plan_steps(steps, members=2)
 
 
 @pytest.mark.parametrize(
@@ -141,33 +151,33 @@ def test_what_surely_exceeds_the_blast_radius_is_refused(steps: str, golden) -> 
         "[{parallel: [{fault: kill, target: {count: 1}, hold: 1s}, [{wait: 5s}, {fault: stop, target: {count: 1}}]]}]",
     ],
 )
-def test_what_may_keep_within_the_blast_radius_is_left_to_the_injection(steps: str) -> None:
+def test_possible_blast_radius_violation_is_left_to_the_run(steps: str) -> None:
     """Faults that are reverted first, may share a member or may not overlap are checked only at injection time."""
-    assert planned(steps, members=1)
+    assert plan_steps(steps, members=1)
 
 
-def test_a_fault_that_cannot_be_aimed_is_refused_before_the_run(golden) -> None:
+def test_impossible_partition_is_rejected_before_the_run(golden) -> None:
     """Planning rejects a partition with too many bridges, with the fault's own message."""
     steps = "[{fault: partition, id: p, target: {count: 1}, with: {bridges: 2}, hold: 1s}]"
-    assert refused(steps, members=1) == golden
+    assert steps_rejection_message(steps, members=1) == golden
 
 
-def test_a_network_that_is_missing_is_told_with_what_to_write(golden) -> None:
+def test_missing_network_is_rejected_with_a_hint(golden) -> None:
     """Processes on loopback have no links to shape, and the rejection explains how to configure them."""
-    lab = described(
+    lab = parse_test_environment(
         ENVIRONMENT.replace("kind: simulated\n", "kind: process\ncommand: [sleep, '9']\n").partition("simulated:")[0]
     )
     steps = "[{fault: partition, id: p, target: {count: 1}, hold: 1s}]"
-    text = document(scenario_text(steps=steps, objectives=OPTIONAL))
+    text = scenario_file_text(scenario_text(steps=steps, objectives=OPTIONAL))
     with pytest.raises(CannotRun) as raised:
-        make_plan(read_file(text, lab).scenarios[0], lab, capabilities_of(lab), seed=1)
+        make_plan(parse_test_scenarios(text, lab).scenarios[0], lab, capabilities_of(lab), seed=1)
     assert str(raised.value) == golden
 
 
-def test_a_plan_with_every_kind_of_node_comes_back_as_it_was() -> None:
+def test_plan_with_every_node_type_round_trips() -> None:
     """A plan is written into the record, and must decode unchanged for evaluation."""
     steps = """[{fault: latency, id: slow, target: {role: leader}, with: {delay: 10ms}, hold: 4s,
                  when: {until: one-leader, is: good, timeout: 5s}, ramp: {parameter: delay, to: 40ms, over: 3s}},
                 {repeat: 2, every: 4s, jitter: 1s, steps: [{fault: restart, target: {count: 1}}]}]"""
-    plan = planned(steps)
+    plan = plan_steps(steps)
     assert decode(encode(plan), Plan) == plan

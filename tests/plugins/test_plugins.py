@@ -34,20 +34,20 @@ def project(tmp_path, monkeypatch):
     shutil.copytree(EXAMPLE / "demo", tmp_path, dirs_exist_ok=True)
 
 
-def start(*words, site=(), module="meshkit_chaos"):
+def start_with_plugins(*words, site=(), module="meshkit_chaos"):
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(map(str, site))}
     return subprocess.Popen(
         [sys.executable, "-m", module, *words], env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     )
 
 
-def chaos(*words, **options):
-    with start(*words, **options) as process:
+def run_with_plugins(*words, **options):
+    with start_with_plugins(*words, **options) as process:
         output = process.communicate()[0]
     return process.returncode, output
 
 
-def package(source, name="broken", **entries):
+def install_fake_package(source, name="broken", **entries):
     """Install a package whose module is ``source``, with one entry point for each group in ``entries``."""
     info = Path(name, f"{name}-1.0.dist-info").absolute()
     info.mkdir(parents=True)
@@ -59,21 +59,21 @@ def package(source, name="broken", **entries):
     return info.parent
 
 
-def servers():
+def list_server_pids():
     return subprocess.run(["pgrep", "-f", f"server.py .*{Path.cwd()}"], capture_output=True, check=False).stdout.split()
 
 
 def test_the_example_is_linted_planned_and_listed(installed):
     """The plug-in's keys are checked like built-in ones. Without the package, its names are unknown."""
     files = ("chaos-scenarios.yaml", "chaos-notify.yaml")
-    assert [chaos(*words, site=[installed])[0] for words in (("lint", *files), ("plan",))] == [0, 0]
-    faults = json.loads(chaos("list", "faults", "--format=json", site=[installed])[1])
+    assert [run_with_plugins(*words, site=[installed])[0] for words in (("lint", *files), ("plan",))] == [0, 0]
+    faults = json.loads(run_with_plugins("list", "faults", "--format=json", site=[installed])[1])
     assert [(fault["kind"], fault["plugin"]) for fault in faults if fault["plugin"]] == [
         ("hung-restart", "chaos-example-plugin 1.0.0")
     ]
-    assert chaos("lint", *files)[0] == 4
+    assert run_with_plugins("lint", *files)[0] == 4
     Path("chaos-notify.yaml").write_text(Path("chaos-notify.yaml").read_text().replace("path:", "pth:"))
-    code, output = chaos("lint", "chaos-notify.yaml", site=[installed])
+    code, output = run_with_plugins("lint", "chaos-notify.yaml", site=[installed])
     assert code == 4
     assert "chaos-notify.yaml:5:15" in output
 
@@ -83,64 +83,69 @@ def test_the_example_is_linted_planned_and_listed(installed):
 def test_the_example_runs_notifies_and_passes_the_conformance_kit(installed):
     """Its records name no module, and its verdict is not replaced where the plug-in is missing or broken."""
     for words in (("run", "--out", "out"), ("notify", "send", "out")):
-        code, output = chaos(*words, site=[installed])
+        code, output = run_with_plugins(*words, site=[installed])
         assert code == 0, output
     assert json.loads(Path("messages.jsonl").read_text().splitlines()[0])["title"]
     assert not any("chaos_example" in journal.read_text() for journal in Path("out").rglob("*.jsonl"))
     verdict = Path("out/verdict.json").read_bytes()
-    broken = package("import no_such_module", faults=GROUPS["faults"])
+    broken = install_fake_package("import no_such_module", faults=GROUPS["faults"])
     for words in (("report",), ("judge",), ("history", "import", "--history", "other")):
         for site in ([], [broken]):
-            code, output = chaos(*words, "out", "--format=json", site=site)
+            code, output = run_with_plugins(*words, "out", "--format=json", site=site)
             assert (code, GROUPS["faults"] in output) == (2, True), output
     assert Path("out/verdict.json").read_bytes() == verdict
-    code, output = chaos("test_conformance.py", site=[installed], module="pytest")
+    code, output = run_with_plugins("test_conformance.py", site=[installed], module="pytest")
     assert code == 0, output
-    assert not servers()
+    assert not list_server_pids()
 
 
 @pytest.mark.slow
 @pytest.mark.lab
 def test_the_watchdog_rolls_back_a_plugin_fault(installed):
     """If the command is killed during a plug-in's fault in a persistent environment, the watchdog reverts it."""
-    assert chaos("env", "up", "web.yaml", site=[installed])[0] == 0
+    assert run_with_plugins("env", "up", "web.yaml", site=[installed])[0] == 0
     try:
         Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("hold: 3s", "hold: 3m"))
-        with start("run", "--env", "web", "--out", "out", site=[installed]) as process:
+        with start_with_plugins("run", "--env", "web", "--out", "out", site=[installed]) as process:
             for event in ("fault.injected", "environment.verified"):
                 deadline = time.monotonic() + 90
                 while not any(event in journal.read_text() for journal in Path("out").rglob("journal.jsonl")):
                     assert time.monotonic() < deadline, f"the journal has no {event}"
                     time.sleep(0.05)
                 process.send_signal(signal.SIGKILL)
-        states = [Path(f"/proc/{int(pid)}/stat").read_text().split()[2] for pid in servers()]
+        states = [Path(f"/proc/{int(pid)}/stat").read_text().split()[2] for pid in list_server_pids()]
         assert len(states) == 3
         assert "T" not in states
-        assert chaos("recover", "--wait", "1m", site=[installed])[0] == 0
+        assert run_with_plugins("recover", "--wait", "1m", site=[installed])[0] == 0
     finally:
-        assert chaos("env", "down", "web", site=[installed])[0] == 0
-    assert not servers()
+        assert run_with_plugins("env", "down", "web", site=[installed])[0] == 0
+    assert not list_server_pids()
 
 
 @pytest.mark.parametrize("source", ["raise ImportError('no module named x')", "IT = 3", "import sys; sys.exit(0)", "def ("])
 def test_a_broken_plugin_is_an_error_only_in_a_file_that_names_it(source):
     """Each error names the package and has a position."""
-    site = [package(source, **GROUPS)]
+    site = [install_fake_package(source, **GROUPS)]
     Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("environment: web.yaml", ""))
-    code, output = chaos("lint", "--format=json", "-q", "web.yaml", "chaos-scenarios.yaml", "chaos-notify.yaml", site=site)
+    code, output = run_with_plugins(
+        "lint", "--format=json", "-q", "web.yaml", "chaos-scenarios.yaml", "chaos-notify.yaml", site=site
+    )
     problems = [problem for problem in json.loads(output) if problem["severity"] == "error"]
     assert (code, [problem["rule"] for problem in problems]) == (4, ["MC143"] * 3)
     assert all("broken 1.0" in problem["message"] and problem["line"] for problem in problems)
 
 
-def test_a_plugin_is_not_imported_unless_named_and_cannot_replace_a_built_in():
+def test_unused_plugin_is_not_imported_and_cannot_override():
     """A plug-in is imported only if a file names it, and cannot replace a built-in. An import would leave a file behind."""
     source = "open('imported', 'w').close()"
-    site = [package(source, **GROUPS), package(source, "usurper", faults="kill", environments="simulated", channels="webhook")]
+    site = [
+        install_fake_package(source, **GROUPS),
+        install_fake_package(source, "usurper", faults="kill", environments="simulated", channels="webhook"),
+    ]
     for file in Path().glob("*.yaml"):
         file.unlink()
     for words in (("init", "--simulated"), ("run",), ("list", "faults"), ("notify", "init"), ("notify", "lint")):
-        assert chaos(*words, site=site)[0] == 0
+        assert run_with_plugins(*words, site=site)[0] == 0
     assert not Path("imported").exists()
 
 
@@ -149,13 +154,13 @@ def test_an_environment_that_lacks_a_method_is_not_run(installed):
     site = shutil.copytree(installed, Path("site").absolute())
     driver = site / "chaos_example/web_servers/driver.py"
     driver.write_text(driver.read_text().replace("def observe_each", "def forgotten"))
-    code, output = chaos("run", site=[site])
-    assert (code, servers()) == (2, [])
+    code, output = run_with_plugins("run", site=[site])
+    assert (code, list_server_pids()) == (2, [])
     assert "observe_each" in output
 
 
 def test_two_packages_cannot_provide_one_name(installed):
     """A name conflict is an error, because the winner would otherwise depend on the order of installation."""
-    code, output = chaos("lint", "web.yaml", site=[installed, package("", environments="web-servers")])
+    code, output = run_with_plugins("lint", "web.yaml", site=[installed, install_fake_package("", environments="web-servers")])
     assert code == 4
     assert "chaos-example-plugin 1.0.0 and broken 1.0" in output

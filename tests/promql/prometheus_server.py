@@ -47,12 +47,12 @@ class PrometheusServer:
             text=True,
         )
         assert self._process.stderr is not None
-        said = []
+        log_lines = []
         for line in self._process.stderr:
-            said.append(line)
+            log_lines.append(line)
             if "ready to receive web requests" in line:
                 return
-        raise AssertionError("prometheus ended: " + "".join(said))
+        raise AssertionError("prometheus ended: " + "".join(log_lines))
 
     def __enter__(self) -> PrometheusServer:
         return self
@@ -93,8 +93,8 @@ class PrometheusServer:
                 return json.load(answer)["data"]
         except urllib.error.HTTPError as refused:
             with refused:
-                said = json.load(refused)
-            assert said["errorType"] == "execution", (fields, said)
+                error_body = json.load(refused)
+            assert error_body["errorType"] == "execution", (fields, error_body)
             return None
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 import pytest
-from promql_recorded import SECOND, recorded
+from promql_literal_storage import SECOND, make_storage
 
 from meshkit_chaos.promql import (
     EvaluationSettings,
@@ -51,9 +51,9 @@ from meshkit_chaos.slo import Band
 )
 def test_objectives_that_cannot_fail(query: str, band: str) -> None:
     """A filter that keeps only values within the threshold turns every bad case into an empty result."""
-    said = explain_never_bad(parse(query), Band.parse(band))
-    assert said is not None
-    assert said.startswith("this objective cannot fail: ")
+    explanation = explain_never_bad(parse(query), Band.parse(band))
+    assert explanation is not None
+    assert explanation.startswith("this objective cannot fail: ")
 
 
 @pytest.mark.parametrize(
@@ -95,7 +95,7 @@ def test_filters_are_described() -> None:
         assert describe_filtering_comparison(parse(text)) is None, text
 
 
-def test_values_out_of_nothing_are_described() -> None:
+def test_default_values_are_described() -> None:
     """``or vector(0)`` and queries without any series are reported, because they are no evidence."""
     assert describe_default_value(parse("sum(x) or vector(0)")) is not None
     assert describe_default_value(parse("1 - (sum(x) or on () vector(0))")) is not None
@@ -128,7 +128,7 @@ def test_values_out_of_nothing_are_described() -> None:
         "clamp(sum(x), 0, 1)",
     ],
 )
-def test_surely_one_element(text: str) -> None:
+def test_single_series_queries_are_recognised(text: str) -> None:
     """A query whose shape allows at most one series is recognised as such."""
     assert returns_at_most_one_series(parse(text))
 
@@ -148,12 +148,12 @@ def test_surely_one_element(text: str) -> None:
         "absent(x) or sum(y)",
     ],
 )
-def test_perhaps_several_elements(text: str) -> None:
+def test_queries_that_may_return_several_series(text: str) -> None:
     """A query that can return several series is never reported as returning at most one."""
     assert not returns_at_most_one_series(parse(text))
 
 
-def test_windows_and_reach() -> None:
+def test_range_windows_and_maximum_lookback() -> None:
     """Windows are listed outermost first. The maximum lookback adds up nested windows, offsets and the lookback setting."""
     query = parse("max_over_time(rate(x[1m])[5m:10s] offset 30s) + y")
     assert range_windows(query) == (300 * SECOND, 60 * SECOND)
@@ -181,9 +181,9 @@ def test_an_empty_result_is_no_data() -> None:
     assert to_single_number(Vector(())) == NoData("the query returned nothing")
 
 
-def test_many_series_are_named_with_a_way_out(golden) -> None:
+def test_several_series_are_listed_with_a_suggestion(golden) -> None:
     """All label sets are carried, the differing label is named, and an aggregation is suggested."""
-    data = recorded({'x{m="a",z="1"}': [(0, 1)], 'x{m="b",z="1"}': [(0, 1)]})
+    data = make_storage({'x{m="a",z="1"}': [(0, 1)], 'x{m="b",z="1"}': [(0, 1)]})
     found = to_single_number(evaluate(parse("x"), data, 0), text="x")
     assert isinstance(found, ManySeries)
     assert isinstance(found, NoData)

@@ -28,7 +28,7 @@ SUBQUERIES = 300
 
 
 @dataclass(frozen=True)
-class Recorded:
+class SeriesStorage:
     series: tuple[Series, ...]
 
     def named(self, name: str) -> Sequence[Series]:
@@ -39,12 +39,12 @@ def _series(name: str, labels: dict[str, str], points: list[tuple[int, float]]) 
     return Series(make_labels(name, labels), tuple(time for time, _ in points), tuple(value for _, value in points))
 
 
-def _times(dice: random.Random, interval_ms: int) -> list[int]:
+def _times(rng: random.Random, interval_ms: int) -> list[int]:
     """Scrape times with a phase, jitter and a gap."""
-    phase = dice.randrange(0, interval_ms) if dice.random() < 0.5 else 0
-    gap = dice.randrange(SPAN_S * 1000)
+    phase = rng.randrange(0, interval_ms) if rng.random() < 0.5 else 0
+    gap = rng.randrange(SPAN_S * 1000)
     times = range(phase, SPAN_S * 1000, interval_ms)
-    return [BASE + time * 10**6 for time in times if not gap < time < gap + dice.choice([0, 40_000, 400_000])]
+    return [BASE + time * 10**6 for time in times if not gap < time < gap + rng.choice([0, 40_000, 400_000])]
 
 
 def _counter(dice: random.Random, times: list[int]) -> list[tuple[int, float]]:
@@ -60,7 +60,7 @@ def _gauge(dice: random.Random, times: list[int]) -> list[tuple[int, float]]:
     return [(time, dice.choice(odd) if dice.random() < 0.02 else round(dice.uniform(-20, 60), 3)) for time in times]
 
 
-def _marked(dice: random.Random, points: list[tuple[int, float]]) -> list[tuple[int, float]]:
+def _with_staleness_markers(dice: random.Random, points: list[tuple[int, float]]) -> list[tuple[int, float]]:
     """Put staleness markers over some samples, as after a failed scrape."""
     return [(time, STALE if dice.random() < 0.03 else value) for time, value in points]
 
@@ -76,7 +76,7 @@ def _buckets(dice: random.Random, member: str, times: list[int]) -> list[Series]
     return [_series("took_bucket", {"member": member, "le": le}, some) for le, some in points.items()]
 
 
-def _broken(dice: random.Random, times: list[int]) -> list[tuple[int, float]]:
+def _special_values(dice: random.Random, times: list[int]) -> list[tuple[int, float]]:
     """Return samples that are mostly not ordinary numbers."""
     odd = [math.nan, math.inf, -math.inf, 0.0, -0.0, STALE, -3.0, 2.0, 1e300]
     run = dice.choice(odd)
@@ -97,34 +97,34 @@ def _sparse(dice: random.Random) -> list[tuple[int, float]]:
     return points
 
 
-def _nasty(dice: random.Random, member: str, zone: str) -> Iterator[Series]:
+def _edge_case_series(dice: random.Random, member: str, zone: str) -> Iterator[Series]:
     times = _times(dice, dice.choice([5000, 15_000, 30_000]))
     labels = {"member": member, "zone": zone}
-    yield _series("broken", labels, _broken(dice, times))
-    yield _series("restarts_total", labels, _marked(dice, _restarting(dice, times)))
+    yield _series("broken", labels, _special_values(dice, times))
+    yield _series("restarts_total", labels, _with_staleness_markers(dice, _restarting(dice, times)))
     yield _series("sparse", labels, _sparse(dice))
     yield _series("once", labels, [(BASE + dice.randrange(SPAN_S) * SECOND, float(dice.randrange(3)))])
     for le in ("0.1", "1", "1.0", "10", "+Inf"):  # each bucket with markers of its own, and counts that fall
-        yield _series("torn_bucket", {**labels, "le": le}, _marked(dice, _restarting(dice, times)))
+        yield _series("torn_bucket", {**labels, "le": le}, _with_staleness_markers(dice, _restarting(dice, times)))
 
 
-def record(dice: random.Random) -> Recorded:
+def generate_storage(dice: random.Random) -> SeriesStorage:
     out: list[Series] = []
     for member, zone in (("a", "x"), ("b", "x"), ("c", "y"), ("d", "y")):
         times = _times(dice, dice.choice([5000, 10_000, 15_000]))
         labels = {"member": member, "zone": zone}
-        out.append(_series("sent_total", labels, _marked(dice, _counter(dice, times))))
+        out.append(_series("sent_total", labels, _with_staleness_markers(dice, _counter(dice, times))))
         out.append(_series("lost_total", labels, _counter(dice, times)))
-        out.append(_series("load", labels, _marked(dice, _gauge(dice, times))))
-        out.append(_series("up", labels, _marked(dice, [(time, float(dice.random() < 0.8)) for time in times])))
+        out.append(_series("load", labels, _with_staleness_markers(dice, _gauge(dice, times))))
+        out.append(_series("up", labels, _with_staleness_markers(dice, [(time, float(dice.random() < 0.8)) for time in times])))
         out.extend(_buckets(dice, member, times))
-        out.extend(_nasty(dice, member, zone))
+        out.extend(_edge_case_series(dice, member, zone))
     out.append(_series("quota", {"zone": "x", "tier": "gold"}, [(time, 3.0) for time in _times(dice, 15_000)]))
     out.append(_series("quota", {"zone": "y", "tier": "tin"}, [(time, 7.0) for time in _times(dice, 15_000)]))
-    return Recorded(tuple(out))
+    return SeriesStorage(tuple(out))
 
 
-class Author:
+class QueryGenerator:
     """A generator of random queries in the supported subset, with types that Prometheus accepts."""
 
     def __init__(self, dice: random.Random) -> None:
@@ -266,18 +266,18 @@ class Author:
 
 
 @pytest.fixture(scope="module")
-def recorded() -> Recorded:
-    return record(random.Random(20))
+def recorded() -> SeriesStorage:
+    return generate_storage(random.Random(20))
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory, recorded: Recorded) -> Iterator[PrometheusServer]:
+def server(tmp_path_factory: pytest.TempPathFactory, recorded: SeriesStorage) -> Iterator[PrometheusServer]:
     with PrometheusServer(tmp_path_factory.mktemp("prometheus")) as running:
         running.write(recorded.series)
         yield running
 
 
-def ours(text: str, recorded: Recorded, at_ns: int) -> Answer:
+def evaluate_locally(text: str, recorded: SeriesStorage, at_ns: int) -> Answer:
     try:
         value = evaluate(parse(text), recorded, at_ns, CLOSED)
     except EvaluationError:
@@ -285,15 +285,15 @@ def ours(text: str, recorded: Recorded, at_ns: int) -> Answer:
     return {sample.labels: sample.value for sample in value.samples} if isinstance(value, Vector) else value.value
 
 
-def agree(left: Answer, right: Answer) -> bool:
+def results_agree(left: Answer, right: Answer) -> bool:
     if isinstance(left, dict) and isinstance(right, dict):
-        return left.keys() == right.keys() and all(agree(left[labels], right[labels]) for labels in left)
+        return left.keys() == right.keys() and all(results_agree(left[labels], right[labels]) for labels in left)
     if isinstance(left, float) and isinstance(right, float):
         return (math.isnan(left) and math.isnan(right)) or math.isclose(left, right, rel_tol=1e-12)
     return left is None and right is None
 
 
-def moment(dice: random.Random, recorded: Recorded) -> int:
+def pick_query_time(dice: random.Random, recorded: SeriesStorage) -> int:
     """Return a time near a sample, or at which that sample enters or leaves a range or the lookback."""
     if dice.random() < 0.3:
         offset_ms = dice.choice([-1, 0, 300_000, 305_000, 600_000, 607_503, 900_000, 1_200_000, 1_499_999, 1_790_000])
@@ -302,50 +302,50 @@ def moment(dice: random.Random, recorded: Recorded) -> int:
     return sample + (dice.choice([0, 0, 5000, 30_000, 60_000, 300_000, 420_000]) + dice.choice([-1, 0, 0, 1])) * 10**6
 
 
-def written(author: Author, number: int) -> str:
+def generate_query(author: QueryGenerator, number: int) -> str:
     return author.vector(author.dice.randrange(1, 4)) if number % 10 else author.scalar(3)
 
 
-def test_generated_queries_agree(server: PrometheusServer, recorded: Recorded) -> None:
+def test_generated_queries_agree(server: PrometheusServer, recorded: SeriesStorage) -> None:
     """Every generated query gives the same values and labels as the server, or is rejected by both."""
     dice = random.Random(42)
-    author = Author(dice)
+    author = QueryGenerator(dice)
     differing = []
     some = 0
     for number in range(INSTANTS):
-        text, at_ns = written(author, number), moment(dice, recorded)
+        text, at_ns = generate_query(author, number), pick_query_time(dice, recorded)
         theirs = server.query(text, at_ns)
-        mine = ours(text, recorded, at_ns)
+        mine = evaluate_locally(text, recorded, at_ns)
         some += bool(theirs)
-        if not agree(mine, theirs):
+        if not results_agree(mine, theirs):
             differing.append(f"{text}  at {(at_ns - BASE) / SECOND}\n   ours   {mine}\n   theirs {theirs}")
     assert not differing, f"{len(differing)} of {INSTANTS} differ:\n" + "\n".join(differing[:25])
     assert some > INSTANTS // 3, "the queries found too little data to prove anything"
 
 
-def test_generated_range_queries_agree(server: PrometheusServer, recorded: Recorded) -> None:
+def test_generated_range_queries_agree(server: PrometheusServer, recorded: SeriesStorage) -> None:
     """At each step, a range query gives what the evaluator gives at that time, and it has no other steps.
 
     The server rejects the whole range if one step is ambiguous, or if two series from different steps would merge. In that
     case, each step is queried separately.
     """
     dice = random.Random(43)
-    author = Author(dice)
+    author = QueryGenerator(dice)
     differing = []
     some = refused = 0
     for number in range(RANGES):
-        text = written(author, number)
+        text = generate_query(author, number)
         step_ns = dice.choice([1, 999, 5000, 15_000, 30_000, 61_000, 150_000, 300_000]) * 10**6
-        start_ns = moment(dice, recorded) - dice.choice([0, 0, 1, 5]) * step_ns
+        start_ns = pick_query_time(dice, recorded) - dice.choice([0, 0, 1, 5]) * step_ns
         times = range(start_ns, start_ns + dice.randrange(2, 16) * step_ns, step_ns)
         theirs = server.query_range(text, times)
-        mine = {at_ns: ours(text, recorded, at_ns) for at_ns in times}
+        mine = {at_ns: evaluate_locally(text, recorded, at_ns) for at_ns in times}
         some += bool(theirs)
         refused += theirs is None
         for at_ns, value in mine.items():
             expected = server.query(text, at_ns) if theirs is None else theirs.get(at_ns, {})
             found = {(): value} if isinstance(value, float) and theirs is not None else value
-            if not agree(found, expected):
+            if not results_agree(found, expected):
                 where = f"{(at_ns - BASE) / SECOND} of {(start_ns - BASE) / SECOND} + {step_ns / SECOND} * {len(times)}"
                 differing.append(f"{text}  at {where}\n   ours   {found}\n   theirs {expected}")
         if theirs is not None and not theirs.keys() <= mine.keys():
@@ -355,13 +355,13 @@ def test_generated_range_queries_agree(server: PrometheusServer, recorded: Recor
     assert refused < RANGES // 5, "too many range queries were refused to prove anything"
 
 
-def test_a_subquery_refuses_two_series_that_become_one(server: PrometheusServer, recorded: Recorded) -> None:
+def test_subquery_rejects_two_series_that_would_merge(server: PrometheusServer, recorded: SeriesStorage) -> None:
     """Series that lose their names in a subquery and have equal labels at different steps are handled as in Prometheus.
 
     They are rejected after a range function or a unary minus, and merged elsewhere.
     """
     dice = random.Random(44)
-    author = Author(dice)
+    author = QueryGenerator(dice)
     differing = []
     only_together = 0
     for _ in range(SUBQUERIES):
@@ -370,11 +370,11 @@ def test_a_subquery_refuses_two_series_that_become_one(server: PrometheusServer,
             body = f"count_over_time(({body})[{dice.choice([1, 7])}s:1s])"
         text = f"count_over_time(({body})[{span}s:{step}s])"
         at_ns = BASE + SPAN_S * SECOND - dice.choice([0, 0, 300, 900]) * SECOND
-        theirs, mine = server.query(text, at_ns), ours(text, recorded, at_ns)
+        theirs, mine = server.query(text, at_ns), evaluate_locally(text, recorded, at_ns)
         if theirs is None:
             steps = range(-(-(at_ns - span * SECOND) // (step * SECOND)) * step, at_ns // SECOND + 1, step)
-            only_together += all(ours(body, recorded, second * SECOND) is not None for second in steps)
-        if not agree(mine, theirs):
+            only_together += all(evaluate_locally(body, recorded, second * SECOND) is not None for second in steps)
+        if not results_agree(mine, theirs):
             differing.append(f"{text}  at {(at_ns - BASE) / SECOND}\n   ours   {mine}\n   theirs {theirs}")
     assert not differing, f"{len(differing)} of {SUBQUERIES} differ:\n" + "\n".join(differing[:25])
     assert only_together > 10, f"only {only_together} were refused for what becomes alike at different steps"

@@ -5,23 +5,23 @@ from __future__ import annotations
 import math
 
 import pytest
-from promql_recorded import SECOND, ask, every, recorded, series
+from promql_literal_storage import SECOND, eval_promql, evenly_spaced, make_storage, series
 
 from meshkit_chaos.promql import STALE, EvaluationError, EvaluationSettings, Evaluator, Scalar, Series, Vector, evaluate, parse
 
 CLOSED = EvaluationSettings(range_boundaries="closed")
 NAN, INF = math.nan, math.inf
 
-MESH = recorded(
+MESH = make_storage(
     {
-        'up{member="a",zone="x"}': every(15, [1] * 41),
-        'up{member="b",zone="x"}': every(15, [0] * 41),
-        'up{member="c",zone="y"}': every(15, [1] * 41),
-        'load{member="a",zone="x"}': every(15, [3] * 41),
-        'load{member="b",zone="x"}': every(15, [-1.5] * 41),
-        'load{member="c",zone="y"}': every(15, [7] * 41),
-        'quota{zone="x",tier="gold"}': every(15, [10] * 41),
-        'quota{zone="y",tier="tin"}': every(15, [20] * 41),
+        'up{member="a",zone="x"}': evenly_spaced(15, [1] * 41),
+        'up{member="b",zone="x"}': evenly_spaced(15, [0] * 41),
+        'up{member="c",zone="y"}': evenly_spaced(15, [1] * 41),
+        'load{member="a",zone="x"}': evenly_spaced(15, [3] * 41),
+        'load{member="b",zone="x"}': evenly_spaced(15, [-1.5] * 41),
+        'load{member="c",zone="y"}': evenly_spaced(15, [7] * 41),
+        'quota{zone="x",tier="gold"}': evenly_spaced(15, [10] * 41),
+        'quota{zone="y",tier="tin"}': evenly_spaced(15, [20] * 41),
     }
 )
 
@@ -55,7 +55,7 @@ MESH = recorded(
 )
 def test_scalars(text: str, value: float) -> None:
     """Scalar arithmetic follows Go, giving infinities and NaN instead of exceptions."""
-    assert ask(text, MESH, 600) == pytest.approx(value, nan_ok=True)
+    assert eval_promql(text, MESH, 600) == pytest.approx(value, nan_ok=True)
 
 
 @pytest.mark.parametrize(
@@ -132,7 +132,7 @@ def test_scalars(text: str, value: float) -> None:
 )
 def test_vectors(text: str, result: dict[str, float]) -> None:
     """Vector results have the same values, labels and names as in Prometheus."""
-    assert ask(text, MESH, 600) == pytest.approx(result, nan_ok=True)
+    assert eval_promql(text, MESH, 600) == pytest.approx(result, nan_ok=True)
 
 
 @pytest.mark.parametrize(
@@ -156,58 +156,58 @@ def test_ambiguity_is_an_error(text: str, said: str) -> None:
         evaluate(parse(text), MESH, 600 * SECOND)
 
 
-def test_an_empty_side_matches_nothing_and_refuses_nothing() -> None:
+def test_empty_side_gives_an_empty_result_and_no_error() -> None:
     """Prometheus checks for ambiguity only if both sides have series."""
-    assert ask("nothing + on () load", MESH, 600) == {}
+    assert eval_promql("nothing + on () load", MESH, 600) == {}
 
 
 def test_lookback_and_its_boundary() -> None:
     """A sample is visible for five minutes. At exactly five minutes, only Prometheus 2 still sees it."""
-    data = recorded({"x": [(0, 5)]})
-    assert ask("x", data, 299.999) == {"x": 5}
-    assert ask("x", data, 300) == {}
-    assert ask("x", data, 300, CLOSED) == {"x": 5}
-    assert ask("x", data, 300.001, CLOSED) == {}
-    assert ask("x", data, -1) == {}
-    assert ask("x offset 1m", data, 359) == {"x": 5}
-    assert ask("x", data, 9, EvaluationSettings(lookback_ns=10 * SECOND)) == {"x": 5}
-    assert ask("x", data, 10, EvaluationSettings(lookback_ns=10 * SECOND)) == {}
+    data = make_storage({"x": [(0, 5)]})
+    assert eval_promql("x", data, 299.999) == {"x": 5}
+    assert eval_promql("x", data, 300) == {}
+    assert eval_promql("x", data, 300, CLOSED) == {"x": 5}
+    assert eval_promql("x", data, 300.001, CLOSED) == {}
+    assert eval_promql("x", data, -1) == {}
+    assert eval_promql("x offset 1m", data, 359) == {"x": 5}
+    assert eval_promql("x", data, 9, EvaluationSettings(lookback_ns=10 * SECOND)) == {"x": 5}
+    assert eval_promql("x", data, 10, EvaluationSettings(lookback_ns=10 * SECOND)) == {}
 
 
 def test_range_boundaries() -> None:
     """``[30s]`` at 60 excludes the sample at 30 in Prometheus 3, and includes it in Prometheus 2."""
-    data = recorded({"x": every(15, [1, 2, 3, 4, 5])})
-    assert ask("count_over_time(x[30s])", data, 60) == {"": 2}
-    assert ask("count_over_time(x[30s])", data, 60, CLOSED) == {"": 3}
-    assert ask("sum_over_time(x[30s] offset 15s)", data, 60) == {"": 3 + 4}
+    data = make_storage({"x": evenly_spaced(15, [1, 2, 3, 4, 5])})
+    assert eval_promql("count_over_time(x[30s])", data, 60) == {"": 2}
+    assert eval_promql("count_over_time(x[30s])", data, 60, CLOSED) == {"": 3}
+    assert eval_promql("sum_over_time(x[30s] offset 15s)", data, 60) == {"": 3 + 4}
 
 
 def test_a_staleness_marker_ends_a_series_at_once() -> None:
     """After a staleness marker, there is no value even within the lookback. In a range, the marker is not a sample."""
-    data = recorded({"x": [(0, 1), (15, 2), (30, STALE), (60, 4)]})
-    assert ask("x", data, 29) == {"x": 2}
-    assert ask("x", data, 30) == {}
-    assert ask("x", data, 59) == {}
-    assert ask("absent(x)", data, 45) == {"": 1}
-    assert ask("x", data, 60) == {"x": 4}
-    assert ask("count_over_time(x[2m])", data, 60) == {"": 3}
-    assert ask("last_over_time(x[1m])", data, 45) == {"x": 2}
-    assert ask("absent_over_time(x[20s])", data, 50) == {"": 1}
+    data = make_storage({"x": [(0, 1), (15, 2), (30, STALE), (60, 4)]})
+    assert eval_promql("x", data, 29) == {"x": 2}
+    assert eval_promql("x", data, 30) == {}
+    assert eval_promql("x", data, 59) == {}
+    assert eval_promql("absent(x)", data, 45) == {"": 1}
+    assert eval_promql("x", data, 60) == {"x": 4}
+    assert eval_promql("count_over_time(x[2m])", data, 60) == {"": 3}
+    assert eval_promql("last_over_time(x[1m])", data, 45) == {"x": 2}
+    assert eval_promql("absent_over_time(x[20s])", data, 50) == {"": 1}
 
 
 def test_nan_is_a_value_in_ranges_and_not_a_marker() -> None:
     """An ordinary NaN is a sample. It makes sums NaN, and ``min`` and ``max`` skip it."""
-    data = recorded({"x": [(15, 1), (30, NAN), (45, 3)]})
-    assert ask("x", data, 30) == pytest.approx({"x": NAN}, nan_ok=True)
-    assert ask("sum_over_time(x[1m])", data, 45) == pytest.approx({"": NAN}, nan_ok=True)
-    assert ask("max_over_time(x[1m])", data, 45) == {"": 3}
-    assert ask("count_over_time(x[1m])", data, 45) == {"": 3}
-    assert ask("changes(x[1m])", data, 45) == {"": 2}
+    data = make_storage({"x": [(15, 1), (30, NAN), (45, 3)]})
+    assert eval_promql("x", data, 30) == pytest.approx({"x": NAN}, nan_ok=True)
+    assert eval_promql("sum_over_time(x[1m])", data, 45) == pytest.approx({"": NAN}, nan_ok=True)
+    assert eval_promql("max_over_time(x[1m])", data, 45) == {"": 3}
+    assert eval_promql("count_over_time(x[1m])", data, 45) == {"": 3}
+    assert eval_promql("changes(x[1m])", data, 45) == {"": 2}
 
 
 def test_functions_over_time() -> None:
     """Each ``*_over_time`` function reduces the samples in its window."""
-    data = recorded({"x": every(15, [9, 2, 4, 4, 5])})
+    data = make_storage({"x": evenly_spaced(15, [9, 2, 4, 4, 5])})
     for name, value in {
         "avg_over_time": 3.75,
         "min_over_time": 2,
@@ -220,31 +220,31 @@ def test_functions_over_time() -> None:
         "changes": 2,
         "resets": 0,
     }.items():
-        assert ask(f"{name}(x[1m])", data, 60) == pytest.approx({"": value}), name
-    assert ask("last_over_time(x[1m])", data, 60) == {"x": 5}
-    assert ask("quantile_over_time(0.5, x[1m])", data, 60) == {"": 4}
-    assert ask("resets(x[1m])", data, 60, CLOSED) == {"": 1}
+        assert eval_promql(f"{name}(x[1m])", data, 60) == pytest.approx({"": value}), name
+    assert eval_promql("last_over_time(x[1m])", data, 60) == {"x": 5}
+    assert eval_promql("quantile_over_time(0.5, x[1m])", data, 60) == {"": 4}
+    assert eval_promql("resets(x[1m])", data, 60, CLOSED) == {"": 1}
 
 
 def test_timestamps() -> None:
     """``timestamp()`` gives the sample's time for a selector, and the evaluation time for any other expression."""
-    data = recorded({"x": [(10, 1)]})
-    assert ask("timestamp(x)", data, 60) == {"": 10}
-    assert ask("timestamp((x))", data, 60) == {"": 10}
-    assert ask("timestamp(x offset 20s)", data, 60) == {"": 10}
-    assert ask("timestamp(x + 0)", data, 60) == {"": 60}
+    data = make_storage({"x": [(10, 1)]})
+    assert eval_promql("timestamp(x)", data, 60) == {"": 10}
+    assert eval_promql("timestamp((x))", data, 60) == {"": 10}
+    assert eval_promql("timestamp(x offset 20s)", data, 60) == {"": 10}
+    assert eval_promql("timestamp(x + 0)", data, 60) == {"": 60}
 
 
 def test_subqueries_step_on_multiples_of_their_step() -> None:
     """Subquery steps are aligned to absolute time, and are left-open in Prometheus 3. The default step is a setting."""
-    data = recorded({"x": every(1, [float(second) for second in range(200)])})
-    assert ask("sum_over_time(x[30s:10s])", data, 105) == {"": 80 + 90 + 100}
-    assert ask("sum_over_time(x[30s:10s])", data, 100) == {"": 80 + 90 + 100}
-    assert ask("sum_over_time(x[30s:10s])", data, 100, CLOSED) == {"": 70 + 80 + 90 + 100}
-    assert ask("sum_over_time(x[30s:10s] offset 5s)", data, 105) == {"": 80 + 90 + 100}
-    assert ask("count_over_time(x[2m:])", data, 125) == {"": 2}
-    assert ask("count_over_time(x[2m:])", data, 125, EvaluationSettings(subquery_step_ns=30 * SECOND)) == {"": 4}
-    assert ask("max_over_time((x > 1000)[30s:10s])", data, 100) == {}
+    data = make_storage({"x": evenly_spaced(1, [float(second) for second in range(200)])})
+    assert eval_promql("sum_over_time(x[30s:10s])", data, 105) == {"": 80 + 90 + 100}
+    assert eval_promql("sum_over_time(x[30s:10s])", data, 100) == {"": 80 + 90 + 100}
+    assert eval_promql("sum_over_time(x[30s:10s])", data, 100, CLOSED) == {"": 70 + 80 + 90 + 100}
+    assert eval_promql("sum_over_time(x[30s:10s] offset 5s)", data, 105) == {"": 80 + 90 + 100}
+    assert eval_promql("count_over_time(x[2m:])", data, 125) == {"": 2}
+    assert eval_promql("count_over_time(x[2m:])", data, 125, EvaluationSettings(subquery_step_ns=30 * SECOND)) == {"": 4}
+    assert eval_promql("max_over_time((x > 1000)[30s:10s])", data, 100) == {}
 
 
 @pytest.mark.parametrize(
@@ -273,44 +273,44 @@ def test_histogram_quantile(q: float, buckets: dict[str, float], value: float | 
 
     It is NaN without a +Inf bucket, without observations or with a NaN count.
     """
-    data = recorded({f'took_bucket{{le="{le}"}}': [(0, count)] for le, count in buckets.items()})
+    data = make_storage({f'took_bucket{{le="{le}"}}': [(0, count)] for le, count in buckets.items()})
     expected = {} if value is None else {"": value}
-    assert ask(f"histogram_quantile({q}, took_bucket)", data, 10) == pytest.approx(expected, nan_ok=True)
+    assert eval_promql(f"histogram_quantile({q}, took_bucket)", data, 10) == pytest.approx(expected, nan_ok=True)
 
 
 def test_topk_prefers_values_over_nan() -> None:
     """NaN ranks last in both ``topk`` and ``bottomk``."""
-    data = recorded({'x{a="1"}': [(0, NAN)], 'x{a="2"}': [(0, 1)], 'x{a="3"}': [(0, 2)]})
-    assert ask("topk(2, x)", data, 1) == {"x a=2": 1, "x a=3": 2}
-    assert ask("bottomk(2, x)", data, 1) == {"x a=2": 1, "x a=3": 2}
-    assert ask("max(x)", data, 1) == {"": 2}
-    assert ask("quantile(0, x)", data, 1) == pytest.approx({"": NAN}, nan_ok=True)
+    data = make_storage({'x{a="1"}': [(0, NAN)], 'x{a="2"}': [(0, 1)], 'x{a="3"}': [(0, 2)]})
+    assert eval_promql("topk(2, x)", data, 1) == {"x a=2": 1, "x a=3": 2}
+    assert eval_promql("bottomk(2, x)", data, 1) == {"x a=2": 1, "x a=3": 2}
+    assert eval_promql("max(x)", data, 1) == {"": 2}
+    assert eval_promql("quantile(0, x)", data, 1) == pytest.approx({"": NAN}, nan_ok=True)
 
 
 def test_aggregations_do_not_hide_nan() -> None:
     """One unknown value makes a sum, a mean and a deviation unknown."""
-    data = recorded({'x{a="1"}': [(0, NAN)], 'x{a="2"}': [(0, 1)]})
+    data = make_storage({'x{a="1"}': [(0, NAN)], 'x{a="2"}': [(0, 1)]})
     for op in ("sum", "avg", "stddev", "stdvar"):
-        assert ask(f"{op}(x)", data, 1) == pytest.approx({"": NAN}, nan_ok=True), op
-    assert ask('stddev(x{a="1"})', data, 1) == pytest.approx({"": NAN}, nan_ok=True)
+        assert eval_promql(f"{op}(x)", data, 1) == pytest.approx({"": NAN}, nan_ok=True), op
+    assert eval_promql('stddev(x{a="1"})', data, 1) == pytest.approx({"": NAN}, nan_ok=True)
 
 
 def test_sums_are_compensated() -> None:
     """Compensated summation does not lose 1 between 1e100 and -1e100."""
-    data = recorded({'x{a="1"}': [(0, 1)], 'x{a="2"}': [(0, 1e100)], 'x{a="3"}': [(0, 1)], 'x{a="4"}': [(0, -1e100)]})
-    assert ask("sum(x)", data, 1) == {"": 2}
-    huge = recorded({"x": every(1, [1e308, 1e308])})
-    assert ask("avg_over_time(x[1m])", huge, 1) == pytest.approx({"": 1e308})
+    data = make_storage({'x{a="1"}': [(0, 1)], 'x{a="2"}': [(0, 1e100)], 'x{a="3"}': [(0, 1)], 'x{a="4"}': [(0, -1e100)]})
+    assert eval_promql("sum(x)", data, 1) == {"": 2}
+    huge = make_storage({"x": evenly_spaced(1, [1e308, 1e308])})
+    assert eval_promql("avg_over_time(x[1m])", huge, 1) == pytest.approx({"": 1e308})
 
 
-def test_names_are_whole() -> None:
+def test_label_values_match_in_full() -> None:
     """``node-1`` does not match ``node-10``, neither by equality nor by pattern."""
-    data = recorded({'x{m="node-1"}': [(0, 1)], 'x{m="node-10"}': [(0, 2)]})
-    assert ask('x{m="node-1"}', data, 1) == {"x m=node-1": 1}
-    assert ask('x{m=~"node-1"}', data, 1) == {"x m=node-1": 1}
+    data = make_storage({'x{m="node-1"}': [(0, 1)], 'x{m="node-10"}': [(0, 2)]})
+    assert eval_promql('x{m="node-1"}', data, 1) == {"x m=node-1": 1}
+    assert eval_promql('x{m=~"node-1"}', data, 1) == {"x m=node-1": 1}
 
 
-class Growing:
+class GrowingStorage:
     """A storage whose series are replaced in place by longer ones, as in a live run."""
 
     def __init__(self) -> None:
@@ -322,7 +322,7 @@ class Growing:
 
 def test_an_evaluator_follows_a_growing_storage() -> None:
     """The evaluator's cache of matches never hides new samples or new series."""
-    storage = Growing()
+    storage = GrowingStorage()
     evaluator = Evaluator(parse('sum(x{m=~"a|b"})'))
     assert evaluator.at(storage, 0) == Vector(())
     storage.all.append(series('x{m="a"}', [(0, 1)]))
@@ -335,51 +335,51 @@ def test_an_evaluator_follows_a_growing_storage() -> None:
     assert evaluator.at(storage, SECOND) == Vector(())
 
 
-def test_series_without_the_asked_name_are_not_taken() -> None:
+def test_series_with_other_names_are_ignored() -> None:
     """A storage that returns more series than requested does not change the result."""
-    storage = Growing()
+    storage = GrowingStorage()
     storage.all = [series("x", [(0, 1)]), series("y", [(0, 2)])]
-    assert ask("sum(x)", storage, 1) == {"": 1}  # type: ignore[arg-type]  # any storage will do
+    assert eval_promql("sum(x)", storage, 1) == {"": 1}  # type: ignore[arg-type]  # any storage will do
 
 
 BOTH = '{__name__=~"x|y"}'
 
 
 @pytest.mark.parametrize("body", [f"max_over_time({BOTH}[1s])", f"-{BOTH} unless {BOTH} offset 1s", f"sum(-{BOTH})"])
-def test_what_becomes_alike_at_different_steps_is_refused(body: str, golden) -> None:
+def test_series_that_collide_at_different_steps_are_rejected(body: str, golden) -> None:
     """A range function or a unary minus drops the names of whole series, and two series that then collide are never merged."""
-    data = recorded({"x": [(2, 1), (3, STALE)], "y": [(5, 1), (6, STALE)]})
-    assert ask(body, data, 2) == ask(body, data, 5) != {}
+    data = make_storage({"x": [(2, 1), (3, STALE)], "y": [(5, 1), (6, STALE)]})
+    assert eval_promql(body, data, 2) == eval_promql(body, data, 5) != {}
     with pytest.raises(EvaluationError) as raised:
-        ask(f"count_over_time(({body})[10s:1s])", data, 7)
+        eval_promql(f"count_over_time(({body})[10s:1s])", data, 7)
     assert str(raised.value) == golden
 
 
-def test_what_is_evaluated_step_by_step_may_become_alike() -> None:
+def test_stepwise_operations_may_merge_series() -> None:
     """Arithmetic and plain functions work one step at a time, as in Prometheus. ``label_replace`` does not in version 3."""
-    data = recorded({"x": [(2, 1), (3, STALE)], "y": [(5, 1), (6, STALE)]})
+    data = make_storage({"x": [(2, 1), (3, STALE)], "y": [(5, 1), (6, STALE)]})
     for body in (f"{BOTH} * 2", f"abs({BOTH})", f'label_replace({BOTH}, "__name__", "z", "", "")'):
-        assert len(ask(f"count_over_time(({body})[10s:1s])", data, 7, CLOSED)) == 1
+        assert len(eval_promql(f"count_over_time(({body})[10s:1s])", data, 7, CLOSED)) == 1
     with pytest.raises(EvaluationError, match="label_replace"):
-        ask(f'count_over_time((label_replace({BOTH}, "__name__", "z", "", ""))[10s:1s])', data, 7)
+        eval_promql(f'count_over_time((label_replace({BOTH}, "__name__", "z", "", ""))[10s:1s])', data, 7)
 
 
 def test_steps_between_the_ranges_of_a_subquery_count_too(golden) -> None:
     """A nested subquery is evaluated over the whole time span, so an ambiguity between its ranges is rejected too."""
-    data = recorded({"x": [(7, 1), (8, STALE)], "y": [(9, 1), (10, STALE)]})
+    data = make_storage({"x": [(7, 1), (8, STALE)], "y": [(9, 1), (10, STALE)]})
     with pytest.raises(EvaluationError) as raised:
-        ask(f"count_over_time(count_over_time((-{BOTH})[1s:1s])[12s:6s])", data, 12)
+        eval_promql(f"count_over_time(count_over_time((-{BOTH})[1s:1s])[12s:6s])", data, 12)
     assert str(raised.value) == golden
 
 
 def test_work_is_bounded(golden) -> None:
     """A query over too many samples is rejected instead of hanging."""
-    data = recorded({"x": every(0.001, [1.0] * 6000)})
+    data = make_storage({"x": evenly_spaced(0.001, [1.0] * 6000)})
     with pytest.raises(EvaluationError) as raised:
-        ask("sum_over_time(sum_over_time(x[10s])[10s:1ms])", data, 6)
+        eval_promql("sum_over_time(sum_over_time(x[10s])[10s:1ms])", data, 6)
     assert str(raised.value) == golden
     with pytest.raises(EvaluationError, match="steps"):
-        ask("count_over_time(x[1h:])", data, 6, EvaluationSettings(subquery_step_ns=10**6))
+        eval_promql("count_over_time(x[1h:])", data, 6, EvaluationSettings(subquery_step_ns=10**6))
 
 
 def test_a_scalar_query_gives_a_scalar() -> None:
@@ -399,9 +399,9 @@ def test_settings_are_checked() -> None:
 @pytest.mark.parametrize(
     "text", ["sum(x)", "1 / x > bool 0", "count(x)", "x offset 30s", "x + time()", "timestamp(x)", "sum_over_time(x[1m])"]
 )
-def test_an_evaluator_that_is_kept_answers_as_a_new_one(text: str, settings: EvaluationSettings) -> None:
+def test_reused_evaluator_sees_every_change(text: str, settings: EvaluationSettings) -> None:
     """The cache hides no change: neither the sign of a zero, nor NaN becoming stale, nor a sample leaving the lookback."""
-    storage = recorded({"x": every(15, [1, 1, 0.0, -0.0, NAN, STALE, NAN, 2, 2])})
+    storage = make_storage({"x": evenly_spaced(15, [1, 1, 0.0, -0.0, NAN, STALE, NAN, 2, 2])})
     kept = Evaluator(parse(text), settings)
     for at in range(0, 480 * SECOND, 15 * SECOND):
         assert kept.number(storage, at) == Evaluator(kept.query, settings).number(storage, at)

@@ -93,7 +93,7 @@ def test_aggregation_without_a_clause_is_by_nothing() -> None:
         (r'x{a="\xff"}', "byte escape"),
     ],
 )
-def test_outside_the_subset_is_refused_by_name(text: str, construct: str) -> None:
+def test_unsupported_construct_is_rejected_by_name(text: str, construct: str) -> None:
     """The message names the construct and says what to use instead."""
     with pytest.raises(UnsupportedPromQL, match="is not supported; ") as refused:
         parse(text)
@@ -124,7 +124,7 @@ def test_outside_the_subset_is_refused_by_name(text: str, construct: str) -> Non
         ("max_over_time(max_over_time(x[1h:1s])[1h:1s])", "steps"),
     ],
 )
-def test_what_is_wrong_is_said(text: str, said: str) -> None:
+def test_syntax_errors_are_explained(text: str, said: str) -> None:
     """A syntax error states what was found or what was expected."""
     with pytest.raises(PromQLError, match=said):
         parse(text)

@@ -113,7 +113,7 @@ def test_matches_agree_with_another_engine(pattern: str, value: str) -> None:
 
 @settings(deadline=None)
 @given(st.text(alphabet="ab()[]{}|*+?\\^$.:=!<>Pidx1,-", max_size=20), st.text(max_size=8))
-def test_any_pattern_is_matched_or_refused(pattern: str, value: str) -> None:
+def test_any_pattern_is_matched_or_rejected(pattern: str, value: str) -> None:
     """No pattern makes the engine raise anything but PatternError."""
     try:
         compiled = Pattern.compile(pattern)

@@ -1,4 +1,4 @@
-"""The source of earlier releases, from git."""
+"""Provides the source of earlier releases, extracted from git."""
 
 import subprocess
 from pathlib import Path

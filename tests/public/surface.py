@@ -14,7 +14,7 @@ MODULES = ("conformance", "faults", "slo", "environments.protocol", "deliver.sig
 DOCUMENTS = ("scenarios", "environment", "tests", "gate", "overrides", "notify", "verdict", "decision")
 
 
-def commands(command, path):
+def iter_cli_names(command, path):
     yield path
     for parameter in command.params:
         if isinstance(parameter, click.Option):
@@ -22,20 +22,20 @@ def commands(command, path):
                 yield from (f"{path} {option} {choice}" for option in (*parameter.opts, *parameter.secondary_opts))
     if isinstance(command, click.Group):
         for name in command.list_commands(None):
-            yield from commands(command.get_command(None, name), f"{path} {name}")
+            yield from iter_cli_names(command.get_command(None, name), f"{path} {name}")
 
 
-def keys(schema, root, path, inside=()):
+def iter_schema_keys(schema, root, path, inside=()):
     """Yield every key and enum value that a schema allows, with its path."""
     if not isinstance(schema, dict):
         return
     if (target := schema.get("$ref")) and target not in inside:
         _, section, name = target.split("/")
-        yield from keys(root[section][name], root, path, (*inside, target))
+        yield from iter_schema_keys(root[section][name], root, path, (*inside, target))
     yield from (f"{path} = {word}" for word in schema.get("enum", [schema["const"]] if "const" in schema else []))
     for name, below in schema.get("properties", {}).items():
         yield f"{path}.{name}"
-        yield from keys(below, root, f"{path}.{name}", inside)
+        yield from iter_schema_keys(below, root, f"{path}.{name}", inside)
     forms = [form for word in ("anyOf", "oneOf", "allOf") for form in schema.get(word, ())]
     for below in (
         *forms,
@@ -43,10 +43,10 @@ def keys(schema, root, path, inside=()):
         schema.get("additionalProperties"),
         *schema.get("patternProperties", {}).values(),
     ):
-        yield from keys(below, root, path, inside)
+        yield from iter_schema_keys(below, root, path, inside)
 
 
-def names(module):
+def iter_python_names(module):
     found = import_module(f"meshkit_chaos.{module}")
     own = [name for name, value in vars(found).items() if getattr(value, "__module__", "") == found.__name__]
     for name in (name for name in getattr(found, "__all__", own) if not name.startswith("_")):
@@ -58,14 +58,14 @@ def names(module):
             yield from (f"{module}.{name}({part})" for part in inspect.signature(value).parameters)
 
 
-def surface():
-    yield from commands(cli, "meshkit-chaos")
+def iter_public_surface():
+    yield from iter_cli_names(cli, "meshkit-chaos")
     for document in DOCUMENTS:
         schema = json.loads(subprocess.check_output([sys.executable, "-m", "meshkit_chaos", "schema", document]))
-        yield from keys(schema, schema, document)
+        yield from iter_schema_keys(schema, schema, document)
     for module in MODULES:
-        yield from names(module)
+        yield from iter_python_names(module)
 
 
 if __name__ == "__main__":
-    sys.stdout.write("\n".join(surface()))
+    sys.stdout.write("\n".join(iter_public_surface()))

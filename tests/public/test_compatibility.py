@@ -13,7 +13,7 @@ HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 
 
-def printed(version, folder, program, *arguments):
+def run_with_version(version, folder, program, *arguments):
     """Run a program against the source tree ``version``, and return the set of its output lines."""
     variables = {**os.environ, "PYTHONPATH": str(version / "src"), "MESHKIT_CHAOS_STATE": str(folder / "state")}
     done = subprocess.run(
@@ -25,14 +25,14 @@ def printed(version, folder, program, *arguments):
 
 def test_no_public_name_is_lost(released, tmp_path):
     """Every command, option, YAML key and Python name of an earlier release still exists."""
-    before = printed(released, tmp_path, "surface.py")
+    before = run_with_version(released, tmp_path, "surface.py")
     assert {"meshkit-chaos gate check --format json", "environment.kind = attached", "conformance.Case.open"} <= before
-    assert sorted(before - printed(ROOT, tmp_path, "surface.py")) == []
+    assert sorted(before - run_with_version(ROOT, tmp_path, "surface.py")) == []
 
 
 def test_a_users_program_goes_on_working(released, tmp_path):
     """A user's program can use, with this version, what it stored and started with an earlier release."""
-    printed(released, tmp_path, "users_program.py", "store")
+    run_with_version(released, tmp_path, "users_program.py", "store")
     assert list(tmp_path.glob("state/environments/sleepers"))
-    printed(ROOT, tmp_path, "users_program.py", "use")
+    run_with_version(ROOT, tmp_path, "users_program.py", "use")
     assert not list(tmp_path.glob("state/environments/sleepers"))

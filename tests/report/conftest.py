@@ -1,4 +1,4 @@
-"""Shared by the tests of reports: runs that are staged for the judge."""
+"""Makes the staged runs of the evaluator tests importable for the report tests."""
 
 from __future__ import annotations
 

@@ -25,16 +25,16 @@ TITLES = {
 }
 T0 = 7_000_000_000_000
 MEMBERS = ("etcd-1", "etcd-2", "etcd-3")
-INJECTED = 8.21
+INJECTED_AT_S = 8.21
 SUBJECT = {"version": "3.5.1", "commit": "9f2c1e7a", "branch": "release-3.5"}
 
 
-def at(seconds: float) -> int:
+def instant_at(seconds: float) -> int:
     """Return the timestamp in nanoseconds for a time in seconds since the start of the run."""
     return T0 + round(seconds * 1e9)
 
 
-def s(seconds: float) -> int:
+def seconds_to_ns(seconds: float) -> int:
     return round(seconds * 1e9)
 
 
@@ -132,7 +132,7 @@ def _started(of: Plan, run: str) -> ev.RunStarted:
     )
 
 
-def happenings(of: Plan, *, run: str) -> list[tuple[float, ev.AnyEvent]]:
+def make_run_events(of: Plan, *, run: str) -> list[tuple[float, ev.AnyEvent]]:
     """Return the events of a whole run, each with its time in seconds since the start."""
     up = tuple(
         ev.MemberUp(
@@ -148,11 +148,11 @@ def happenings(of: Plan, *, run: str) -> list[tuple[float, ev.AnyEvent]]:
     fingerprint = {name: _state() for name in MEMBERS}
     kill, start = (Kill(member="etcd-2"),), (Start(member="etcd-2"),)
     flushed = [(t, ev.SamplesFlushed(block=f"{int(t):032x}", bytes=2048, rounds=5, samples=630)) for t in range(3, 22)]
-    told: list[tuple[float, ev.AnyEvent]] = [
+    timeline: list[tuple[float, ev.AnyEvent]] = [
         (0.0, _started(of, run)),
         (0.02, ev.WatchdogStarted(pid=4100)),
         (0.03, ev.PhaseEntered(phase="deploy")),
-        (0.04, ev.DeployIntended(marker=f"meshkit-chaos-{run[-6:]}", data="environment/data", deadline=at(120))),
+        (0.04, ev.DeployIntended(marker=f"meshkit-chaos-{run[-6:]}", data="environment/data", deadline=instant_at(120))),
         (2.1, ev.DeployDone(members=up)),
         (2.11, ev.PhaseEntered(phase="prerequisites")),
         (2.4, ev.PrerequisiteChecked(name="members up == 3", held=True, detail="3 of 3 members are up")),
@@ -167,8 +167,10 @@ def happenings(of: Plan, *, run: str) -> list[tuple[float, ev.AnyEvent]]:
             ),
         ),
         (
-            INJECTED,
-            ev.FaultIntended(node="kill-leader", fault="kill", members=("etcd-2",), calls=kill, undo=start, deadline=at(38)),
+            INJECTED_AT_S,
+            ev.FaultIntended(
+                node="kill-leader", fault="kill", members=("etcd-2",), calls=kill, undo=start, deadline=instant_at(38)
+            ),
         ),
         (8.27, ev.FaultInjected(node="kill-leader")),
         (8.31, ev.EffectObserved(node="kill-leader", member="etcd-2", bit=True, detail="the member's process is gone")),
@@ -176,35 +178,35 @@ def happenings(of: Plan, *, run: str) -> list[tuple[float, ev.AnyEvent]]:
         (8.4, ev.IndicatorChanged(indicator="leaders", state="bad", detail="its value is 0; expected == 1")),
         (14.32, ev.HoldDone(node="kill-leader.hold")),
         (14.33, ev.PhaseEntered(phase="revert")),
-        (14.34, ev.RevertIntended(node="kill-leader", members=("etcd-2",), calls=start, deadline=at(40))),
+        (14.34, ev.RevertIntended(node="kill-leader", members=("etcd-2",), calls=start, deadline=instant_at(40))),
         (15.12, ev.RevertDone(node="kill-leader")),
         (15.13, ev.PhaseEntered(phase="settle")),
         (20.2, ev.PhaseEntered(phase="verify")),
         (20.3, ev.FingerprintTaken(when="after", members=fingerprint)),
         (20.35, ev.EnvironmentVerified(clean=True, differences=())),
         (20.4, ev.PhaseEntered(phase="teardown")),
-        (20.41, ev.TeardownIntended(marker=f"meshkit-chaos-{run[-6:]}", deadline=at(60))),
+        (20.41, ev.TeardownIntended(marker=f"meshkit-chaos-{run[-6:]}", deadline=instant_at(60))),
         (21.3, ev.TeardownDone(left=())),
         (21.4, ev.RunFinished(outcome="completed")),
     ]
-    return sorted((*told, *flushed), key=lambda pair: (pair[0], isinstance(pair[1], ev.RunFinished)))
+    return sorted((*timeline, *flushed), key=lambda pair: (pair[0], isinstance(pair[1], ev.RunFinished)))
 
 
-def record_of(events: list[tuple[float, ev.AnyEvent]]) -> Record:
-    entries = tuple(ev.Entry(seq=seq, t=at(seconds), event=event) for seq, (seconds, event) in enumerate(events))
+def make_record(events: list[tuple[float, ev.AnyEvent]]) -> Record:
+    entries = tuple(ev.Entry(seq=seq, t=instant_at(seconds), event=event) for seq, (seconds, event) in enumerate(events))
     return Record(entries=entries, digest="5e1f" * 16)
 
 
-def seq_of(record: Record, wanted: type) -> int:
+def find_event_seq(record: Record, wanted: type) -> int:
     found = next(((entry, entry.event) for entry in record.entries if isinstance(entry.event, wanted)), None)
     assert found
     return found[0].seq
 
 
-Shape = Callable[[float], float | None]
+ValueAtTime = Callable[[float], float | None]
 
 
-def points(shape: Shape, band: Band, *, every: float = 0.2, until: float = 20.2) -> tuple[Point, ...]:
+def make_points(shape: ValueAtTime, band: Band, *, every: float = 0.2, until: float = 20.2) -> tuple[Point, ...]:
     """Return samples from the end of the deployment. ``shape`` gives the value for a time in seconds since the start."""
     out: list[Point] = []
     for n in count():
@@ -214,9 +216,9 @@ def points(shape: Shape, band: Band, *, every: float = 0.2, until: float = 20.2)
         value = shape(tick)
         out.append(
             Point(
-                tick=at(tick),
-                start=at(tick + 0.002),
-                end=at(tick + 0.011),
+                tick=instant_at(tick),
+                start=instant_at(tick + 0.002),
+                end=instant_at(tick + 0.011),
                 value=value,
                 state=band.assess(value),
                 reason="" if value is not None else "the scrape of etcd-1 timed out",
@@ -225,59 +227,63 @@ def points(shape: Shape, band: Band, *, every: float = 0.2, until: float = 20.2)
     raise AssertionError
 
 
-def leaders(seconds: float, *, back: float = 9.8) -> float | None:
-    return 0.0 if INJECTED + 0.2 < seconds < back else 1.0
+def leader_count_at(seconds: float, *, back: float = 9.8) -> float | None:
+    return 0.0 if INJECTED_AT_S + 0.2 < seconds < back else 1.0
 
 
-def failed(seconds: float) -> float | None:
+def failed_proposals_at(seconds: float) -> float | None:
     if 9.0 < seconds < 9.7:
         return None
-    if INJECTED + 0.3 < seconds < 10.6:
+    if INJECTED_AT_S + 0.3 < seconds < 10.6:
         return 6.5 - abs(seconds - 9.4) * 3.1
     return 0.04 + 0.03 * ((seconds * 7) % 1)
 
 
-def latency(seconds: float, *, back: float = 15.8) -> float | None:
+def latency_at(seconds: float, *, back: float = 15.8) -> float | None:
     wobble = 0.012 + 0.008 * ((seconds * 13.7) % 1)
-    if INJECTED < seconds < 10.1 or 14.4 < seconds < back:
+    if INJECTED_AT_S < seconds < 10.1 or 14.4 < seconds < back:
         return 0.5 + wobble
     return wobble
 
 
-def plots(*, back: float = 9.8, latency_back: float = 15.8) -> tuple[Plot, ...]:
+def make_plots(*, back: float = 9.8, latency_back: float = 15.8) -> tuple[Plot, ...]:
     one, two, three = scenario().indicators
-    shapes: tuple[Shape, ...] = (lambda t: leaders(t, back=back), failed, lambda t: latency(t, back=latency_back))
+    shapes: tuple[ValueAtTime, ...] = (
+        lambda t: leader_count_at(t, back=back),
+        failed_proposals_at,
+        lambda t: latency_at(t, back=latency_back),
+    )
     return tuple(
-        Plot(indicator=i.name, query=i.query, band=i.band, points=points(shape, i.band), description=i.description)
+        Plot(indicator=i.name, query=i.query, band=i.band, points=make_points(shape, i.band), description=i.description)
         for i, shape in zip((one, two, three), shapes, strict=True)
     )
 
 
-def measured(lo: float, hi: float | None, *, limit: float, start: float, acked: float | None = None) -> Measurement:
+def make_measurement(lo: float, hi: float | None, *, limit: float, start: float, acked: float | None = None) -> Measurement:
     """Return a measurement that counts from ``start``, the time of the action's intent.
 
     The interval gives the recovery time.
     """
     a0, a1 = start, acked if acked is not None else start
     return Measurement(
-        lo=s(lo),
-        hi=None if hi is None else s(hi),
-        limit=s(limit),
-        resolution=s(0.2),
-        window=(at(a0), at(20.2)),
-        onset=at(a0 + 0.19),
-        recovered=None if hi is None else (at(a1 + lo), at(a0 + hi)),
+        lo=seconds_to_ns(lo),
+        hi=None if hi is None else seconds_to_ns(hi),
+        limit=seconds_to_ns(limit),
+        resolution=seconds_to_ns(0.2),
+        window=(instant_at(a0), instant_at(20.2)),
+        onset=instant_at(a0 + 0.19),
+        recovered=None if hi is None else (instant_at(a1 + lo), instant_at(a0 + hi)),
         flaps=0,
-        lost=s(1.4),
+        lost=seconds_to_ns(1.4),
     )
 
 
-def passing(run: str = "01JD0000000000000000000001", identity: str = "leader-killed") -> RunReport:
+def passing_run(run: str = "01JD0000000000000000000001", identity: str = "leader-killed") -> RunReport:
     """Return a run whose objectives were met."""
     the_plan = plan(scenario(identity))
-    record = record_of(happenings(the_plan, run=run))
-    evidence = (seq_of(record, ev.FaultIntended), seq_of(record, ev.FaultInjected))
-    back = (seq_of(record, ev.RevertIntended), seq_of(record, ev.RevertDone))
+    record = make_record(make_run_events(the_plan, run=run))
+    evidence = (find_event_seq(record, ev.FaultIntended), find_event_seq(record, ev.FaultInjected))
+    back = (find_event_seq(record, ev.RevertIntended), find_event_seq(record, ev.RevertDone))
     findings = (
         Finding(
             about="assumption",
@@ -291,7 +297,7 @@ def passing(run: str = "01JD0000000000000000000001", identity: str = "leader-kil
             id="fault-bit",
             verdict="pass",
             sentence="kill bit etcd-2: the member's process is gone.",
-            evidence=(seq_of(record, ev.EffectObserved),),
+            evidence=(find_event_seq(record, ev.EffectObserved),),
         ),
         Finding(
             about="objective",
@@ -300,7 +306,7 @@ def passing(run: str = "01JD0000000000000000000001", identity: str = "leader-kil
             sentence="leaders was back in its band (== 1) 1.33 s to 1.60 s after the injection; the limit is 5 s.",
             evidence=evidence,
             indicator="leaders",
-            measured=measured(1.33, 1.6, limit=5, start=INJECTED, acked=8.27),
+            measured=make_measurement(1.33, 1.6, limit=5, start=INJECTED_AT_S, acked=8.27),
         ),
         Finding(
             about="objective",
@@ -309,7 +315,7 @@ def passing(run: str = "01JD0000000000000000000001", identity: str = "leader-kil
             sentence="probe-latency was back in its band (<= 0.25) 0.48 s to 1.47 s after the revert; the limit is 3 s.",
             evidence=back,
             indicator="probe-latency",
-            measured=measured(0.48, 1.47, limit=3, start=14.34, acked=15.12),
+            measured=make_measurement(0.48, 1.47, limit=3, start=14.34, acked=15.12),
         ),
         Finding(
             about="objective",
@@ -318,10 +324,16 @@ def passing(run: str = "01JD0000000000000000000001", identity: str = "leader-kil
             sentence="failed-proposals was out of its band (<= 0.5) for 12% of the hold phase.",
             indicator="failed-proposals",
             informational=True,
-            share=Share(observed=s(6), bad=s(0.7), unknown=s(0.6), longest=s(0.7), allowed=0.05),
+            share=Share(
+                observed=seconds_to_ns(6),
+                bad=seconds_to_ns(0.7),
+                unknown=seconds_to_ns(0.6),
+                longest=seconds_to_ns(0.7),
+                allowed=0.05,
+            ),
         ),
     )
-    return RunReport(verdict=_verdict(run, identity, findings), record=record, plots=plots())
+    return RunReport(verdict=_verdict(run, identity, findings), record=record, plots=make_plots())
 
 
 def _verdict(run: str, identity: str, findings: tuple[Finding, ...]) -> Verdict:
@@ -346,9 +358,9 @@ def _verdict(run: str, identity: str, findings: tuple[Finding, ...]) -> Verdict:
     )
 
 
-def failing(run: str = "01JD0000000000000000000002", identity: str = "leader-killed-under-load") -> RunReport:
+def failing_run(run: str = "01JD0000000000000000000002", identity: str = "leader-killed-under-load") -> RunReport:
     """Return a run that converged too late."""
-    good = passing(run, identity)
+    good = passing_run(run, identity)
     missed = Finding(
         about="objective",
         id="leader-returns",
@@ -357,16 +369,16 @@ def failing(run: str = "01JD0000000000000000000002", identity: str = "leader-kil
         hint="look at the election timeout: the first vote began 4.9 s after the kill",
         evidence=good.verdict.findings[2].evidence,
         indicator="leaders",
-        measured=measured(6.93, 7.19, limit=5, start=INJECTED, acked=8.27),
+        measured=make_measurement(6.93, 7.19, limit=5, start=INJECTED_AT_S, acked=8.27),
     )
     findings = tuple(missed if f.id == "leader-returns" else f for f in good.verdict.findings)
     verdict = structs.replace(good.verdict, verdict="fail", findings=findings)
-    return replace(good, verdict=verdict, plots=plots(back=15.4))
+    return replace(good, verdict=verdict, plots=make_plots(back=15.4))
 
 
-def inconclusive(run: str = "01JD0000000000000000000003", identity: str = "leader-paused") -> RunReport:
+def inconclusive_run(run: str = "01JD0000000000000000000003", identity: str = "leader-paused") -> RunReport:
     """Return a run whose interval straddles its limit, and whose environment was left dirty."""
-    good = passing(run, identity)
+    good = passing_run(run, identity)
     straddling = Finding(
         about="objective",
         id="latency-recovers",
@@ -375,7 +387,7 @@ def inconclusive(run: str = "01JD0000000000000000000003", identity: str = "leade
         hint="a sampling interval of 100 ms or less would have decided it",
         evidence=good.verdict.findings[3].evidence,
         indicator="probe-latency",
-        measured=measured(2.66, 3.65, limit=3, start=14.34, acked=15.12),
+        measured=make_measurement(2.66, 3.65, limit=3, start=14.34, acked=15.12),
     )
     dirty = Finding(
         about="environment",
@@ -385,7 +397,7 @@ def inconclusive(run: str = "01JD0000000000000000000003", identity: str = "leade
     )
     findings = (*(straddling if f.id == "latency-recovers" else f for f in good.verdict.findings), dirty)
     verdict = structs.replace(good.verdict, verdict="inconclusive", environment="dirty", findings=findings)
-    return replace(good, verdict=verdict, plots=plots(latency_back=17.9))
+    return replace(good, verdict=verdict, plots=make_plots(latency_back=17.9))
 
 
 def repetition(run: RunReport, sentence: str, **changes: object) -> Repetition:
@@ -403,8 +415,8 @@ def repetition(run: RunReport, sentence: str, **changes: object) -> Repetition:
     return structs.replace(made, **changes)
 
 
-def all_passed() -> InvocationReport:
-    run = passing()
+def passing_invocation() -> InvocationReport:
+    run = passing_run()
     invocation = InvocationVerdict(
         invocation="01JD000000000000000000000A",
         verdict="pass",
@@ -417,11 +429,11 @@ def all_passed() -> InvocationReport:
     return InvocationReport(invocation=invocation, runs=(run,))
 
 
-def mixed() -> InvocationReport:
+def mixed_invocation() -> InvocationReport:
     """Return an invocation with a pass, a failure, an inconclusive run with a dirty environment, and a scenario that never
     started.
     """
-    good, bad, unsure = passing(), failing(), inconclusive()
+    good, bad, unsure = passing_run(), failing_run(), inconclusive_run()
     never = Repetition(
         scenario="shard-split",
         title="Shards rebalance after a split",

@@ -26,14 +26,14 @@ from meshkit_chaos.report.wording import find_run_hint
 from thoroughness import examples
 
 
-def lines_of(entries: tuple[ev.Entry, ...]) -> list[str]:
+def format_progress_lines(entries: tuple[ev.Entry, ...]) -> list[str]:
     reader = ProgressFormatter()
     return [line for entry in entries if (line := reader.line(entry)) is not None]
 
 
-def test_a_run_is_told_in_a_few_lines(golden) -> None:
+def test_progress_summarises_a_run_in_a_few_lines(golden) -> None:
     """Each significant event gets one line, with the seconds since the start."""
-    assert lines_of(build.passing().record.entries) == golden
+    assert format_progress_lines(build.passing_run().record.entries) == golden
 
 
 @pytest.mark.parametrize(
@@ -53,20 +53,20 @@ def test_bad_news_is_marked(event: ev.AnyEvent, expected: str) -> None:
     assert ProgressFormatter().line(ev.Entry(seq=0, t=5, event=event)) == f"   0.0s {expected}"
 
 
-def test_every_kind_of_event_can_be_told() -> None:
+def test_every_event_kind_has_a_description() -> None:
     """Every event type has a function that describes it."""
     assert set(event_descriptions._DESCRIBERS) == set(ev.AnyEvent.__args__)
 
 
-def test_a_metric_that_only_others_have_is_not_said_to_be_missing_everywhere(golden) -> None:
+def test_metric_of_other_targets_is_not_called_missing_everywhere(golden) -> None:
     """The message says which targets have the metric, and what to write if they belong to the system under test."""
     missing = ev.MetricMissing(source="scrape", metric="synced", near=(), others="a:1 of the job b has it; …")
-    assert lines_of((ev.Entry(seq=0, t=5, event=missing),))[0] == golden
+    assert format_progress_lines((ev.Entry(seq=0, t=5, event=missing),))[0] == golden
 
 
-def test_the_table_shows_verdict_interval_and_limit_in_words_and_signs() -> None:
+def test_table_shows_verdict_interval_and_limit() -> None:
     """The final table of an invocation conveys everything in words and symbols, without colour."""
-    report = build.mixed()
+    report = build.mixed_invocation()
     table = format_verdict_table(
         report.invocation, colour=False, width=110, reports=[("report.html", "out/report.html")], recover=report.recover
     )
@@ -78,9 +78,9 @@ def test_the_table_shows_verdict_interval_and_limit_in_words_and_signs() -> None
     assert "\x1b" not in table
 
 
-def test_what_did_not_pass_is_told_with_where_to_look(golden) -> None:
+def test_failures_are_shown_with_a_hint(golden) -> None:
     """The hint appears below the reason. If it belongs to another finding, that finding's text is included."""
-    report = build.mixed()
+    report = build.mixed_invocation()
     table = " ".join(format_verdict_table(report.invocation, colour=False, width=110).split())
     assert table == golden
     failing = next(run for run in report.invocation.runs if run.verdict == "fail")
@@ -91,12 +91,12 @@ def test_what_did_not_pass_is_told_with_where_to_look(golden) -> None:
     assert find_run_hint(structs.replace(failing, findings=(first, second))) == golden
     busy = structs.replace(second, id=MACHINE_RESOURCES_ID, sentence="the machine was busy", hint="run again")
     assert find_run_hint(structs.replace(failing, findings=(second, busy))) == golden
-    assert find_run_hint(build.passing().verdict) == ""
+    assert find_run_hint(build.passing_run().verdict) == ""
 
 
 def test_colour_changes_nothing_but_colour() -> None:
     """Without the colour codes, the coloured table is the plain one."""
-    report = build.mixed()
+    report = build.mixed_invocation()
     coloured = format_verdict_table(report.invocation, colour=True, width=80)
     assert "\x1b[31;1m" in coloured
     assert re.sub(r"\x1b\[[0-9;]*m", "", coloured) == format_verdict_table(report.invocation, colour=False, width=80)
@@ -113,30 +113,30 @@ def test_the_table_keeps_to_its_width_and_to_plain_characters(invocation: Invoca
 
 
 @pytest.mark.parametrize("width", range(40, 81, 5))
-def test_what_people_would_copy_stays_on_one_line(width: int) -> None:
+def test_code_spans_are_not_wrapped(width: int) -> None:
     """A setting or command that users would copy stays on one line at any terminal width."""
-    invocation = build.mixed().invocation
+    invocation = build.mixed_invocation().invocation
     shown = next(run for run in invocation.runs if run.verdict == "fail")
     sentence = next(found.sentence for found in shown.findings if found.verdict == "fail")
-    said = (
+    long_sentence = (
         f"it was late, and had been good after a while; set `flaps: allowed` to measure the first recovery instead; {sentence}"
     )
-    changed = decode(encode(invocation).replace(encode(sentence), encode(said)), InvocationVerdict)
+    changed = decode(encode(invocation).replace(encode(sentence), encode(long_sentence)), InvocationVerdict)
     assert "`flaps: allowed`" in format_verdict_table(changed, colour=False, width=width)
 
 
 def test_an_empty_invocation_is_not_a_pass() -> None:
     """The table of an invocation that evaluated nothing shows exit code 2."""
     empty = structs.replace(
-        build.all_passed().invocation, verdict="inconclusive", sentence="nothing was judged", scenarios=(), runs=()
+        build.passing_invocation().invocation, verdict="inconclusive", sentence="nothing was judged", scenarios=(), runs=()
     )
     assert "exit 2" in format_verdict_table(empty, colour=False, width=80)
 
 
-def test_progress_holds_the_faults_that_are_in_force() -> None:
+def test_progress_tracks_active_faults() -> None:
     """A fault is listed from its intent until its revert is done, and the clock never goes backwards."""
     progress, seen = Progress(), []
-    for entry in build.passing().record.entries:
+    for entry in build.passing_run().record.entries:
         progress = apply_entry(progress, entry)
         seen.append((progress.phase, [text for _, text in progress.faults]))
     assert ("hold", ["kill etcd-2 (leader)"]) in seen
@@ -150,9 +150,9 @@ def test_without_a_terminal_the_live_view_gives_plain_lines() -> None:
     """Without a terminal, the live view prints the same lines as the plain formatter."""
     out: list[str] = []
     with LiveView(echo=out.append) as view:
-        for entry in build.passing().record.entries:
+        for entry in build.passing_run().record.entries:
             view.add_entry("leader-killed", entry)
-    assert out == lines_of(build.passing().record.entries)
+    assert out == format_progress_lines(build.passing_run().record.entries)
 
 
 def test_on_a_terminal_the_live_view_draws_phase_fault_and_indicators() -> None:
@@ -160,9 +160,9 @@ def test_on_a_terminal_the_live_view_draws_phase_fault_and_indicators() -> None:
     screen = io.StringIO()
     console = Console(file=screen, force_terminal=True, width=100, height=30, color_system=None)
     with LiveView(echo=pytest.fail, console=console) as view:
-        for entry in build.passing().record.entries:
+        for entry in build.passing_run().record.entries:
             view.add_entry("leader-killed", entry)
-        view.tick(build.at(30))
+        view.tick(build.instant_at(30))
     drawn = screen.getvalue()
     assert "kill etcd-2 (leader)" in drawn
     assert "✗ leaders bad" in drawn
@@ -175,7 +175,7 @@ def test_without_the_drawing_library_the_live_view_gives_plain_lines(monkeypatch
     monkeypatch.setitem(sys.modules, "rich.live", None)
     out: list[str] = []
     with LiveView(echo=out.append, console=console) as view:
-        view.add_entry("s", build.passing().record.entries[0])
+        view.add_entry("s", build.passing_run().record.entries[0])
     assert len(out) == 1
 
 

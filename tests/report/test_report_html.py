@@ -27,7 +27,7 @@ _VOID = frozenset({"meta", "br", "img", "input", "link", "hr"})
 
 
 @dataclass
-class Page(HTMLParser):
+class ParsedPage(HTMLParser):
     """A parsed page: its elements with their attributes in order, its text, and its unclosed tags."""
 
     elements: list[tuple[str, dict[str, str]]] = field(default_factory=list)
@@ -52,20 +52,20 @@ class Page(HTMLParser):
         self.words.append(data)
 
 
-def read(document: str) -> Page:
-    page = Page()
+def parse_html(document: str) -> ParsedPage:
+    page = ParsedPage()
     page.feed(document)
     page.close()
     return page
 
 
-def shape(page: Page) -> list[str]:
+def list_tags(page: ParsedPage) -> list[str]:
     return [tag for tag, _ in page.elements]
 
 
 def test_every_element_is_closed_and_every_link_leads_somewhere() -> None:
     """Ids are unique and each reference within the page has its target."""
-    page = read(render_html_report(build.mixed()))
+    page = parse_html(render_html_report(build.mixed_invocation()))
     assert page.unclosed == []
     ids = [attributes["id"] for _, attributes in page.elements if "id" in attributes]
     assert len(ids) == len(set(ids))
@@ -76,8 +76,8 @@ def test_every_element_is_closed_and_every_link_leads_somewhere() -> None:
 
 def test_nothing_is_loaded_from_anywhere() -> None:
     """No element refers to anything outside the page, and the styles load nothing."""
-    document = render_html_report(build.mixed())
-    for tag, attributes in read(document).elements:
+    document = render_html_report(build.mixed_invocation())
+    for tag, attributes in parse_html(document).elements:
         assert "src" not in attributes
         assert tag not in {"link", "img", "iframe", "object", "embed", "base", "form"}
         assert not any(name.startswith("on") or name == "style" for name in attributes)
@@ -86,8 +86,8 @@ def test_nothing_is_loaded_from_anywhere() -> None:
 
 def test_the_policy_allows_exactly_what_is_inside() -> None:
     """The digests in the Content-Security-Policy are those of the page's own style and script."""
-    document = render_html_report(build.mixed())
-    policy = next(a["content"] for _, a in read(document).elements if a.get("http-equiv") == "Content-Security-Policy")
+    document = render_html_report(build.mixed_invocation())
+    policy = next(a["content"] for _, a in parse_html(document).elements if a.get("http-equiv") == "Content-Security-Policy")
     assert policy.startswith("default-src 'none';")
     for tag, directive in (("style", "style-src"), ("script", "script-src")):
         inside = re.findall(rf"<{tag}>(.*?)</{tag}>", document, re.DOTALL)
@@ -96,11 +96,11 @@ def test_the_policy_allows_exactly_what_is_inside() -> None:
         assert f"{directive} 'sha256-{digest}'" in policy
 
 
-def test_the_page_says_what_one_needs_to_know() -> None:
+def test_page_contains_all_key_facts() -> None:
     """The page shows the verdict, build, class, seed, digests and queries, and the commands to repeat the run
     and to recover.
     """
-    document = " ".join(" ".join(read(render_html_report(build.mixed())).words).split())
+    document = " ".join(" ".join(parse_html(render_html_report(build.mixed_invocation())).words).split())
     for expected in (
         "1 of 4 scenarios failed",
         "The environment is dirty.",
@@ -118,14 +118,14 @@ def test_the_page_says_what_one_needs_to_know() -> None:
         assert expected in document, expected
 
 
-def test_verdicts_are_told_by_word_and_form() -> None:
+def test_verdicts_have_a_word_and_a_symbol() -> None:
     """Each verdict is shown with its word and its own symbol."""
-    document = render_html_report(build.mixed())
+    document = render_html_report(build.mixed_invocation())
     for verdict, word in (("pass", "Pass"), ("fail", "Fail"), ("inconclusive", "Inconclusive"), ("not-run", "Not run")):
         assert f'href="#sign-{verdict}"/></svg>{word}</span>' in document
 
 
-def test_nothing_judged_is_said_and_is_not_a_pass() -> None:
+def test_empty_invocation_is_not_a_pass() -> None:
     """The page of an invocation without scenarios says that nothing was evaluated."""
     empty = InvocationVerdict(
         invocation="x",
@@ -141,9 +141,9 @@ def test_nothing_judged_is_said_and_is_not_a_pass() -> None:
     )
 
 
-def test_a_run_without_its_record_is_told_in_words() -> None:
+def test_run_without_record_is_shown_without_charts() -> None:
     """A verdict whose record is unavailable is still shown, without charts."""
-    report = replace(build.mixed(), runs=())
+    report = replace(build.mixed_invocation(), runs=())
     document = render_html_report(report)
     assert "The record of this run is not available" in document
     assert 'class="plot"' not in document
@@ -152,18 +152,18 @@ def test_a_run_without_its_record_is_told_in_words() -> None:
 @pytest.mark.parametrize("length", range(1, 28))
 def test_a_record_cut_anywhere_gives_a_page(length: int) -> None:
     """The record of a crashed run renders, whichever event it was cut after."""
-    report = build.all_passed()
+    report = build.passing_invocation()
     run = report.runs[0]
     cut = replace(run, record=Record(entries=run.record.entries[:length], damage=("the last line is incomplete",)))
     assert "the last line is incomplete" in render_html_report(replace(report, runs=(cut,)))
 
 
-def test_a_recovery_that_would_be_a_speck_is_drawn_again_larger() -> None:
+def test_short_recovery_in_long_run_gets_a_close_up() -> None:
     """In a long run, each short convergence has a close-up; in a short run none is needed."""
-    report = build.all_passed()
+    report = build.passing_invocation()
     run = report.runs[0]
     last = run.record.entries[-1]
-    settle = ev.Entry(seq=last.seq, t=build.at(300), event=ev.PhaseEntered(phase="teardown"))
+    settle = ev.Entry(seq=last.seq, t=build.instant_at(300), event=ev.PhaseEntered(phase="teardown"))
     longer = (
         *(e for e in run.record.entries[:-1] if not isinstance(e.event, ev.PhaseEntered) or e.event.phase != "teardown"),
         settle,
@@ -175,19 +175,19 @@ def test_a_recovery_that_would_be_a_speck_is_drawn_again_larger() -> None:
 
 def test_an_event_of_a_newer_version_is_shown_as_it_is() -> None:
     """Unknown event kinds are listed, not dropped."""
-    report = build.all_passed()
+    report = build.passing_invocation()
     run = report.runs[0]
     newer = ev.Entry(seq=len(run.record.entries), t=run.record.entries[-1].t, event=ev.Unknown(kind="moon.phase", data={}))
-    told = replace(run, record=replace(run.record, entries=(*run.record.entries, newer)))
-    assert "moon.phase" in render_html_report(replace(report, runs=(told,)))
+    extended = replace(run, record=replace(run.record, entries=(*run.record.entries, newer)))
+    assert "moon.phase" in render_html_report(replace(report, runs=(extended,)))
 
 
 def test_a_record_and_a_verdict_make_a_report_with_every_indicator() -> None:
     """The series come from the evaluator. Without samples, each plot is still present and says that it has no data."""
-    run = build.passing()
+    run = build.passing_run()
     made = build_run_report(run.record, run.verdict)
     assert [plot.indicator for plot in made.plots] == ["leaders", "failed-proposals", "probe-latency"]
-    assert "no data in this period" in render_html_report(replace(build.all_passed(), runs=(made,)))
+    assert "no data in this period" in render_html_report(replace(build.passing_invocation(), runs=(made,)))
 
 
 @pytest.mark.parametrize("hostile", HOSTILE)
@@ -195,7 +195,7 @@ def test_a_hostile_text_adds_no_element(hostile: str) -> None:
     """The page has the same elements whether its texts are hostile or plain."""
 
     def with_text(content: str) -> InvocationReport:
-        report = build.all_passed()
+        report = build.passing_invocation()
         invocation, run = report.invocation, report.runs[0]
         finding = structs.replace(run.verdict.findings[0], sentence=content, hint=content, id=content)
         verdict = structs.replace(
@@ -224,7 +224,7 @@ def test_a_hostile_text_adds_no_element(hostile: str) -> None:
         )
 
     document = render_html_report(with_text(hostile))
-    assert shape(read(document)) == shape(read(render_html_report(with_text("plain"))))
+    assert list_tags(parse_html(document)) == list_tags(parse_html(render_html_report(with_text("plain"))))
     document.encode()
     assert not re.search("[\x00-\x08\x0b-\x1f\x7f\u202a-\u202e\ud800-\udfff]", document)
 
@@ -235,7 +235,7 @@ def test_any_invocation_gives_a_whole_page(invocation: InvocationVerdict) -> Non
     """Whatever the verdicts and texts are, the page is well-formed and can be written as UTF-8."""
     document = render_html_report(InvocationReport(invocation=invocation))
     document.encode()
-    assert read(document).unclosed == []
+    assert parse_html(document).unclosed == []
 
 
 def test_an_undefined_name_in_the_template_is_an_error() -> None:

@@ -18,15 +18,15 @@ from meshkit_chaos.report.report_data import run_durations
 from thoroughness import examples
 
 
-def read(invocation: InvocationVerdict) -> JUnitXml:
+def parse_junit(invocation: InvocationVerdict) -> JUnitXml:
     return JUnitXml.fromstring(junit_xml(invocation))
 
 
-def problems(invocation: InvocationVerdict) -> dict[str, list[str]]:
+def find_problem_cases(invocation: InvocationVerdict) -> dict[str, list[str]]:
     """Return every case that did not pass, with its JUnit result types."""
     return {
         f"{suite.name} / {case.name}": [type(result).__name__ for result in case.result]
-        for suite in read(invocation)
+        for suite in parse_junit(invocation)
         for case in suite
         if case.result
     }
@@ -34,22 +34,22 @@ def problems(invocation: InvocationVerdict) -> dict[str, list[str]]:
 
 def test_the_mixed_invocation_is_written_as_in_the_golden_file() -> None:
     """An invocation with one of each verdict and real durations matches the golden file."""
-    report = build.mixed()
+    report = build.mixed_invocation()
     check_golden(Path(__file__).parent / "golden/junit.xml", junit_xml(report.invocation, durations=run_durations(report.runs)))
 
 
-def test_an_independent_reader_counts_what_the_attributes_say() -> None:
+def test_junit_counts_match_the_cases() -> None:
     """The total counts of tests, failures and errors match the cases that an independent parser finds."""
-    whole = read(build.mixed().invocation)
+    whole = parse_junit(build.mixed_invocation().invocation)
     cases = [case for suite in whole for case in suite]
     assert whole.tests == len(cases)
     assert whole.failures == sum(isinstance(result, Failure) for case in cases for result in case.result) == 1
     assert whole.errors == sum(isinstance(result, Error) for case in cases for result in case.result) == 3
 
 
-def test_a_miss_is_a_failure_and_everything_else_that_is_not_a_pass_an_error() -> None:
+def test_missed_objective_is_failure_and_other_problems_are_errors() -> None:
     """Fail becomes failure; inconclusive, dirty and not run become errors."""
-    assert problems(build.mixed().invocation) == {
+    assert find_problem_cases(build.mixed_invocation().invocation) == {
         "leader-killed-under-load / objective: leader-returns": ["Failure"],
         "leader-paused / objective: latency-recovers": ["Error"],
         "leader-paused / environment": ["Error"],
@@ -59,14 +59,14 @@ def test_a_miss_is_a_failure_and_everything_else_that_is_not_a_pass_an_error() -
 
 def test_a_pass_has_no_failure_and_no_error() -> None:
     """A passing invocation is green, and an informational miss is only mentioned."""
-    document = junit_xml(build.all_passed().invocation)
-    assert problems(build.all_passed().invocation) == {}
+    document = junit_xml(build.passing_invocation().invocation)
+    assert find_problem_cases(build.passing_invocation().invocation) == {}
     assert b"informational, does not affect the verdict: few-failures: fail" in document
 
 
 def test_times_are_those_of_the_runs() -> None:
     """A suite's time is that of its runs, and is attached to the outcome case."""
-    report = build.all_passed()
+    report = build.passing_invocation()
     root = ET.fromstring(junit_xml(report.invocation, durations=run_durations(report.runs)))
     assert root.get("time") == "21.400"
     assert [case.get("time") for case in root.iter("testcase") if case.get("name") == "outcome"] == ["21.400"]
@@ -77,42 +77,42 @@ def test_an_empty_invocation_is_an_error() -> None:
     empty = InvocationVerdict(
         invocation="x", verdict="inconclusive", environment="untouched", sentence="nothing", subject={}, scenarios=(), runs=()
     )
-    assert problems(empty) == {"invocation / nothing was judged": ["Error"]}
+    assert find_problem_cases(empty) == {"invocation / nothing was judged": ["Error"]}
 
 
 def test_an_announced_run_without_a_result_is_an_error() -> None:
     """An announced run without a verdict gets its own error case."""
-    report = build.all_passed().invocation
+    report = build.passing_invocation().invocation
     lost = structs.replace(report.scenarios[0], runs=(*report.scenarios[0].runs, "01LOST"))
-    found = problems(structs.replace(report, scenarios=(lost,)))
+    found = find_problem_cases(structs.replace(report, scenarios=(lost,)))
     assert found == {"leader-killed / announced runs": ["Error"]}
 
 
 def test_repeats_are_one_case_and_the_plan_decides() -> None:
     """Repeats that pass overall give one green case, which still mentions the failed run."""
-    base = build.all_passed()
-    bad = build.failing("01JD0000000000000000000009", "leader-killed").verdict
+    base = build.passing_invocation()
+    bad = build.failing_run("01JD0000000000000000000009", "leader-killed").verdict
     joined = structs.replace(base.invocation.scenarios[0], runs=(base.runs[0].verdict.run, bad.run), flaky=True)
     invocation = structs.replace(base.invocation, scenarios=(joined,), runs=(base.runs[0].verdict, bad))
-    assert problems(invocation) == {}
-    cases = [case for suite in read(invocation) for case in suite if case.name == "objective: leader-returns"]
+    assert find_problem_cases(invocation) == {}
+    cases = [case for suite in parse_junit(invocation) for case in suite if case.name == "objective: leader-returns"]
     assert len(cases) == 1
     assert "fail [6.93–7.19 s, limit 5 s]" in (cases[0].system_out or "")
 
 
 def test_a_broken_assumption_is_an_error_of_its_own_name() -> None:
     """A fault that did not take effect is an error case named after that assumption."""
-    base = build.all_passed()
+    base = build.passing_invocation()
     broken = Finding(about="assumption", id="fault-bit", verdict="invalid", sentence="the same process is still running")
     run = structs.replace(base.runs[0].verdict, verdict="invalid", findings=(broken,))
     scenario = structs.replace(base.invocation.scenarios[0], verdict="invalid", objectives={})
-    found = problems(structs.replace(base.invocation, verdict="inconclusive", scenarios=(scenario,), runs=(run,)))
+    found = find_problem_cases(structs.replace(base.invocation, verdict="inconclusive", scenarios=(scenario,), runs=(run,)))
     assert found == {"leader-killed / assumption: fault-bit": ["Error"]}
 
 
 def test_an_objective_that_rests_on_a_broken_assumption_says_which() -> None:
     """An objective whose own finding passed is still an error, with the broken assumption as its message."""
-    base = build.all_passed()
+    base = build.passing_invocation()
     broken = Finding(about="assumption", id="fault-bit", verdict="invalid", sentence="the same process is still running")
     verdict = base.runs[0].verdict
     run = structs.replace(verdict, verdict="invalid", findings=(*verdict.findings, broken))
@@ -123,14 +123,14 @@ def test_an_objective_that_rests_on_a_broken_assumption_says_which() -> None:
 
 def test_an_objective_without_any_finding_is_never_green() -> None:
     """An objective without a finding is an error, even if the scenario's summary calls it a pass."""
-    base = build.all_passed().invocation
+    base = build.passing_invocation().invocation
     ghost = structs.replace(base.scenarios[0], objectives={"ghost": "pass"})
-    assert problems(structs.replace(base, scenarios=(ghost,))) == {"leader-killed / objective: ghost": ["Error"]}
+    assert find_problem_cases(structs.replace(base, scenarios=(ghost,))) == {"leader-killed / objective: ghost": ["Error"]}
 
 
 @settings(deadline=None, max_examples=examples(150))
 @given(invocations())
-def test_any_text_gives_a_document_that_keeps_the_laws(invocation: InvocationVerdict) -> None:
+def test_any_invocation_gives_a_consistent_report(invocation: InvocationVerdict) -> None:
     """The XML is well-formed, skips nothing, has unique names and correct counts, and is red unless the verdict is a pass."""
     root = ET.fromstring(junit_xml(invocation))
     assert not list(root.iter("skipped"))
@@ -163,10 +163,12 @@ def test_every_failure_says_all_in_its_first_line(invocation: InvocationVerdict)
 
 def test_names_hold_no_measured_number() -> None:
     """An objective's case has the same name whatever its measured time."""
-    good = {case.name for suite in read(build.all_passed().invocation) for case in suite}
-    slow = build.failing("01JD0000000000000000000001", "leader-killed")
+    good = {case.name for suite in parse_junit(build.passing_invocation().invocation) for case in suite}
+    slow = build.failing_run("01JD0000000000000000000001", "leader-killed")
     scenario = Repetition(
         scenario="leader-killed", title="t", verdict="fail", sentence="s", runs=(slow.verdict.run,), objectives={}
     )
-    invocation = structs.replace(build.all_passed().invocation, verdict="fail", scenarios=(scenario,), runs=(slow.verdict,))
-    assert {case.name for suite in read(invocation) for case in suite} == good
+    invocation = structs.replace(
+        build.passing_invocation().invocation, verdict="fail", scenarios=(scenario,), runs=(slow.verdict,)
+    )
+    assert {case.name for suite in parse_junit(invocation) for case in suite} == good

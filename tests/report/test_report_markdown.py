@@ -22,33 +22,33 @@ from meshkit_chaos.report.markdown_summary import MIN_BUDGET, render_summary
 from meshkit_chaos.report.text_escaping import escape_markdown, escape_unprintable, markdown_code
 from thoroughness import examples
 
-READER = MarkdownIt("commonmark").enable(["table"])
+MARKDOWN_PARSER = MarkdownIt("commonmark").enable(["table"])
 
 
-def tokens(document: str) -> list[Token]:
-    return [inner for token in READER.parse(document) for inner in (token, *(token.children or ()))]
+def parse_markdown_tokens(document: str) -> list[Token]:
+    return [inner for token in MARKDOWN_PARSER.parse(document) for inner in (token, *(token.children or ()))]
 
 
 def test_the_mixed_invocation_is_written_as_in_the_golden_file() -> None:
     """An invocation with one of each verdict matches the golden file."""
-    report = build.mixed()
+    report = build.mixed_invocation()
     check_golden(Path(__file__).parent / "golden/summary.md", render_summary(report.invocation, recover=report.recover))
 
 
 def test_the_headline_is_the_verdict_and_its_meaning(golden) -> None:
     """The first line states the verdict in words, and the exit code is explained."""
-    document = render_summary(build.all_passed().invocation)
+    document = render_summary(build.passing_invocation().invocation)
     assert document == golden
 
 
-def test_a_dirty_environment_is_said_with_the_command_that_cleans_it() -> None:
+def test_dirty_environment_banner_names_recover_command() -> None:
     """The banner for a dirty environment names the recover command."""
     assert "> Run `meshkit-chaos recover out` first. Until" in render_summary(
-        build.mixed().invocation, recover="meshkit-chaos recover out"
+        build.mixed_invocation().invocation, recover="meshkit-chaos recover out"
     )
 
 
-def test_nothing_judged_is_not_a_pass(golden) -> None:
+def test_empty_invocation_is_not_a_pass(golden) -> None:
     """The summary of an empty invocation states that nothing was evaluated, and has no table."""
     empty = InvocationVerdict(
         invocation="x",
@@ -66,16 +66,16 @@ def test_nothing_judged_is_not_a_pass(golden) -> None:
 
 def test_a_flaky_pass_is_shown_with_its_failures() -> None:
     """A pass that contains failed runs is marked as flaky and shows details, as a failure does."""
-    base = build.all_passed().invocation
+    base = build.passing_invocation().invocation
     flaky = structs.replace(base.scenarios[0], flaky=True)
     document = render_summary(structs.replace(base, scenarios=(flaky,)))
     assert "✓ pass, flaky" in document
     assert "**Flaky:**" in document
 
 
-def test_too_much_is_cut_from_the_least_urgent_end_and_counted() -> None:
+def test_oversized_summary_drops_least_urgent_rows() -> None:
     """Of a thousand scenarios, the failed one stays and the omitted passes are counted."""
-    base = build.mixed().invocation
+    base = build.mixed_invocation().invocation
     passes = tuple(structs.replace(base.scenarios[0], scenario=f"pass-{index}") for index in range(1_000))
     document = render_summary(structs.replace(base, scenarios=(*passes, base.scenarios[1])), budget=10_000)
     assert len(document) <= 10_000
@@ -83,10 +83,10 @@ def test_too_much_is_cut_from_the_least_urgent_end_and_counted() -> None:
     assert re.search(r"Omitted to fit the size limit, least urgent first: \d+ scenarios of the table", document)
 
 
-def test_a_budget_too_small_is_refused(golden) -> None:
+def test_budget_below_minimum_is_rejected(golden) -> None:
     """A size budget below the minimum is rejected, because no useful summary would fit."""
     with pytest.raises(ValueError) as raised:
-        render_summary(build.mixed().invocation, budget=10)
+        render_summary(build.mixed_invocation().invocation, budget=10)
     assert str(raised.value) == golden
 
 
@@ -96,7 +96,7 @@ def test_no_text_can_make_markup(invocation: InvocationVerdict, budget: int) -> 
     """No text produces HTML, links, images or extra headings, every row has five cells, and the size budget holds."""
     document = render_summary(invocation, budget=budget)
     assert len(document) <= budget
-    found = tokens(document)
+    found = parse_markdown_tokens(document)
     assert not [
         token.type for token in found if token.type in ("html_block", "html_inline", "link_open", "image", "fence", "hr")
     ]
@@ -107,22 +107,26 @@ def test_no_text_can_make_markup(invocation: InvocationVerdict, budget: int) -> 
 
 
 @given(text)
-def test_running_text_is_read_back_as_it_was_meant(content: str) -> None:
+def test_escaped_text_renders_as_plain_text(content: str) -> None:
     """Escaped text renders as plain text, without mentions, links or issue references."""
-    kinds = {token.type for token in tokens("x " + escape_markdown(content))}
+    kinds = {token.type for token in parse_markdown_tokens("x " + escape_markdown(content))}
     assert kinds <= {"paragraph_open", "paragraph_close", "inline", "text", "text_special"}
-    rendered = "".join(token.content for token in tokens("x " + escape_markdown(content)) if token.type.startswith("text"))
+    rendered = "".join(
+        token.content for token in parse_markdown_tokens("x " + escape_markdown(content)) if token.type.startswith("text")
+    )
     assert not re.search(r"[@#]\w|://|www\.", rendered)
 
 
 @pytest.mark.parametrize("content", [*HOSTILE, "`", "``", "a``b", "", "plain"])
-def test_a_code_span_stays_one(content: str) -> None:
+def test_backticks_do_not_break_a_code_span(content: str) -> None:
     """Backticks inside the content do not end the span."""
-    kinds = [token.type for token in tokens(f"x {markdown_code(content)} y") if token.type not in ("text", "inline")]
+    kinds = [
+        token.type for token in parse_markdown_tokens(f"x {markdown_code(content)} y") if token.type not in ("text", "inline")
+    ]
     assert kinds == ["paragraph_open", "code_inline", "paragraph_close"]
 
 
-AS_WRITTEN = (
+LEGITIMATE_UNICODE = (
     "\U0001f3f4\u200d\u2620\ufe0f takes the leader",  # a pirate flag
     "\U0001f3f4\U000e0067\U000e0062\U000e0073\U000e0063\U000e0074\U000e007f leads",  # the flag of Scotland
     "\u0645\u06cc\u200c\u0631\u0648\u062f",  # a Persian verb, whose parts do not join
@@ -131,8 +135,8 @@ AS_WRITTEN = (
 )
 
 
-@pytest.mark.parametrize("written", AS_WRITTEN)
-def test_what_people_write_stays_as_they_wrote_it(written: str) -> None:
+@pytest.mark.parametrize("written", LEGITIMATE_UNICODE)
+def test_legitimate_unicode_is_preserved(written: str) -> None:
     """Joined emoji and other scripts reach reports, lint, chat and mail unchanged."""
     assert escape_unprintable(written) == written
     assert sanitise_text(written) == written
@@ -141,7 +145,7 @@ def test_what_people_write_stays_as_they_wrote_it(written: str) -> None:
 
 
 @pytest.mark.parametrize("hostile", ["\u202egnp.exe", "a\u2066b", "a\U000e0061b", "\U0001f3f4\U000e0061", "a\u200bb"])
-def test_what_turns_or_hides_others_is_seen(hostile: str) -> None:
+def test_invisible_and_bidi_characters_are_escaped(hostile: str) -> None:
     """Direction overrides, and invisible characters outside a flag emoji, are written as escape codes."""
     assert escape_unprintable(hostile).isprintable()
     assert "\\" in escape_unprintable(hostile)

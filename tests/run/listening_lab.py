@@ -38,7 +38,7 @@ STEPS = "[{fault: kill, id: it, target: {names: [node-2]}, hold: 400ms}]"
 OBJECTIVES = "[{recover: all-there, within: 3s, settle: 200ms}]"
 
 
-def one_killed(*, within: str = "3s", more: str = "") -> str:
+def kill_one_scenario(*, within: str = "3s", more: str = "") -> str:
     """Return a scenario file whose only scenario briefly kills node-2."""
     objectives = OBJECTIVES.replace("3s", within)
     return f"{INDICATORS.strip()}\nscenarios:\n{scenario_text(steps=STEPS, objectives=objectives, head=HEAD, more=more)}"

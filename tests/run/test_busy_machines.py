@@ -26,7 +26,7 @@ def study() -> ModuleType:
     return module
 
 
-def test_the_machine_is_not_the_mesh(study: ModuleType) -> None:
+def test_healthy_system_never_fails_on_a_busy_machine(study: ModuleType) -> None:
     """Machine load never makes a healthy system fail, and a run that does not pass names the machine as the cause."""
     runs = study.healthy(range(examples(60)))
     assert [one for one in runs if one.verdict == "fail"] == []
@@ -41,7 +41,7 @@ def test_a_slow_mesh_never_passes_on_a_busy_machine(study: ModuleType) -> None:
 
 @pytest.mark.slow
 @pytest.mark.nightly
-def test_the_page_is_what_was_generated(study: ModuleType) -> None:
+def test_busy_machines_table_in_docs_is_current(study: ModuleType) -> None:
     """The table in the docs matches what the current code generates."""
     runs, ill = study.healthy(range(study.RUNS)), study.sick(range(study.SICK))
     assert study.written() == study.made(runs, ill), "run: python bench/busy_machines.py --write"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from virtual_runs import INDICATORS, described, document, run_virtual, scenario_text
+from virtual_runs import INDICATORS, parse_test_environment, run_virtual, scenario_file_text, scenario_text
 
 from meshkit_chaos.scenario.load import load_scenarios
 
@@ -18,9 +18,9 @@ PROBES = f"""{INDICATORS}\
 """
 
 
-def text(fault: str, objective: str, *, count: int = 1) -> str:
+def probe_scenario_yaml(fault: str, objective: str, *, count: int = 1) -> str:
     steps = f"[{{fault: {fault}, target: {{count: {count}}}, hold: 3s}}]"
-    return document(
+    return scenario_file_text(
         scenario_text(steps=steps, objectives=f"[{objective}]", more="blast_radius: {members: 2}"), indicators=PROBES
     )
 
@@ -42,7 +42,7 @@ def text(fault: str, objective: str, *, count: int = 1) -> str:
 )
 def test_no_pass_rests_on_a_frozen_member(tmp_path: Path, fault: str, count: int, objective: str, verdict: str) -> None:
     """The objective is inconclusive, with a hint, exactly if the frozen member's connections decide it."""
-    ran = run_virtual(tmp_path, text(fault, objective, count=count))
+    ran = run_virtual(tmp_path, probe_scenario_yaml(fault, objective, count=count))
     assert ran.verdict.verdict == verdict
     assert any("`expect`" in finding.hint for finding in ran.verdict.findings) == (verdict == "inconclusive")
 
@@ -59,6 +59,6 @@ def test_no_pass_rests_on_a_frozen_member(tmp_path: Path, fault: str, count: int
 )
 def test_lint_warns_before_the_run(fault: str, indicator: str, warns: bool) -> None:
     """MC142 is a warning, for faults that leave the listening socket open."""
-    data = text(fault, f"{{stay: {indicator}, during: hold}}").encode()
-    problems = load_scenarios(data, path="s.yaml", environment=described()).problems
+    data = probe_scenario_yaml(fault, f"{{stay: {indicator}, during: hold}}").encode()
+    problems = load_scenarios(data, path="s.yaml", environment=parse_test_environment()).problems
     assert [problem.severity for problem in problems if problem.rule == "MC142"] == ["warning"] * warns

@@ -9,7 +9,7 @@ from typing import Any
 import httpx2
 import pytest
 from msgspec import structs
-from virtual_runs import Staged, document, invoke, plan_of, scenario_text
+from virtual_runs import Staged, invoke, plan_of, scenario_file_text, scenario_text
 
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
@@ -35,30 +35,30 @@ def flapping(_: str, path: str, answer: httpx2.Response, seconds: float) -> http
     return httpx2.Response(200, text=answer.text.replace("etcd_server_is_leader 1", "etcd_server_is_leader 0"))
 
 
-def found(out: Path) -> dict[str, Any]:
+def read_scenario_verdict(out: Path) -> dict[str, Any]:
     (scenario,) = json.loads((out / "verdict.json").read_bytes())["scenarios"]
     assert isinstance(scenario, dict)
     return scenario
 
 
-def test_what_only_the_fault_does_is_blamed_on_it(tmp_path: Path) -> None:
+def test_failure_only_with_the_fault_is_blamed_on_the_fault(tmp_path: Path) -> None:
     """Three failures with the fault and none without it are significant, and every report states that."""
-    ran = invoke(tmp_path / "out", document(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
+    ran = invoke(tmp_path / "out", scenario_file_text(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
     assert ran.code == 1
-    (blame,) = found(ran.out)["blame"]
+    (blame,) = read_scenario_verdict(ran.out)["blame"]
     assert (blame["doing"], blame["failures"], blame["control_failures"], blame["control_runs"]) == ("fault", 3, 0, 3)
-    said = "the fault causes this failure: 3 of 3 runs with the fault failed, 0 of 3 without it"
-    assert blame["sentence"] == said
+    expected = "the fault causes this failure: 3 of 3 runs with the fault failed, 0 of 3 without it"
+    assert blame["sentence"] == expected
     for name in ("verdict.json", "junit.xml", "summary.md", "report.html"):
-        assert said in (ran.out / name).read_text(encoding="utf-8"), name
+        assert expected in (ran.out / name).read_text(encoding="utf-8"), name
 
 
-def test_what_the_mesh_does_anyway_is_never_the_faults_doing(tmp_path: Path, golden) -> None:
+def test_failure_without_the_fault_is_blamed_on_the_system(tmp_path: Path, golden) -> None:
     """A system that flaps by itself fails with and without the fault.
 
     The verdict is still a failure, but the fault is not blamed.
     """
-    text = document(
+    text = scenario_file_text(
         scenario_text(
             steps="[{fault: latency, id: slow, target: {names: [node-2]}, with: {delay: 1ms}, hold: 7s}]",
             objectives="[{stay: one-leader, during: hold}]",
@@ -67,24 +67,24 @@ def test_what_the_mesh_does_anyway_is_never_the_faults_doing(tmp_path: Path, gol
     )
     ran = invoke(tmp_path / "out", text, control=True, staged=Staged(pages=flapping))
     assert ran.code == 1
-    scenario = found(ran.out)
+    scenario = read_scenario_verdict(ran.out)
     assert scenario["verdict"] == "fail"
     assert scenario["blame"][0]["doing"] == "mesh"
     assert scenario["sentence"] == golden
 
 
-def test_one_failure_tells_nothing_and_says_what_would(tmp_path: Path) -> None:
+def test_single_failure_leaves_blame_open_and_suggests_repeats(tmp_path: Path) -> None:
     """One run with the fault and one without are too few to attribute the failure."""
-    ran = invoke(tmp_path / "out", document(scenario_text(objectives=STRICT)), control=True)
-    (blame,) = found(ran.out)["blame"]
+    ran = invoke(tmp_path / "out", scenario_file_text(scenario_text(objectives=STRICT)), control=True)
+    (blame,) = read_scenario_verdict(ran.out)["blame"]
     assert blame["doing"] == "open"
     assert "repeats: {up_to: 5, fail_at: 3}" in blame["sentence"]
 
 
 @pytest.mark.parametrize("objectives", [STRICT, "[{converge: one-leader, within: 5s}]"])
-def test_control_runs_count_nowhere_as_runs(tmp_path: Path, objectives: str) -> None:
+def test_control_runs_do_not_count_as_runs(tmp_path: Path, objectives: str) -> None:
     """The verdict, runs, objectives and history values are the same with and without control runs."""
-    text = document(scenario_text(objectives=objectives, more=REPEATS))
+    text = scenario_file_text(scenario_text(objectives=objectives, more=REPEATS))
     with_it, without = (invoke(tmp_path / name, text, control=name == "with") for name in ("with", "without"))
     assert with_it.code == without.code
     (one,), (other,) = (to_history_values(read_results(ran.out))[1] for ran in (with_it, without))
@@ -98,7 +98,7 @@ def test_control_runs_count_nowhere_as_runs(tmp_path: Path, objectives: str) -> 
     assert len(read_results(with_it.out).verdict.controls) == len(one.runs)
 
 
-def test_a_control_run_does_nothing_at_the_same_instants() -> None:
+def test_control_plan_keeps_the_timing_and_drops_the_faults() -> None:
     """A control plan has no injections, but keeps every wait and every point from which an objective is measured."""
     plan = plan_of()
     control = without_faults(plan)
@@ -109,16 +109,16 @@ def test_a_control_run_does_nothing_at_the_same_instants() -> None:
     assert (control.moment, control.scenario, control.seed) == (plan.moment, plan.scenario, plan.seed)
 
 
-def test_control_runs_travel_with_their_invocation(tmp_path: Path) -> None:
+def test_control_runs_are_included_in_the_evidence(tmp_path: Path) -> None:
     """Evidence that is stored in the history and read back gives the same blame."""
-    ran = invoke(tmp_path / "out", document(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
+    ran = invoke(tmp_path / "out", scenario_file_text(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
     for name, data in collect_evidence(ran.out).items():
         (tmp_path / "again" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "again" / name).write_bytes(data)
     assert read_results(tmp_path / "again").verdict == read_results(ran.out).verdict
 
 
-def test_no_distortion_is_tried_on_a_control_run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_mutate_skips_control_runs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A run without faults has no disturbance that an objective could fail to detect."""
     ran = invoke(tmp_path / "out", control=True)
     run(["mutate", str(ran.out), "--format", "json"])
@@ -126,16 +126,16 @@ def test_no_distortion_is_tried_on_a_control_run(tmp_path: Path, capsys: pytest.
     assert tried == {"001"}
 
 
-def test_a_ticket_says_whose_doing_it_is(tmp_path: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_ticket_includes_the_blame(tmp_path: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
     """The ticket preview contains the same blame sentence as the reports."""
-    ran = invoke(tmp_path / "out", document(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
+    ran = invoke(tmp_path / "out", scenario_file_text(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
     (tmp_path / "notify.yaml").write_text(ROUTES, encoding="utf-8")
     history = str(tmp_path / "no-history")
     run(["notify", "preview", str(ran.out), "--routes", str(tmp_path / "notify.yaml"), "--history", history])
     assert capsys.readouterr().out == golden
 
 
-def test_a_control_run_that_leaves_the_mesh_dirty_is_not_passed_over(tmp_path: Path) -> None:
+def test_dirty_control_run_gives_exit_code_3(tmp_path: Path) -> None:
     """A control run does not affect the verdict, but the next user of the environment must know that it is dirty."""
     results = read_results(invoke(tmp_path / "out", control=True).out)
     dirty = [structs.replace(one, environment="dirty") for one in results.verdict.controls]

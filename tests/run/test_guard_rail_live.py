@@ -42,7 +42,7 @@ def delays(record: Record) -> tuple[int, int]:
     return aborted[0].t - seen, undone[0].t - seen
 
 
-def test_a_guard_rail_aborts_soon_after_the_sample_that_shows_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_guard_rail_aborts_soon_after_the_breaching_sample(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The abort and the revert start within 250 ms of the breaching sample, with threefold slack for a loaded machine."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     to_abort, to_undo = delays(aborted_run(tmp_path))

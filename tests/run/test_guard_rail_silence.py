@@ -6,7 +6,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from virtual_runs import Ran, Staged, document, run_virtual, scenario_text
+from virtual_runs import FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
 from meshkit_chaos.journal import events as ev
 
@@ -14,7 +14,7 @@ GUARD = "guard_rails: [{indicator: one-leader, bad_for: 3s}]"
 STEPS = "[{fault: kill, id: it, target: {role: leader}, hold: 14s}]"
 
 
-def silenced(folder: Path, *, seconds: float, steps: str = STEPS) -> Ran:
+def run_with_silence(folder: Path, *, seconds: float, steps: str = STEPS) -> FinishedRun:
     """Run a scenario in which no member responds for ``seconds``, starting three seconds after the injection."""
     begun: list[float] = []
 
@@ -27,13 +27,15 @@ def silenced(folder: Path, *, seconds: float, steps: str = STEPS) -> Ran:
         return httpx2.Response(503) if silent else answer
 
     return run_virtual(
-        folder / "run", document(scenario_text(steps=steps, more=GUARD)), staged=Staged(pages=pages, interfere=remember)
+        folder / "run",
+        scenario_file_text(scenario_text(steps=steps, more=GUARD)),
+        staged=Staged(pages=pages, interfere=remember),
     )
 
 
-def test_silence_of_free_members_ends_the_run(tmp_path: Path, golden) -> None:
+def test_unresponsive_untargeted_members_abort_the_run(tmp_path: Path, golden) -> None:
     """If no member responds for ten seconds, the fault is reverted after three of them and the reason is reported."""
-    ran = silenced(tmp_path, seconds=10)
+    ran = run_with_silence(tmp_path, seconds=10)
     aborted, undone = ran.record.first(ev.AbortDecided), ran.record.first(ev.RevertIntended)
     assert aborted is not None
     assert undone is not None
@@ -44,6 +46,6 @@ def test_silence_of_free_members_ends_the_run(tmp_path: Path, golden) -> None:
 
 
 @pytest.mark.parametrize("seconds", [0, 2.5])
-def test_a_short_silence_does_not(tmp_path: Path, seconds: float) -> None:
+def test_short_silence_does_not_abort_the_run(tmp_path: Path, seconds: float) -> None:
     """Neither the silence of the killed member nor a short silence of the others trips the guard rail."""
-    assert silenced(tmp_path, seconds=seconds).verdict.outcome == "completed"
+    assert run_with_silence(tmp_path, seconds=seconds).verdict.outcome == "completed"

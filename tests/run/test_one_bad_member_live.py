@@ -6,7 +6,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from virtual_runs import INDICATORS, Ran, Staged, document, run_virtual, scenario_text
+from virtual_runs import INDICATORS, FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.indicator_series import series_of
@@ -21,7 +21,7 @@ TEXT = (
 MORE = "guard_rails: [{indicator: all-follow, bad_for: 30s}]"
 
 
-def ran(tmp_path: Path, instead: bytes, *, missing: str = "") -> Ran:
+def run_with_replaced_metric(tmp_path: Path, instead: bytes, *, missing: str = "") -> FinishedRun:
     """Run a scenario in which node-3's leader metric line is replaced from second four, after the system has recovered."""
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
@@ -31,7 +31,7 @@ def ran(tmp_path: Path, instead: bytes, *, missing: str = "") -> Ran:
         return httpx2.Response(200, headers=answer.headers, content=b"\n".join(filter(None, lines)) + b"\n")
 
     scenario = scenario_text(objectives="[{converge: one-leader, within: 5s}, {recover: all-follow, within: 5s}]", more=MORE)
-    text = document(scenario, indicators=TEXT % (f", missing: {missing}" if missing else ""))
+    text = scenario_file_text(scenario, indicators=TEXT % (f", missing: {missing}" if missing else ""))
     return run_virtual(tmp_path / "run", text, staged=Staged(pages=pages))
 
 
@@ -42,9 +42,9 @@ def ran(tmp_path: Path, instead: bytes, *, missing: str = "") -> Ran:
         (b"etcd_server_has_leader NaN", 'etcd_server_has_leader{instance="node-3"} is NaN'),
     ],
 )
-def test_the_engine_sees_what_the_judge_sees(tmp_path: Path, instead: bytes, told: str) -> None:
+def test_engine_and_evaluator_agree_on_a_missing_metric(tmp_path: Path, instead: bytes, told: str) -> None:
     """Both treat the indicator as unknown for the same reason, and the run does not pass."""
-    run = ran(tmp_path, instead)
+    run = run_with_replaced_metric(tmp_path, instead)
     live = [event for _, event in run.record.of(ev.IndicatorChanged) if event.indicator == "all-follow"]
     assert (live[-1].state, live[-1].detail.startswith(told)) == ("unknown", True)
     indicator = next(one for one in run.plan.scenario.indicators if one.name == "all-follow")
@@ -53,9 +53,9 @@ def test_the_engine_sees_what_the_judge_sees(tmp_path: Path, instead: bytes, tol
     assert run.verdict.verdict == "inconclusive"
 
 
-def test_an_indicator_may_say_that_series_come_and_go(tmp_path: Path) -> None:
+def test_missing_skip_ignores_a_member_without_the_series(tmp_path: Path) -> None:
     """With ``missing: skip``, the other members determine the indicator's live state."""
-    run = ran(tmp_path, b"", missing="skip")
+    run = run_with_replaced_metric(tmp_path, b"", missing="skip")
     live = [event for _, event in run.record.of(ev.IndicatorChanged) if event.indicator == "all-follow"]
     assert live[-1].state == "good"
 
@@ -78,7 +78,7 @@ def test_a_restarted_member_may_have_counted_nothing_yet(tmp_path: Path) -> None
     steps = "[{fault: kill, id: dies, target: {role: leader}, hold: 3s}, {until: quiet, timeout: 2s}]"
     scenario = scenario_text(steps=steps, more="guard_rails: [{indicator: quiet, bad_for: 30s}]")
     run = run_virtual(
-        tmp_path / "run", document(scenario, indicators=indicators), staged=Staged(pages=pages, interfere=remember)
+        tmp_path / "run", scenario_file_text(scenario, indicators=indicators), staged=Staged(pages=pages, interfere=remember)
     )
     assert restarted
     met = run.record.first(ev.ConditionDone)

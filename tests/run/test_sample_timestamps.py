@@ -7,7 +7,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from virtual_runs import INDICATORS, Ran, Staged, document, run_virtual, scenario_text
+from virtual_runs import INDICATORS, FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
 from meshkit_chaos.environments.virtual_time import VirtualClock
 from meshkit_chaos.judge.indicator_series import series_of
@@ -16,7 +16,7 @@ Age = Callable[[float], float]
 """The age of the stamped sample, from the time since the run began; both in seconds."""
 
 
-def ran_with(folder: Path, age: Age, indicator: str) -> Ran:
+def run_with_stamped_samples(folder: Path, age: Age, indicator: str) -> FinishedRun:
     """Every member also exports ``errors_total`` twice: with a timestamp for kind "old", and without one for kind "new"."""
     staged = Staged()
 
@@ -29,10 +29,10 @@ def ran_with(folder: Path, age: Age, indicator: str) -> Ran:
 
     staged.pages = pages
     scenario = scenario_text(objectives="[{converge: one-leader, within: 5s}, {stay: it, during: hold}]")
-    return run_virtual(folder, document(scenario, indicators=f"{INDICATORS}  it: {indicator}"), staged=staged)
+    return run_virtual(folder, scenario_file_text(scenario, indicators=f"{INDICATORS}  it: {indicator}"), staged=staged)
 
 
-def verdicts(ran: Ran) -> list[str]:
+def verdicts(ran: FinishedRun) -> list[str]:
     return [finding.verdict for finding in ran.verdict.findings if finding.about == "objective"]
 
 
@@ -56,7 +56,7 @@ ALL_KINDS = '{promql: sum(errors_total), good: "<= 10"}'
 )
 def test_an_old_sample_affects_only_its_readers(tmp_path: Path, age: Age, indicator: str, verdict: str) -> None:
     """The leader's objective always gets a verdict. An objective that the timestamp makes inconclusive names the series."""
-    ran = ran_with(tmp_path, age, indicator)
+    ran = run_with_stamped_samples(tmp_path, age, indicator)
     assert verdicts(ran) == ["pass", verdict]
     if verdict == "inconclusive":
         (finding,) = (one for one in ran.verdict.findings if one.id.startswith("stay"))
@@ -65,7 +65,7 @@ def test_an_old_sample_affects_only_its_readers(tmp_path: Path, age: Age, indica
 
 def test_a_cached_sample_widens_only_its_own_intervals(tmp_path: Path) -> None:
     """A point starts when its oldest sample was taken."""
-    ran = ran_with(tmp_path, lambda _: 0.4, ALL_KINDS)
+    ran = run_with_stamped_samples(tmp_path, lambda _: 0.4, ALL_KINDS)
     unstamped, stamped = (series_of(ran.record, one)[-1] for one in ran.plan.scenario.indicators)
     assert unstamped.start == unstamped.tick
     assert stamped.tick - stamped.start == pytest.approx(400e6, abs=20e6)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from virtual_runs import Ran, Staged, document, run_virtual, scenario_text
+from virtual_runs import FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
 from meshkit_chaos.journal import events as ev
 
@@ -15,7 +15,7 @@ TWO = """[{fault: kill, id: first, target: {role: leader}, hold: 4s}, {wait: 3s}
     {fault: pause, id: second, target: {role: leader}, hold: 12s}, {wait: 5s}]"""
 
 
-def without_leader(folder: Path, steps: str, objectives: str, *, injection: int = 2, lost_for: float = 6) -> Ran:
+def run_with_lost_leader(folder: Path, steps: str, objectives: str, *, injection: int = 2, lost_for: float = 6) -> FinishedRun:
     """Run a scenario in which the system has no leader for ``lost_for`` seconds after one of the injections."""
     begun: list[float] = []
 
@@ -28,7 +28,7 @@ def without_leader(folder: Path, steps: str, objectives: str, *, injection: int 
         text = answer.text.replace("etcd_server_is_leader 1", "etcd_server_is_leader 0") if lost else answer.text
         return httpx2.Response(answer.status_code, headers=answer.headers, text=text)
 
-    text = document(scenario_text(steps=steps, objectives=objectives))
+    text = scenario_file_text(scenario_text(steps=steps, objectives=objectives))
     return run_virtual(folder / "run", text, staged=Staged(pages=pages, interfere=remember))
 
 
@@ -36,25 +36,25 @@ def without_leader(folder: Path, steps: str, objectives: str, *, injection: int 
 def test_every_repetition_is_judged(tmp_path: Path, after: str) -> None:
     """Six seconds without a leader after the second crash exceed a 3 s limit, and the finding names that crash."""
     objectives = f"[{{converge: one-leader, within: 3s{after}}}]"
-    late = without_leader(tmp_path / "late", TWICE, objectives)
+    late = run_with_lost_leader(tmp_path / "late", TWICE, objectives)
     assert late.verdict.verdict == "fail"
     assert "after crash.2" in late.said("converge-one-leader")
-    well = without_leader(tmp_path / "well", TWICE, objectives, lost_for=0)
+    well = run_with_lost_leader(tmp_path / "well", TWICE, objectives, lost_for=0)
     assert well.verdict.verdict == "pass", well.verdict.findings
 
 
 def test_a_later_fault_without_an_objective_is_judged_too(tmp_path: Path) -> None:
     """An outage caused by a second fault is measured from that fault, whether or not it ends before the run does."""
     for lost_for in (6, 60):
-        ran = without_leader(tmp_path / f"{lost_for}", TWO, "[{converge: one-leader, within: 3s}]", lost_for=lost_for)
+        ran = run_with_lost_leader(tmp_path / f"{lost_for}", TWO, "[{converge: one-leader, within: 3s}]", lost_for=lost_for)
         assert ran.verdict.verdict == "fail"
         assert "after second" in ran.said("converge-one-leader")
 
 
-def test_a_later_fault_with_an_objective_of_its_own_stays_there(tmp_path: Path) -> None:
+def test_later_fault_with_its_own_objective_uses_only_that_limit(tmp_path: Path) -> None:
     """Each objective's limit applies only to its own fault."""
     own = "[{converge: one-leader, id: a, within: 3s}, {converge: one-leader, id: b, after: second, within: 8s}]"
-    ran = without_leader(tmp_path, TWO, own)
+    ran = run_with_lost_leader(tmp_path, TWO, own)
     assert ran.verdict.verdict == "pass", ran.verdict.findings
     assert "after first" in ran.said("a")
     assert "after second" in ran.said("b")
@@ -64,6 +64,6 @@ def test_the_last_injection_is_watched_for_its_whole_limit(tmp_path: Path) -> No
     """A crash at the end of the steps is observed for as long as the first one, even if it is reverted quickly."""
     steps = """[{repeat: 2, steps: [{fault: kill, id: crash, target: {role: leader}, hold: 1s}, {wait: 9s}]},
         {fault: kill, id: last, target: {role: leader}, hold: 1s}]"""
-    ran = without_leader(tmp_path, steps, "[{converge: one-leader, within: 6s}]", injection=3, lost_for=7)
+    ran = run_with_lost_leader(tmp_path, steps, "[{converge: one-leader, within: 6s}]", injection=3, lost_for=7)
     assert ran.verdict.verdict == "fail"
     assert "after last" in ran.said("converge-one-leader")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from virtual_runs import INDICATORS, SCENARIO, Staged, at, document, run_virtual, scenario_text
+from virtual_runs import INDICATORS, SCENARIO, Staged, on_nth_event, run_virtual, scenario_file_text, scenario_text
 
 from meshkit_chaos.journal import events as ev
 
@@ -15,7 +15,7 @@ from meshkit_chaos.journal import events as ev
 @pytest.mark.parametrize("seconds", [4.95, 6, 30])
 def test_an_undo_gets_back_the_time_of_a_stall(tmp_path: Path, seconds: float) -> None:
     """The rollback has five seconds, and the stall uses them up before the member is started."""
-    stall = at(ev.RevertIntended, lambda run: run.loop.jump(seconds))
+    stall = on_nth_event(ev.RevertIntended, lambda run: run.loop.jump(seconds))
     ran = run_virtual(tmp_path, staged=Staged(interfere=stall))
     assert (ran.verdict.outcome, ran.verdict.environment) == ("completed", "clean")
     assert ran.record.first(ev.RunnerStalled) is not None
@@ -34,7 +34,7 @@ def test_one_lost_probe_does_not_spoil_a_baseline(tmp_path: Path, within: str) -
         return answer
 
     staged.pages = stall_once
-    text = document(scenario_text(head=head), indicators=INDICATORS + probe)
+    text = scenario_file_text(scenario_text(head=head), indicators=INDICATORS + probe)
     ran = run_virtual(tmp_path, text, staged=staged)
     assert sum(bool(one.failed) for one in ran.record.samples.rounds_of("healthy")) == 1
     assert ran.verdict.verdict == "pass"

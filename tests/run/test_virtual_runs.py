@@ -10,7 +10,17 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from virtual_runs import ENVIRONMENT, RUN, Ran, Staged, described, document, plan_of, run_virtual, scenario_text
+from virtual_runs import (
+    ENVIRONMENT,
+    RUN,
+    FinishedRun,
+    Staged,
+    parse_test_environment,
+    plan_of,
+    run_virtual,
+    scenario_file_text,
+    scenario_text,
+)
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
@@ -35,7 +45,7 @@ PARALLEL = "[{parallel: [{fault: kill, target: {count: 1}, hold: 1s}, {fault: pa
 @pytest.mark.parametrize("seed", range(6))
 def test_faults_that_begin_at_once_hit_different_members(tmp_path: Path, seed: int) -> None:
     """Parallel branches never choose the same member and never exceed the blast radius."""
-    text = document(scenario_text(steps=PARALLEL, more="blast_radius: {members: 2}"))
+    text = scenario_file_text(scenario_text(steps=PARALLEL, more="blast_radius: {members: 2}"))
     ran = run_virtual(tmp_path / "run", text, seed=seed, environment=ENVIRONMENT.replace("count: 3", "count: 5"))
     hit = [member for _, intent in ran.record.of(ev.FaultIntended) for member in intent.members]
     assert len(hit) == len(set(hit)) == 2
@@ -44,7 +54,7 @@ def test_faults_that_begin_at_once_hit_different_members(tmp_path: Path, seed: i
 
 def test_a_fault_that_would_exceed_the_blast_radius_is_not_injected(tmp_path: Path) -> None:
     """With two parallel faults and a blast radius of one, the second is never injected and the run is invalid."""
-    ran = run_virtual(tmp_path / "run", document(scenario_text(steps=PARALLEL)))
+    ran = run_virtual(tmp_path / "run", scenario_file_text(scenario_text(steps=PARALLEL)))
     assert len(list(ran.record.of(ev.FaultIntended))) == 1
     assert ran.verdict.verdict == "invalid"
     failed = ran.record.first(ev.FaultFailed)
@@ -55,12 +65,12 @@ def test_a_fault_that_would_exceed_the_blast_radius_is_not_injected(tmp_path: Pa
 def test_equal_seeds_give_equal_runs(tmp_path: Path) -> None:
     """Two runs of one plan record the same events at the same times."""
     first, second = (run_virtual(tmp_path / name, seed=5) for name in ("first", "second"))
-    told = [[(entry.t, entry.event) for entry in ran.record.entries[1:]] for ran in (first, second)]
-    assert told[0] == told[1]
+    events = [[(entry.t, entry.event) for entry in ran.record.entries[1:]] for ran in (first, second)]
+    assert events[0] == events[1]
     assert first.verdict.findings == second.verdict.findings
 
 
-def test_intents_stand_before_their_acts(tmp_path: Path) -> None:
+def test_intents_are_recorded_before_their_actions(tmp_path: Path) -> None:
     """Deployment, injection, revert and teardown each record an intent first."""
     kinds = run_virtual(tmp_path / "run").kinds
     for intent, act in (
@@ -74,7 +84,7 @@ def test_intents_stand_before_their_acts(tmp_path: Path) -> None:
 
 def test_a_guard_rail_ends_the_run(tmp_path: Path) -> None:
     """An indicator that is bad for too long aborts the run, and the active fault is reverted."""
-    text = document(scenario_text(more="guard_rails: [{indicator: one-leader, bad_for: 600ms}]"))
+    text = scenario_file_text(scenario_text(more="guard_rails: [{indicator: one-leader, bad_for: 600ms}]"))
     ran = run_virtual(tmp_path / "run", text)
     assert ran.record.first(ev.GuardTripped) is not None
     assert ran.verdict.outcome == "aborted"
@@ -97,7 +107,7 @@ def test_a_signal_in_the_instant_of_an_injection_leaves_no_fault(tmp_path: Path)
     assert all(member.up for member in ran.staged.mesh.mesh.members.values())
 
 
-def test_nothing_can_be_announced_behind_the_end(tmp_path: Path) -> None:
+def test_intent_after_the_run_finished_is_rejected(tmp_path: Path) -> None:
     """An operation that outlives the run cannot record its intent, and therefore does nothing."""
     loop = VirtualTimeLoop()
     clock, plan = VirtualClock(loop), plan_of()
@@ -119,7 +129,7 @@ def test_nothing_can_be_announced_behind_the_end(tmp_path: Path) -> None:
     assert isinstance(read_journal(tmp_path / "run")[0][-1].event, ev.RunFinished)
 
 
-def test_a_standing_mesh_is_neither_deployed_nor_torn_down(tmp_path: Path) -> None:
+def test_persistent_environment_is_not_deployed_or_torn_down(tmp_path: Path) -> None:
     """A run on a persistent environment reverts its fault, verifies, and leaves every member running."""
     ran = run_virtual(tmp_path / "run", staged=Staged(deployed=False))
     assert ran.verdict.verdict == "pass", ran.verdict.findings
@@ -129,7 +139,7 @@ def test_a_standing_mesh_is_neither_deployed_nor_torn_down(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize(("away_until", "environment"), [(4, "clean"), (9, "dirty")])
-def test_a_member_may_be_away_once_more_before_it_is_as_it_was(tmp_path: Path, away_until: float, environment: str) -> None:
+def test_verification_waits_for_a_member_up_to_the_rollback_limit(tmp_path: Path, away_until: float, environment: str) -> None:
     """A resumed leader may serve, step down and restart.
 
     Verification waits for it as long as a rollback may take, and no longer.
@@ -152,12 +162,12 @@ def test_a_member_may_be_away_once_more_before_it_is_as_it_was(tmp_path: Path, a
     steps = "[{fault: pause, id: it, target: {role: leader}, hold: 3s}]"
     staged = Staged(deployed=False, interfere=remember, pages=pages)
     ran = run_virtual(
-        tmp_path / "run", document(scenario_text(steps=steps)), environment=f"{ENVIRONMENT}{ready}\n", staged=staged
+        tmp_path / "run", scenario_file_text(scenario_text(steps=steps)), environment=f"{ENVIRONMENT}{ready}\n", staged=staged
     )
     assert ran.verdict.environment == environment
 
 
-def test_a_hung_lever_is_given_up(tmp_path: Path, golden) -> None:
+def test_hanging_action_times_out(tmp_path: Path, golden) -> None:
     """An action that never returns fails the injection after its timeout, and the fault is reverted."""
     ran = run_virtual(tmp_path / "run", staged=Staged(misbehaviour={"kill": "hangs"}))
     failed = ran.record.first(ev.FaultFailed)
@@ -167,10 +177,10 @@ def test_a_hung_lever_is_given_up(tmp_path: Path, golden) -> None:
     assert ran.verdict.verdict == "invalid"
 
 
-def test_only_the_main_thread_is_told_of_signals(tmp_path: Path) -> None:
+def test_run_in_another_thread_leaves_signal_handlers_alone(tmp_path: Path) -> None:
     """A run outside the main thread works, and leaves signal handling to its caller."""
     before = signal.getsignal(signal.SIGTERM)
-    ran: list[Ran] = []
+    ran: list[FinishedRun] = []
     thread = threading.Thread(target=lambda: ran.append(run_virtual(tmp_path / "run")))
     thread.start()
     thread.join()
@@ -181,7 +191,7 @@ def test_only_the_main_thread_is_told_of_signals(tmp_path: Path) -> None:
 def test_a_guard_rail_does_not_watch_a_mesh_that_is_coming_up(tmp_path: Path) -> None:
     """Guard rails start with the baseline, so the system's first election does not trip one."""
     slow = ENVIRONMENT.replace("election: 1500ms", "election: 4s")
-    text = document(
+    text = scenario_file_text(
         scenario_text(
             steps="[{fault: pause, id: it, target: {not_role: leader, count: 1}, hold: 1s}]",
             objectives="[{stay: one-leader, during: hold}]",
@@ -193,7 +203,7 @@ def test_a_guard_rail_does_not_watch_a_mesh_that_is_coming_up(tmp_path: Path) ->
     assert ran.verdict.verdict == "pass", ran.verdict.findings
 
 
-def test_a_fault_holds_its_members_from_its_intent_on(tmp_path: Path) -> None:
+def test_members_count_as_faulted_from_the_intent_on(tmp_path: Path) -> None:
     """A check between the intent and its delivery to the state machine must not mistake a killed member for one that died."""
     loop = VirtualTimeLoop()
     clock, plan = VirtualClock(loop), plan_of()
@@ -235,12 +245,12 @@ def test_an_environment_that_never_answers_again_is_dirty(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize(("baseline", "held"), [("2s", False), ("3s", True)])
-def test_a_baseline_that_lint_admits_can_be_known(tmp_path: Path, baseline: str, held: bool) -> None:
+def test_baseline_that_lint_accepts_is_long_enough(tmp_path: Path, baseline: str, held: bool) -> None:
     """A baseline needs two full rounds and starts in the middle of one, so lint requires three sampling intervals."""
     lab = ENVIRONMENT.replace("every: 200ms", "every: 1s")
-    text = document().replace("for: 1s", f"for: {baseline}")
-    told = load_scenarios(text.encode(), path="x.yaml", environment=described(lab)).problems
-    assert [problem.hint for problem in told] == ([] if held else ["write at least 3s"])
+    text = scenario_file_text().replace("for: 1s", f"for: {baseline}")
+    problems = load_scenarios(text.encode(), path="x.yaml", environment=parse_test_environment(lab)).problems
+    assert [problem.hint for problem in problems] == ([] if held else ["write at least 3s"])
     checked = run_virtual(tmp_path / "run", text, environment=lab).record.first(ev.SteadyStateChecked)
     assert checked is not None
     assert checked[1].held == held, checked

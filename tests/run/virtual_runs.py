@@ -84,36 +84,36 @@ def scenario_text(*, steps: str = STEPS, objectives: str = OBJECTIVES, head: str
     return "  - " + textwrap.indent(body, "    ").lstrip() + "\n"
 
 
-def document(*scenarios: str, indicators: str = INDICATORS) -> str:
+def scenario_file_text(*scenarios: str, indicators: str = INDICATORS) -> str:
     """Return the YAML of a complete scenario file."""
     return f"{indicators.strip()}\nscenarios:\n{''.join(scenarios or (scenario_text(),))}"
 
 
-def described(text: str = ENVIRONMENT) -> EnvironmentDescription:
+def parse_test_environment(text: str = ENVIRONMENT) -> EnvironmentDescription:
     """Load an environment from YAML text, and assert that it is valid."""
     loaded = load_environment(text.encode(), path="lab.yaml")
     assert loaded.value is not None, loaded.problems
     return loaded.value
 
 
-def read_file(text: str, environment: EnvironmentDescription | None = None) -> ScenarioFile:
+def parse_test_scenarios(text: str, environment: EnvironmentDescription | None = None) -> ScenarioFile:
     """Load a scenario file from YAML text, and assert that it is valid."""
-    loaded = load_scenarios(text.encode(), path="chaos-scenarios.yaml", environment=environment or described())
+    loaded = load_scenarios(text.encode(), path="chaos-scenarios.yaml", environment=environment or parse_test_environment())
     assert loaded.value is not None, loaded.problems
     return loaded.value
 
 
 def plan_of(text: str | None = None, *, environment: str = ENVIRONMENT, seed: int = 1) -> Plan:
     """Return the plan of the first scenario in ``text``. The default scenario kills the leader for three seconds."""
-    lab = described(environment)
-    return plan_for(read_file(text or document(), lab).scenarios[0], lab, seed=seed)
+    lab = parse_test_environment(environment)
+    return plan_for(parse_test_scenarios(text or scenario_file_text(), lab).scenarios[0], lab, seed=seed)
 
 
 def plan_for(scenario: Scenario, lab: EnvironmentDescription, *, seed: int = 1) -> Plan:
     return make_plan(scenario, lab, capabilities_of(lab), seed=seed)
 
 
-Interfere = Callable[["Staged", ev.Entry], None]
+JournalHook = Callable[["Staged", ev.Entry], None]
 """A callback that receives the run and each journal entry as it is written, and may interfere with the run."""
 
 
@@ -126,7 +126,7 @@ class Staged:
     """
 
     misbehaviour: Mapping[LeverName, Misbehaviour] = field(default_factory=dict)
-    interfere: Interfere = lambda run, entry: None
+    interfere: JournalHook = lambda run, entry: None
     pages: Callable[[str, str, httpx2.Response, float], httpx2.Response] | None = None
     machine: Callable[[Clock], MachineSource] | None = None
     deployed: bool = True
@@ -156,7 +156,7 @@ class Staged:
         self.loop = VirtualTimeLoop()
         self.began = self.loop.time()
         clock = VirtualClock(self.loop)
-        self.environment = _Rewritten(
+        self.environment = _RewritingEnvironment(
             plan.environment, clock, marker=run.run, misbehaviour=self.misbehaviour, pages=self.pages, now=self.loop.time
         )
         order = RunRequest(
@@ -187,7 +187,7 @@ class Staged:
             await self.mesh.close()
 
 
-class _Rewritten(SimulatedEnvironment):
+class _RewritingEnvironment(SimulatedEnvironment):
     """A simulated environment whose HTTP responses a test can rewrite."""
 
     def __init__(self, *given: object, pages: object, now: Callable[[], float], **named: object) -> None:
@@ -205,7 +205,7 @@ class _Rewritten(SimulatedEnvironment):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Ran:
+class FinishedRun:
     """The plan, record and verdict of a finished virtual run."""
 
     folder: Path
@@ -241,16 +241,16 @@ def run_virtual(
     environment: str = ENVIRONMENT,
     seed: int = 1,
     staged: Staged | None = None,
-) -> Ran:
+) -> FinishedRun:
     """Run the first scenario of a scenario file once, and evaluate it."""
     plan = plan_of(text, environment=environment, seed=seed)
     staged = staged or Staged()
     staged.execute(plan, ScheduledRun(run=RUN, folder=folder, repeat=1, subject={"version": "1"}))
     record = read_record(folder)
-    return Ran(folder=folder, plan=plan, record=record, verdict=judge(record), staged=staged)
+    return FinishedRun(folder=folder, plan=plan, record=record, verdict=judge(record), staged=staged)
 
 
-class Silent:
+class RecordingListener:
     """A campaign listener that stores a line for each notification."""
 
     def __init__(self) -> None:
@@ -267,7 +267,7 @@ class Silent:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Invoked:
+class FinishedInvocation:
     """The output directory, exit code, printed verdict and listener notifications of a finished invocation."""
 
     out: Path
@@ -285,11 +285,11 @@ def invoke(
     staged: Staged | None = None,
     stopped: Callable[[], str] = lambda: "",
     control: bool = False,
-) -> Invoked:
+) -> FinishedInvocation:
     """Run a scenario file as the ``run`` command does, on a simulated system that the test controls."""
-    lab = described(environment)
-    file = read_file(text or document(), lab)
-    listener, staged = Silent(), staged or Staged()
+    lab = parse_test_environment(environment)
+    file = parse_test_scenarios(text or scenario_file_text(), lab)
+    listener, staged = RecordingListener(), staged or Staged()
     campaign = Campaign(
         out=out,
         scenarios=file.scenarios,
@@ -307,18 +307,18 @@ def invoke(
         previous_ids=file.was,
     )
     run_campaign(campaign, ManualClock())
-    return concluded(out, told=listener.told)
+    return finish_invocation(out, told=listener.told)
 
 
-def concluded(out: Path, *, told: list[str] | None = None) -> Invoked:
+def finish_invocation(out: Path, *, told: list[str] | None = None) -> FinishedInvocation:
     """Write all reports of an invocation and print its verdict, as the commands do."""
-    with captured() as (printed, _):
+    with capture_output() as (printed, _):
         code = print_verdict(report_results(out), output_format="json")
-    return Invoked(out=out, code=code, printed=printed(), told=told or [])
+    return FinishedInvocation(out=out, code=code, printed=printed(), told=told or [])
 
 
 @contextlib.contextmanager
-def captured() -> Iterator[tuple[Callable[[], str], Callable[[], str]]]:
+def capture_output() -> Iterator[tuple[Callable[[], str], Callable[[], str]]]:
     """Capture stdout and stderr, whether written as text or bytes, and yield a getter for each."""
     streams = [io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True) for _ in range(2)]
 
@@ -330,7 +330,7 @@ def captured() -> Iterator[tuple[Callable[[], str], Callable[[], str]]]:
         yield lambda: text(streams[0]), lambda: text(streams[1])
 
 
-def at(kind: type, act: Callable[[Staged], None], *, number: int = 1) -> Interfere:
+def on_nth_event(kind: type, act: Callable[[Staged], None], *, number: int = 1) -> JournalHook:
     """Return a hook that calls ``act`` once, when the ``number``-th event of this type is written."""
     seen: list[int] = []
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from following import followed
-from test_scenario_documents import lab, load
+from hint_applier import apply_hint
+from test_scenario_sample_files import load, load_lab_environment
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.gate.policy_loader import load_overrides, load_policy
@@ -18,7 +18,7 @@ from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
 
 TESTS: Final = Path(__file__).parents[1]
-MOST_STEPS: Final = 20
+MAX_STEPS: Final = 20
 
 DECISIONS: Final = (
     # the user must choose between alternatives
@@ -59,7 +59,7 @@ DOCUMENTS: Final = sorted(file for room in ("scenario", "gate", "notify") for fi
 NOW: Final = 1_785_000_000 * 10**9
 
 
-def told(text: str, file: Path, folder: Path) -> tuple[Problem, ...]:
+def lint_text(text: str, file: Path, folder: Path) -> tuple[Problem, ...]:
     """Return the problems that lint would report if ``file`` contained ``text``."""
     data = text.encode()
     match file.stem.rpartition("-")[2]:
@@ -73,19 +73,19 @@ def told(text: str, file: Path, folder: Path) -> tuple[Problem, ...]:
     own.write_text(text, encoding="utf-8")
     if (page := file.with_suffix(".prom")).exists():
         shutil.copy(page, folder)
-    return load(own, lab()).problems
+    return load(own, load_lab_environment()).problems
 
 
 def is_decision(problem: Problem) -> bool:
     return not problem.hint or any(re.fullmatch(form, problem.hint) for form in DECISIONS)
 
 
-def essence(problems: tuple[Problem, ...]) -> Counter[tuple[str, str]]:
+def count_problems(problems: tuple[Problem, ...]) -> Counter[tuple[str, str]]:
     """Count problems by rule and message, ignoring line numbers, which shift with each fix."""
     return Counter((one.rule, re.sub(r"(line|at) [\d:]+", "", one.message)) for one in problems)
 
 
-def readable(file: Path) -> bool:
+def is_utf8(file: Path) -> bool:
     try:
         file.read_text(encoding="utf-8")
     except UnicodeDecodeError:
@@ -93,25 +93,27 @@ def readable(file: Path) -> bool:
     return True
 
 
-@pytest.mark.parametrize("file", [file for file in DOCUMENTS if readable(file)], ids=lambda file: file.stem)
-def test_a_hint_that_is_followed_leads_to_a_document_that_lints(tmp_path: Path, file: Path) -> None:
+@pytest.mark.parametrize("file", [file for file in DOCUMENTS if is_utf8(file)], ids=lambda file: file.stem)
+def test_following_the_hints_fixes_the_file(tmp_path: Path, file: Path) -> None:
     """Applied one after another, each hint fixes its problem, and only problems that need a decision remain."""
     text = file.read_text(encoding="utf-8")
-    for _ in range(MOST_STEPS):
-        problems = told(text, file, tmp_path)
+    for _ in range(MAX_STEPS):
+        problems = lint_text(text, file, tmp_path)
         problem = next((one for one in problems if not is_decision(one)), None)
         if problem is None:
             return
-        changed = followed(text, problem)
+        changed = apply_hint(text, problem)
         assert changed is not None, f"nobody could follow this hint, and it is not listed as a decision: {problem}"
-        after = essence(told(changed, file, tmp_path))
-        key = next(iter(essence((problem,))))
-        assert after[key] < essence(problems)[key], f"it is still there after its hint was followed: {problem}\n{changed}"
+        after = count_problems(lint_text(changed, file, tmp_path))
+        key = next(iter(count_problems((problem,))))
+        assert after[key] < count_problems(problems)[key], (
+            f"it is still there after its hint was followed: {problem}\n{changed}"
+        )
         text = changed
     pytest.fail(f"the hints lead round in circles:\n{text}")
 
 
-def test_no_decision_is_listed_that_no_hint_asks_for() -> None:
+def test_every_listed_decision_matches_a_hint() -> None:
     """Each pattern in ``DECISIONS`` matches a hint that one of the invalid sample files produces."""
     hints = [
         line.removeprefix("  hint: ")

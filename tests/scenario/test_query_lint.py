@@ -42,14 +42,16 @@ PAGE = ExportedSeries.from_labels(
 )
 
 
-def problems(indicator: dict[str, object], *, metrics: str = DIRECT, page: ExportedSeries | None = None) -> tuple[Problem, ...]:
+def lint_indicator(
+    indicator: dict[str, object], *, metrics: str = DIRECT, page: ExportedSeries | None = None
+) -> tuple[Problem, ...]:
     environment = load_environment((ENVIRONMENT % metrics).encode(), path="lab.yaml")
     assert environment.value is not None, environment.problems
     text = (SCENARIOS % json.dumps(indicator)).encode()
     return load_scenarios(text, path="x.yaml", environment=environment.value, exported=page).problems
 
 
-def found(some: tuple[Problem, ...]) -> list[str]:
+def rules_and_severities(some: tuple[Problem, ...]) -> list[str]:
     return [f"{one.rule} {one.severity}" for one in some]
 
 
@@ -73,7 +75,7 @@ def found(some: tuple[Problem, ...]) -> list[str]:
 )
 def test_an_alert_is_accepted_unchanged(indicator: dict[str, object], expected: list[str]) -> None:
     """An alert needs no threshold or aggregation, and the rule about long windows still applies."""
-    assert found(problems(indicator)) == expected
+    assert rules_and_severities(lint_indicator(indicator)) == expected
 
 
 @pytest.mark.parametrize(
@@ -92,14 +94,14 @@ def test_an_alert_is_accepted_unchanged(indicator: dict[str, object], expected: 
 )
 def test_a_grafana_variable_is_named(query: str, variable: str, severity: str) -> None:
     """A Grafana variable is an error where it breaks the syntax, and a warning inside a label value."""
-    (problem,) = problems({"promql": query, "good": "== 0"})
+    (problem,) = lint_indicator({"promql": query, "good": "== 0"})
     assert (problem.rule, problem.severity) == ("MC103", severity)
     assert problem.message.startswith(variable)
 
 
 def test_a_grafana_variable_in_a_regular_expression_is_named() -> None:
     """Whether or not the pattern can be compiled, the variable is named."""
-    (problem,) = problems({"promql": 'sum(x{a=~"${pods:regex}"})', "good": "== 0"})
+    (problem,) = lint_indicator({"promql": 'sum(x{a=~"${pods:regex}"})', "good": "== 0"})
     assert problem.message.startswith("${pods:regex}")
 
 
@@ -114,7 +116,7 @@ def test_a_grafana_variable_in_a_regular_expression_is_named() -> None:
 )
 def test_other_dollar_signs_are_no_variables(query: str) -> None:
     """Anchors, character classes, replacements and comments are left alone."""
-    assert not problems({"promql": query, "good": "== 0"})
+    assert not lint_indicator({"promql": query, "good": "== 0"})
 
 
 @pytest.mark.parametrize(
@@ -134,4 +136,7 @@ def test_other_dollar_signs_are_no_variables(query: str) -> None:
 )
 def test_a_matcher_that_selects_nothing_on_the_page_is_named(selector: str, metrics: str, expected: list[str]) -> None:
     """Matchers are checked together, against the page and the labels that a scrape adds."""
-    assert found(problems({"promql": f"sum({selector})", "good": "== 0"}, metrics=metrics, page=PAGE)) == expected
+    assert (
+        rules_and_severities(lint_indicator({"promql": f"sum({selector})", "good": "== 0"}, metrics=metrics, page=PAGE))
+        == expected
+    )

@@ -41,7 +41,7 @@ WORDS = [
 ]
 
 
-def check(loaded: LoadResult[object], data: bytes) -> None:
+def assert_valid_result(loaded: LoadResult[object], data: bytes) -> None:
     errors = [problem for problem in loaded.problems if problem.severity == "error"]
     assert (loaded.value is None) == bool(errors)
     lines = data.count(b"\n") + 1
@@ -51,11 +51,11 @@ def check(loaded: LoadResult[object], data: bytes) -> None:
     assert render_problems(loaded.problems, {"x.yaml": data}).isprintable() or loaded.problems
 
 
-def load_both(data: bytes) -> None:
-    check(load_environment(data, path="x.yaml"), data)
-    check(load_scenarios(data, path="x.yaml"), data)
-    check(load_scenarios(data, path="x.yaml", environment=ENVIRONMENT), data)
-    check(load_tests(data, path="x.yaml", scenarios=SCENARIOS, environment=ENVIRONMENT), data)
+def load_as_every_kind(data: bytes) -> None:
+    assert_valid_result(load_environment(data, path="x.yaml"), data)
+    assert_valid_result(load_scenarios(data, path="x.yaml"), data)
+    assert_valid_result(load_scenarios(data, path="x.yaml", environment=ENVIRONMENT), data)
+    assert_valid_result(load_tests(data, path="x.yaml", scenarios=SCENARIOS, environment=ENVIRONMENT), data)
 
 
 @st.composite
@@ -70,23 +70,23 @@ def damaged(draw: st.DrawFn) -> bytes:
     return data
 
 
-def drawn(most: int) -> settings:
+def fuzz_settings(most: int) -> settings:
     return settings(deadline=None, max_examples=examples(most), suppress_health_check=[HealthCheck.too_slow])
 
 
-@drawn(80)
+@fuzz_settings(80)
 @given(damaged())
 def test_damaged_documents_give_problems_not_tracebacks(data: bytes) -> None:
     """A good file that is damaged anywhere either loads or is rejected with positions."""
-    load_both(data)
+    load_as_every_kind(data)
 
 
 @pytest.mark.slow
-@drawn(500)
+@fuzz_settings(500)
 @given(damaged())
 def test_many_damaged_documents_give_problems_not_tracebacks(data: bytes) -> None:
     """Damaged files load or are rejected with positions, over many more examples."""
-    load_both(data)
+    load_as_every_kind(data)
 
 
 KEYS = """
@@ -107,16 +107,20 @@ def _yaml(value: object) -> bytes:
 
 
 def load_structures(first: object, second: object, third: object) -> None:
-    load_both(
+    load_as_every_kind(
         _yaml(
             {"version": 1, "scenarios": [first, second], "indicators": {"a": third}, "members": first, "roles": {"a": second}}
         )
     )
-    load_both(_yaml({"version": 1, "scenarios": "x", "series": third, "tests": [{"world": first, "expect": second}, third]}))
-    load_both(_yaml({"version": 1, "name": "x", "kind": "process", "members": [second], "command": first, "metrics": third}))
+    load_as_every_kind(
+        _yaml({"version": 1, "scenarios": "x", "series": third, "tests": [{"world": first, "expect": second}, third]})
+    )
+    load_as_every_kind(
+        _yaml({"version": 1, "name": "x", "kind": "process", "members": [second], "command": first, "metrics": third})
+    )
 
 
-@drawn(60)
+@fuzz_settings(60)
 @given(JSONISH, JSONISH, JSONISH)
 def test_any_structure_gives_problems_not_tracebacks(first: object, second: object, third: object) -> None:
     """The keys of the grammar in any order and nesting, with any values, never give a traceback."""
@@ -124,7 +128,7 @@ def test_any_structure_gives_problems_not_tracebacks(first: object, second: obje
 
 
 @pytest.mark.slow
-@drawn(500)
+@fuzz_settings(500)
 @given(JSONISH, JSONISH, JSONISH)
 def test_many_structures_give_problems_not_tracebacks(first: object, second: object, third: object) -> None:
     """Arbitrary structures never give a traceback, over many more examples."""
@@ -135,4 +139,4 @@ def test_many_structures_give_problems_not_tracebacks(first: object, second: obj
 @given(st.binary(max_size=300))
 def test_any_bytes_give_problems_not_tracebacks(data: bytes) -> None:
     """Bytes of any kind never give a traceback."""
-    load_both(data)
+    load_as_every_kind(data)

@@ -60,19 +60,19 @@ CASES = {
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_the_block_finds_its_place(case: str) -> None:
+def test_block_is_inserted_after_the_last_item(case: str) -> None:
     """Whatever surrounds the list, the block goes after its last item and before what follows."""
     before, after = CASES[case]
     assert append_under_key(before, "scenarios", BLOCK) == after
     assert yaml.safe_load(after)["scenarios"][-1] == {"id": "new", "title": "x"}
 
 
-def test_line_ends_stay() -> None:
+def test_crlf_line_endings_are_preserved() -> None:
     """In a file with CRLF line endings, the new lines get them too."""
     assert append_under_key("scenarios:\r\n  - id: a\r\n", "scenarios", BLOCK).count("\r\n") == 4
 
 
-IN_BRACKETS = {
+FLOW_STYLE_CASES = {
     "in a line": ("scenarios: [{id: a}]\nv: 1\n", 'scenarios: [{id: a}, {"id": "new", "title": "x"}]\nv: 1\n'),
     "with a last comma": ("scenarios: [{id: a}, ]\n", 'scenarios: [{id: a}, {"id": "new", "title": "x"}, ]\n'),
     "on separate lines": (
@@ -96,10 +96,10 @@ IN_BRACKETS = {
 
 @pytest.mark.parametrize("line_end", ["\n", "\r\n"])
 @pytest.mark.parametrize("mark", ["", "\ufeff"])
-@pytest.mark.parametrize("case", IN_BRACKETS)
-def test_a_list_grows_as_it_is_written(case: str, mark: str, line_end: str) -> None:
+@pytest.mark.parametrize("case", FLOW_STYLE_CASES)
+def test_list_keeps_its_style_when_appended_to(case: str, mark: str, line_end: str) -> None:
     """Flow style, JSON, quoted keys, a byte order mark and CRLF are preserved, and the item ends up in the list."""
-    before, after = (mark + text.replace("\n", line_end) for text in IN_BRACKETS[case])
+    before, after = (mark + text.replace("\n", line_end) for text in FLOW_STYLE_CASES[case])
     assert append_under_key(before, "scenarios", BLOCK) == after
     assert yaml.safe_load(after.removeprefix("\ufeff"))["scenarios"][-1] == {"id": "new", "title": "x"}
 
@@ -113,7 +113,7 @@ def test_a_list_grows_as_it_is_written(case: str, mark: str, line_end: str) -> N
         ("scenarios:\n  - id: |+\n      a\n\n", "automatically"),
     ],
 )
-def test_what_cannot_be_added_to_is_refused(written: str, said: str) -> None:
+def test_list_that_cannot_be_appended_to_is_rejected(written: str, said: str) -> None:
     """Appending fails with a clear error if there is no list, or if the edit would change something else too."""
     with pytest.raises(ValueError, match=said):
         append_under_key(written, "scenarios", BLOCK)
@@ -132,7 +132,7 @@ def test_an_indicator_joins_the_mapping() -> None:
     assert list(yaml.safe_load(after)["indicators"]) == ["one-leader", "writes", "lag"]
 
 
-def test_keys_and_spacing_are_seen() -> None:
+def test_keys_and_item_spacing_are_detected() -> None:
     """The helpers report a mapping's keys, and whether a list's items are separated by blank lines."""
     assert keys_at(DEMO, "indicators") == ("one-leader", "writes")
     assert "steady_state" in keys_at(DEMO, "defaults")

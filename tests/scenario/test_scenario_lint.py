@@ -25,7 +25,7 @@ HEAD = """version: 1
 indicators:
   a: {promql: sum(up), good: "== 3"}
 """
-ONE = """
+SCENARIO_TEMPLATE = """
   - id: %s
     title: x
     steps: [{fault: kill, target: {count: 1}, hold: 1s}]
@@ -41,9 +41,14 @@ def places(problems: tuple[Problem, ...]) -> list[str]:
     return [f"{problem.line}:{problem.column} {problem.rule}" for problem in problems]
 
 
-def test_what_is_inherited_is_told_once_where_it_is_written() -> None:
+def test_inherited_problem_is_reported_once_at_the_defaults() -> None:
     """A wrong reference in the defaults is one problem at the defaults, however many scenarios inherit it."""
-    text = HEAD + "defaults: {steady_state: {for: 1s, indicators: [aa]}}\nscenarios:" + ONE % "one" + ONE % "two"
+    text = (
+        HEAD
+        + "defaults: {steady_state: {for: 1s, indicators: [aa]}}\nscenarios:"
+        + SCENARIO_TEMPLATE % "one"
+        + SCENARIO_TEMPLATE % "two"
+    )
     assert places(load(text).problems) == ["4:49 MC101"]
 
 
@@ -53,7 +58,7 @@ def test_an_own_key_replaces_the_whole_default() -> None:
     text = (
         HEAD
         + "defaults: {rollback: {within: 3s, verify: [a]}}\nscenarios:"
-        + ONE % "one"
+        + SCENARIO_TEMPLATE % "one"
         + own
         + "    rollback: {within: 9s}\n"
     )
@@ -65,22 +70,34 @@ def test_an_own_key_replaces_the_whole_default() -> None:
     assert scenario.steady_state.lasting == Duration.parse("2s")
 
 
-def test_broken_defaults_are_not_told_again_by_each_scenario() -> None:
+def test_broken_defaults_are_not_reported_for_each_scenario() -> None:
     """If the defaults themselves are invalid, scenarios are not also reported as lacking those keys."""
-    text = HEAD + "defaults: {steady_state: {for: 1, indicators: [a]}}\nscenarios:" + ONE % "one" + ONE % "two"
+    text = (
+        HEAD
+        + "defaults: {steady_state: {for: 1, indicators: [a]}}\nscenarios:"
+        + SCENARIO_TEMPLATE % "one"
+        + SCENARIO_TEMPLATE % "two"
+    )
     assert places(load(text).problems) == ["4:32 MC015"]
 
 
-def test_a_broken_indicator_is_no_unknown_one() -> None:
+def test_broken_indicator_is_not_reported_as_unknown() -> None:
     """References to an indicator whose definition is invalid are not reported as unknown."""
-    text = HEAD.replace('"== 3"', "3") + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:" + ONE % "one"
+    text = (
+        HEAD.replace('"== 3"', "3")
+        + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:"
+        + SCENARIO_TEMPLATE % "one"
+    )
     assert places(load(text).problems) == ["3:30 MC015"]
 
 
 def test_names_match_exactly() -> None:
     """A name that contains another name is a different name (trap 16)."""
     text = (
-        HEAD + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:" + ONE % "node-1" + ONE % "node-10"
+        HEAD
+        + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:"
+        + SCENARIO_TEMPLATE % "node-1"
+        + SCENARIO_TEMPLATE % "node-10"
     ).replace("objectives: [{converge: a", "objectives: [{converge: ab")
     assert {problem.rule for problem in load(text).problems} == {"MC101"}
 
@@ -93,7 +110,7 @@ def test_only_used_indicators_go_into_a_scenario() -> None:
         "    guard_rails: [{indicator: d, bad_for: 9s}]\n    rollback: {verify: [e]}\n"
     )
     steps = "steps: [{until: f, timeout: 1s}, {fault: kill"
-    loaded = load(HEAD + indicators + "scenarios:" + (ONE % "x").replace("steps: [{fault: kill", steps) + uses)
+    loaded = load(HEAD + indicators + "scenarios:" + (SCENARIO_TEMPLATE % "x").replace("steps: [{fault: kill", steps) + uses)
     assert places(loaded.problems) == ["9:3 MC114"]
     assert loaded.value is not None
     assert [indicator.name for indicator in loaded.value.scenarios[0].indicators] == list("abcdef")
@@ -102,7 +119,10 @@ def test_only_used_indicators_go_into_a_scenario() -> None:
 def test_default_ids_are_the_kind_and_the_position() -> None:
     """A step without an id is named by its kind and its position among all steps, including those in branches."""
     steps = "[{wait: 1s}, {fault: kill, target: {}}, {parallel: [{wait: 1s}, [{fault: pause, target: {}}]]}, {revert: fault-2}]"
-    body = ONE.replace("[{fault: kill, target: {count: 1}, hold: 1s}]", steps) % "x" + "    blast_radius: {members: 2}\n"
+    body = (
+        SCENARIO_TEMPLATE.replace("[{fault: kill, target: {count: 1}, hold: 1s}]", steps) % "x"
+        + "    blast_radius: {members: 2}\n"
+    )
     loaded = load(HEAD + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:" + body)
     assert loaded.value is not None
     outer = loaded.value.scenarios[0].steps
@@ -116,7 +136,7 @@ def test_without_an_environment_nothing_is_guessed_about_it() -> None:
     text = (
         HEAD.replace("sum(up)", "sum(anything)")
         + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:"
-        + ONE % "x"
+        + SCENARIO_TEMPLATE % "x"
     )
     text = text.replace("{count: 1}", "{role: any, names: [n]}")
     assert load(text).problems == ()
@@ -124,9 +144,9 @@ def test_without_an_environment_nothing_is_guessed_about_it() -> None:
 
 
 @pytest.mark.parametrize(("rounds", "rules"), [("200ms", []), ("3s", ["MC107"])])
-def test_rounds_are_what_the_caller_says(rounds: str, rules: list[str]) -> None:
+def test_sample_interval_decides_which_limits_are_too_short(rounds: str, rules: list[str]) -> None:
     """The sample interval that the caller passes determines which limits are too short."""
-    text = HEAD + "defaults: {steady_state: {for: 9s, indicators: [a]}}\nscenarios:" + ONE % "x"
+    text = HEAD + "defaults: {steady_state: {for: 9s, indicators: [a]}}\nscenarios:" + SCENARIO_TEMPLATE % "x"
     assert [problem.rule for problem in load(text, round_every=Duration.parse(rounds)).problems] == rules
 
 
@@ -136,7 +156,7 @@ def test_a_window_is_measured_against_its_limit() -> None:
         HEAD.replace("sum(up)", '"sum(rate(x_total[%s]))"') + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:"
     )
     for window, rules in (("1250ms", []), ("1251ms", ["MC106"])):
-        assert [problem.rule for problem in load(text % window + ONE % "x").problems] == rules
+        assert [problem.rule for problem in load(text % window + SCENARIO_TEMPLATE % "x").problems] == rules
 
 
 def test_parameters_follow_the_catalogue(golden) -> None:
@@ -169,13 +189,13 @@ def test_parameters_follow_the_catalogue(golden) -> None:
         "{delay: 1s, cores: '2'}": "expected an integer",
         "{delay: 1s, dealy: 1s}": "did you mean delay?",
     }
-    for text, said in wrong.items():
+    for text, expected in wrong.items():
         problems = checked(text)[1]
         assert len(problems) == 1
-        assert said in problems[0]
+        assert expected in problems[0]
 
 
-def many(count: int) -> bytes:
+def many_scenarios_yaml(count: int) -> bytes:
     body = "".join(
         f"  - {{id: s-{number}, title: One of many, steady_state: {{for: 2s, indicators: [a]}},\n"
         f"     steps: [{{fault: kill, id: k, target: {{role: leader}}, hold: 4s}}, {{wait: 1s}}],\n"
@@ -186,9 +206,9 @@ def many(count: int) -> bytes:
 
 
 @pytest.mark.parametrize("count", [500, pytest.param(5_000, marks=pytest.mark.slow)])
-def test_many_scenarios_are_told_as_far_as_it_helps(count: int) -> None:
+def test_syntax_problems_are_capped_but_semantic_ones_are_not(count: int) -> None:
     """The first 200 grammar problems are reported with a count of the rest, whereas all semantic problems are reported."""
-    data = many(count)
+    data = many_scenarios_yaml(count)
     documents = (
         (data, 0),
         (data.replace(b"hold: 4s", b"hold: 4"), 201),
@@ -200,22 +220,22 @@ def test_many_scenarios_are_told_as_far_as_it_helps(count: int) -> None:
         assert problems != 201 or f"{count - 200} more problems" in loaded.problems[0].message
 
 
-def test_finding_the_names_that_were_meant_has_an_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_name_suggestions_stop_after_a_comparison_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     """All unknown names are reported, but suggestions stop once the limit on name comparisons is reached."""
     monkeypatch.setattr(problem_collector, "MAX_NAME_COMPARISONS", 100)
     indicators = "".join(f"  number-{number}: {{promql: sum(up), good: '== 1'}}\n" for number in range(20))
     steady = "[" + ", ".join(f"nummer-{number}" for number in range(12)) + "]"
     text = f"version: 1\nindicators:\n{indicators}defaults: {{steady_state: {{for: 1s, indicators: {steady}}}}}\nscenarios:"
-    problems = load(text + (ONE % "one").replace("converge: a", "converge: number-1")).problems
+    problems = load(text + (SCENARIO_TEMPLATE % "one").replace("converge: a", "converge: number-1")).problems
     assert [found.hint.partition(" ")[0] for found in problems if "nummer" in found.message] == ["did"] * 5 + ["known:"] * 7
 
 
 @pytest.mark.parametrize(
     ("more", "told"), [("", ["MC106"]), (", tolerate: 0s", []), (", tolerate: 0s, allowed: 5%", ["MC106"])]
 )
-def test_a_long_window_blurs_how_long_but_not_whether(more: str, told: list[str]) -> None:
+def test_long_window_is_allowed_only_with_zero_tolerance(more: str, told: list[str]) -> None:
     """If nothing is tolerated, a query may use a long window, because the duration of a violation does not matter."""
     head = HEAD.replace("sum(up)", '"max(resets(x[1m]))"') + "defaults: {steady_state: {for: 1s, indicators: [a]}}\n"
-    text = head + "scenarios:" + ONE % "one"
+    text = head + "scenarios:" + SCENARIO_TEMPLATE % "one"
     loaded = load(text.replace("{converge: a, within: 5s}", f"{{stay: a, during: hold{more}}}"))
     assert [problem.rule for problem in loaded.problems] == told

@@ -21,26 +21,26 @@ PROBLEMS = st.builds(
 )
 
 
-def problem(**more: object) -> Problem:
+def make_problem(**more: object) -> Problem:
     fields = {"path": "a.yaml", "line": 1, "column": 4, "rule": "MC101", "message": "wrong", **more}
     return Problem(**fields)  # type: ignore[arg-type]  # untyped test input
 
 
 def test_the_caret_stands_below_the_column() -> None:
     """The line is shown with a caret below the column and the hint after it."""
-    text = render_problems([problem(hint="right")], {"a.yaml": "a: é😀\n".encode()})
+    text = render_problems([make_problem(hint="right")], {"a.yaml": "a: é😀\n".encode()})
     assert text == "a.yaml:1:4: error: wrong [MC101]\n     1 | a: é😀\n       |    ^\n  hint: right\n"
 
 
 def test_a_problem_of_the_whole_file_has_no_line() -> None:
     """Without a line, or without the source, only the message is shown."""
-    assert render_problems([problem(line=0)], {"a.yaml": b"a: 1"}) == "a.yaml: error: wrong [MC101]\n"
-    assert render_problems([problem()], {}) == "a.yaml:1:4: error: wrong [MC101]\n"
+    assert render_problems([make_problem(line=0)], {"a.yaml": b"a: 1"}) == "a.yaml: error: wrong [MC101]\n"
+    assert render_problems([make_problem()], {}) == "a.yaml:1:4: error: wrong [MC101]\n"
 
 
 def test_a_long_line_is_cut_around_the_column() -> None:
     """Only the part of a very long line around the column is shown, and the caret still points at it."""
-    text = render_problems([problem(column=5_001)], {"a.yaml": b"x" * 5_000 + b"HERE" + b"y" * 5_000})
+    text = render_problems([make_problem(column=5_001)], {"a.yaml": b"x" * 5_000 + b"HERE" + b"y" * 5_000})
     _, line, caret = text.splitlines()
     assert len(line) < 200
     assert line[caret.index("^") :].startswith("HERE")
@@ -48,8 +48,8 @@ def test_a_long_line_is_cut_around_the_column() -> None:
 
 def test_annotations_are_workflow_commands() -> None:
     """A problem becomes one workflow command with its position, escaped as GitHub requires."""
-    told = github_annotations([problem(path="a,b:c.yaml", message="50% of\nit", hint="x", severity="warning")])
-    assert told == "::warning file=a%2Cb%3Ac.yaml,line=1,col=4::50%25 of%0Ait (hint: x) [MC101]\n"
+    annotation = github_annotations([make_problem(path="a,b:c.yaml", message="50% of\nit", hint="x", severity="warning")])
+    assert annotation == "::warning file=a%2Cb%3Ac.yaml,line=1,col=4::50%25 of%0Ait (hint: x) [MC101]\n"
 
 
 @given(st.lists(PROBLEMS, max_size=5))

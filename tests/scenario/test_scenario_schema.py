@@ -35,16 +35,16 @@ LINT_ONLY = {
 }
 
 
-def document_of(file: Path) -> DocumentKind:
+def file_kind_of(file: Path) -> DocumentKind:
     if file.name.endswith(("-tests.yaml", ".test.yaml")):
         return "tests"
     return "environment" if "environment" in file.name or file.name in {"etcd-lab.yaml", "simulated-mesh.yaml"} else "scenarios"
 
 
-def problems_of(file: Path) -> list[Any]:
+def schema_errors(file: Path) -> list[Any]:
     root = parse_yaml(file.read_bytes(), path=file.name).root
     assert root is not None
-    return list(Draft7Validator(json_schema(document_of(file))).iter_errors(root.data))
+    return list(Draft7Validator(json_schema(file_kind_of(file))).iter_errors(root.data))
 
 
 @pytest.mark.parametrize("document", get_args(DocumentKind))
@@ -70,13 +70,13 @@ def test_the_schema_is_draft_7(document: DocumentKind) -> None:
 @pytest.mark.parametrize("file", GOOD, ids=lambda file: file.stem)
 def test_the_schema_accepts_good_documents(file: Path) -> None:
     """Every good sample file, the demo and the starter files match the schema."""
-    assert problems_of(file) == []
+    assert schema_errors(file) == []
 
 
 @pytest.mark.parametrize("file", STRUCTURAL, ids=lambda file: file.stem)
-def test_the_schema_refuses_what_is_structurally_bad(file: Path) -> None:
+def test_schema_rejects_structurally_invalid_files(file: Path) -> None:
     """The schema also rejects unknown and missing keys, and wrong types, values and quantities."""
-    assert bool(problems_of(file)) == (file.stem not in LINT_ONLY)
+    assert bool(schema_errors(file)) == (file.stem not in LINT_ONLY)
 
 
 @pytest.mark.parametrize("document", get_args(DocumentKind))
@@ -107,7 +107,7 @@ def test_the_committed_reference_is_current(name: str, text: str) -> None:
     assert (ROOT / "docs" / "reference" / name).read_text("utf-8") == text
 
 
-def test_rules_are_a_clean_table() -> None:
+def test_rules_are_unique_and_documented() -> None:
     """Rule names are unique, and every rule has a reason, a bad example and a good example."""
     assert len({rule.name for rule in RULES.values()}) == len(RULES)
     assert all(rule.reason.endswith(".") and rule.bad and rule.good and rule.bad != rule.good for rule in RULES.values())
@@ -116,5 +116,5 @@ def test_rules_are_a_clean_table() -> None:
 def test_the_schema_and_the_loader_agree_on_good_documents() -> None:
     """The loader also accepts the good files that the schema accepts."""
     for file in GOOD:
-        load: Callable[..., LoadResult[Any]] = LOADERS[document_of(file)]
+        load: Callable[..., LoadResult[Any]] = LOADERS[file_kind_of(file)]
         assert load(file.read_bytes(), path=file.name).value is not None

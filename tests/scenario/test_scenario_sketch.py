@@ -20,19 +20,19 @@ KNOWN: dict[str, tuple[str, Band] | None] = {
     "writes": None,
     "lag": ("max(lag)", Band.parse("<= 1")),
 }
-FIVE = Duration.parse("5s")
+FIVE_SECONDS = Duration.parse("5s")
 
 
 @pytest.mark.parametrize(
     ("written", "demand"),
     [
-        ("one-leader within 5s", ObjectiveSketch(form="converge", indicator="one-leader", within=FIVE)),
-        ("writes within 5s of the revert", ObjectiveSketch(form="recover", indicator="writes", within=FIVE)),
+        ("one-leader within 5s", ObjectiveSketch(form="converge", indicator="one-leader", within=FIVE_SECONDS)),
+        ("writes within 5s of the revert", ObjectiveSketch(form="recover", indicator="writes", within=FIVE_SECONDS)),
         ("writes during baseline", ObjectiveSketch(form="stay", indicator="writes", phase="baseline")),
-        ("sum(is_leader) == 1 within 5s", ObjectiveSketch(form="converge", indicator="one-leader", within=FIVE)),
+        ("sum(is_leader) == 1 within 5s", ObjectiveSketch(form="converge", indicator="one-leader", within=FIVE_SECONDS)),
         (
             "max(lag) <= 2 within 5s",
-            ObjectiveSketch(form="converge", indicator="lag-2", query="max(lag)", band=Band.parse("<= 2"), within=FIVE),
+            ObjectiveSketch(form="converge", indicator="lag-2", query="max(lag)", band=Band.parse("<= 2"), within=FIVE_SECONDS),
         ),
         (
             'sum(shards{state="ok"})  between 3 and 5  during hold',
@@ -46,11 +46,13 @@ FIVE = Duration.parse("5s")
         ),
         (
             "count(up == 1) >= 2 within 5s",
-            ObjectiveSketch(form="converge", indicator="up", query="count(up == 1)", band=Band.parse(">= 2"), within=FIVE),
+            ObjectiveSketch(
+                form="converge", indicator="up", query="count(up == 1)", band=Band.parse(">= 2"), within=FIVE_SECONDS
+            ),
         ),
     ],
 )
-def test_an_objective_in_words(written: str, demand: ObjectiveSketch) -> None:
+def test_objective_is_parsed_from_one_line(written: str, demand: ObjectiveSketch) -> None:
     """An objective is parsed from one line, and a matching existing indicator is reused."""
     assert parse_objective(written, KNOWN) == demand
 
@@ -67,7 +69,7 @@ def test_an_objective_in_words(written: str, demand: ObjectiveSketch) -> None:
         ("sum(a) between 3 and 1 within 5s", "is empty"),
     ],
 )
-def test_what_is_no_objective_is_told(written: str, said: str) -> None:
+def test_invalid_objective_is_reported(written: str, said: str) -> None:
     """An objective that cannot be parsed gives an error that says what was expected."""
     with pytest.raises(ValueError, match=said):
         parse_objective(written, KNOWN)
@@ -92,13 +94,13 @@ def test_targets_become_yaml() -> None:
         (["role=a", "role=b"], "given twice"),
     ],
 )
-def test_what_is_no_target_is_told(written: list[str], said: str) -> None:
+def test_invalid_target_is_reported(written: list[str], said: str) -> None:
     """An invalid target gives an error that says what was expected."""
     with pytest.raises(ValueError, match=said):
         parse_target(written)
 
 
-def test_names_are_checked(golden) -> None:
+def test_fault_name_and_scenario_id_are_validated(golden) -> None:
     """A fault must be in the catalogue, and a scenario id must be well-formed and unused."""
     assert validate_fault_name("kill") == "kill"
     with pytest.raises(ValueError) as raised:
@@ -121,7 +123,7 @@ def test_a_sketch_is_written_as_yaml() -> None:
         title="Two: gone",
         fault="kill",
         target={"count": "2"},
-        hold=FIVE,
+        hold=FIVE_SECONDS,
         objectives=(parse_objective("max(lag) <= 2 within 5s", KNOWN), parse_objective("writes during hold", KNOWN)),
     )
     assert yaml.safe_load(sketch.text(steady_state=True)) == [

@@ -27,7 +27,7 @@ def data_of(text: str) -> Any:
     return composed.root.data
 
 
-def told(data: bytes) -> list[str]:
+def problem_positions(data: bytes) -> list[str]:
     return [f"{problem.line}:{problem.column} {problem.rule}" for problem in parse_yaml(data, path="x.yaml").problems]
 
 
@@ -47,7 +47,7 @@ def test_scalars_are_what_yaml_1_2_says(text: str, value: object) -> None:
     assert (found, type(found)) == (value, type(value))
 
 
-def test_every_key_and_value_has_its_place() -> None:
+def test_every_key_and_value_has_a_position() -> None:
     """Lines and columns count from 1, in characters."""
     text = "é: 😀\nlist:\n  - a\n  - {k: v}\n"
     root = parse_yaml(text.encode(), path="x").root
@@ -97,12 +97,12 @@ def test_a_byte_order_mark_is_no_content() -> None:
         ("a: 1".encode("utf-16"), []),
     ],
 )
-def test_what_is_wrong_is_told_with_its_place(data: bytes, places: list[str]) -> None:
+def test_invalid_yaml_is_reported_with_its_position(data: bytes, places: list[str]) -> None:
     """Each construct that is invalid or not allowed in our files is reported with its own rule and position."""
-    assert told(data) == places
+    assert problem_positions(data) == places
 
 
-class Counted:
+class CountingLoader:
     """A loader that counts the events requested from it and the characters that it has consumed."""
 
     def __init__(self, text: str) -> None:
@@ -119,22 +119,22 @@ class Counted:
         return self._stream.tell()
 
 
-def work(text: str) -> tuple[Counted, int, list[tuple[int, int]]]:
+def measure_parsing(text: str) -> tuple[CountingLoader, int, list[tuple[int, int]]]:
     """Parse ``text`` and return the loader, the number of nodes built, and the positions of the problems."""
-    loader, composer = Counted(text), yaml_nodes._TreeBuilder(path="x.yaml")
+    loader, composer = CountingLoader(text), yaml_nodes._TreeBuilder(path="x.yaml")
     with contextlib.suppress(yaml.YAMLError, yaml_nodes._ParseAbortedError):
         composer.build_tree(loader)
     return loader, composer.node_count, [(problem.line, problem.column) for problem in composer.problems]
 
 
 @pytest.mark.parametrize("name", REFUSED_EARLY)
-def test_what_follows_a_refusal_costs_nothing(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_input_after_a_rejection_is_not_processed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Doubling a hostile input costs no extra event, node or character, and it is rejected at the same position."""
     monkeypatch.setattr(yaml_nodes, "MAX_NODES", 5_000)  # the same limit, reached sooner
     text = REFUSED_EARLY[name].text
     small = 300 if name == "block mappings" else 20_000
-    once, nodes, places = work(text(small))
-    twice, more_nodes, more_places = work(text(2 * small))
+    once, nodes, places = measure_parsing(text(small))
+    twice, more_nodes, more_places = measure_parsing(text(2 * small))
     assert (twice.events, more_nodes, twice.taken, more_places) == (once.events, nodes, once.taken, places)
     assert once.taken < len(text(small))
 
@@ -142,8 +142,8 @@ def test_what_follows_a_refusal_costs_nothing(name: str, monkeypatch: pytest.Mon
 @pytest.mark.parametrize("name", FEW_VALUES)
 def test_a_long_value_is_one_value(name: str) -> None:
     """A string or number of any length is parsed or rejected as a single value."""
-    once, nodes, _ = work(FEW_VALUES[name].text(2_000))
-    twice, more_nodes, _ = work(FEW_VALUES[name].text(4_000))
+    once, nodes, _ = measure_parsing(FEW_VALUES[name].text(2_000))
+    twice, more_nodes, _ = measure_parsing(FEW_VALUES[name].text(4_000))
     assert (twice.events, more_nodes) == (once.events, nodes)
     assert once.events < 10
 
@@ -155,7 +155,7 @@ def test_a_document_that_is_too_large_is_not_parsed(monkeypatch: pytest.MonkeyPa
     assert (problem.rule, problem.line, problem.column) == ("MC004", 400_001, 1)
 
 
-MEASURING = """
+MEMORY_PROGRAM = """
 import json
 from hostile_texts import FEW_VALUES, REFUSED_EARLY, TOO_LARGE
 from meshkit_chaos.config.yaml_nodes import parse_yaml
@@ -173,12 +173,12 @@ def test_no_document_takes_more_than_200_mb() -> None:
 
     They are parsed in a separate process, so that memory used by other tests does not count.
     """
-    command = [sys.executable, "-c", MEASURING]
+    command = [sys.executable, "-c", MEMORY_PROGRAM]
     ended = subprocess.run(command, cwd=Path(__file__).parent, capture_output=True, text=True, check=True)
-    told = [json.loads(line) for line in ended.stdout.splitlines()]
-    assert len(told) == len(REFUSED_EARLY) + len(FEW_VALUES) + 1
-    assert [one["name"] for one in told if one["kilobytes"] * 1024 >= 200_000_000] == []
-    assert [one["name"] for one in told if not one["places"] or min(min(place) for place in one["places"]) < 1] == []
+    results = [json.loads(line) for line in ended.stdout.splitlines()]
+    assert len(results) == len(REFUSED_EARLY) + len(FEW_VALUES) + 1
+    assert [one["name"] for one in results if one["kilobytes"] * 1024 >= 200_000_000] == []
+    assert [one["name"] for one in results if not one["places"] or min(min(place) for place in one["places"]) < 1] == []
 
 
 VALUES = st.recursive(
@@ -201,7 +201,7 @@ def test_json_is_yaml(value: object) -> None:
 
 
 @given(VALUES)
-def test_every_place_lies_in_the_text(value: object) -> None:
+def test_every_position_lies_in_the_text(value: object) -> None:
     """Every node's position is inside the text and points at its first character."""
     text = json.dumps(value, ensure_ascii=False, indent=1)
     lines = text.split("\n")
@@ -218,7 +218,7 @@ def test_every_place_lies_in_the_text(value: object) -> None:
 
 
 @given(st.binary(max_size=200) | st.text("ab:-[]{}&*!|>'\"%@,#? \n\t~<.0", max_size=80).map(str.encode))
-def test_any_bytes_give_a_value_or_a_place(data: bytes) -> None:
+def test_any_bytes_give_a_value_or_a_positioned_problem(data: bytes) -> None:
     """Parsing never raises, and if there is no value, there is a problem with a position."""
     composed = parse_yaml(data, path="x")
     assert composed.root is not None or composed.problems

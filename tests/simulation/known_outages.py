@@ -32,7 +32,7 @@ Outage = tuple[int, int]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Known:
+class KnownOutage:
     """A generated record with its ground truth.
 
     ``truth`` is the time in ns from the real action to the real end of the last outage: 0 if the outage ended earlier, and None
@@ -54,7 +54,7 @@ class Known:
 
 
 @dataclass(kw_only=True)
-class _Draw:
+class _OutageDraft:
     """The random choices of one case while it is being generated. Times are absolute ns."""
 
     rng: Random
@@ -108,7 +108,7 @@ QUERIES: dict[Shape, tuple[str, str]] = {
 }
 
 
-def known(seed: int, *, least: int = 1) -> Known:
+def generate_known_outage(seed: int, *, least: int = 1) -> KnownOutage:
     """Generate the case for a seed.
 
     Outages last at least ``least`` times the shortest length that cannot be missed. With 0, there is a single outage of any
@@ -132,7 +132,7 @@ def known(seed: int, *, least: int = 1) -> Known:
     shape: Shape = rng.choice(["leader", "leader", "two-leaders", "any", "all", "errors", "errors"])
     members = tuple(f"m{number}" for number in range(1, rng.choice([2, 3, 3, 5]) + 1))
     noise = rng.choice([(0.0, 0.0, 0.0), (0.0, 0.0, 0.0), (0.15, 0.0, 0.0), (0.0, 0.15, 0.0), (0.1, 0.1, 0.05)])
-    draw = _Draw(
+    draw = _OutageDraft(
         rng=rng,
         every=every,
         members=members,
@@ -147,7 +147,7 @@ def known(seed: int, *, least: int = 1) -> Known:
         nan=noise[2],
         longest=longest,
     )
-    _trouble(draw)
+    _add_noise_events(draw)
     truth = _truth(draw, hit if form == "converge" else restored)
     indicator = _indicator(rng, shape, every, may_probe=draw.victim is None)
     objective = Objective(
@@ -158,9 +158,9 @@ def known(seed: int, *, least: int = 1) -> Known:
         settle=Duration(settle),
         disturbance=rng.choice(["required", "optional"]),
     )
-    samples = _sampled(draw, indicator)
+    samples = _record_samples(draw, indicator)
     entries = _entries(draw, indicator, objective, acts=(begun, begun + acting, reverting, reverting + undoing))
-    return Known(
+    return KnownOutage(
         record=Record(entries=entries, samples=samples),
         objective=objective,
         indicator=indicator,
@@ -171,11 +171,11 @@ def known(seed: int, *, least: int = 1) -> Known:
         every=every,
         acting=acting if form == "converge" else undoing,
         longest_round=max((one.end - one.tick for one in samples.rounds[indicator.source]), default=0),
-        told=_told(draw, seed, form),
+        told=_describe_case(draw, seed, form),
     )
 
 
-def _told(draw: _Draw, seed: int, form: str) -> str:
+def _describe_case(draw: _OutageDraft, seed: int, form: str) -> str:
     outages = [((start - draw.hit) / 1e9, (end - draw.hit) / 1e9) for start, end in draw.outages]
     return (
         f"seed {seed}: {draw.shape}, every {draw.every / 1e9:g} s, {form}, outages {outages} s after the hit,"
@@ -199,7 +199,7 @@ def _outages(rng: Random, hit: int, *, every: int, least: int, ended: int) -> tu
     return tuple(out)
 
 
-def _trouble(draw: _Draw) -> None:
+def _add_noise_events(draw: _OutageDraft) -> None:
     """Add error counter events, restarts, and sometimes a member that dies without a fault."""
     rng = draw.rng
     if rng.random() < 0.15 and len(draw.members) > 1:
@@ -218,7 +218,7 @@ def _trouble(draw: _Draw) -> None:
         draw.events.setdefault(member, []).extend(T0 - number for number in range(1, 1000))
 
 
-def _truth(draw: _Draw, act: int) -> int | None:
+def _truth(draw: _OutageDraft, act: int) -> int | None:
     if draw.shape == "errors":
         seen = [moment for events in draw.events.values() for moment in events if moment >= draw.hit]
         return max(0, max(seen, default=act) - act) if max(seen, default=0) < draw.ended else None
@@ -239,7 +239,7 @@ def _indicator(rng: Random, shape: Shape, every: int, *, may_probe: bool) -> Ind
     return Indicator(name="i", query=query, band=band, kind="event" if shape == "errors" else "state")
 
 
-def _sampled(draw: _Draw, indicator: Indicator) -> Samples:
+def _record_samples(draw: _OutageDraft, indicator: Indicator) -> Samples:
     """Record all rounds with the product's recorder, reading each member at its own time within the round."""
     rng, recorder = draw.rng, Recorder()
     metric = "probe_success" if indicator.probe else QUERIES[draw.shape][1]
@@ -256,7 +256,7 @@ def _sampled(draw: _Draw, indicator: Indicator) -> Samples:
 
 
 def _add_round(
-    draw: _Draw, recorder: Recorder, indicator: Indicator, *, metric: str, tick: int, start: int, looks: dict[str, int]
+    draw: _OutageDraft, recorder: Recorder, indicator: Indicator, *, metric: str, tick: int, start: int, looks: dict[str, int]
 ) -> None:
     samples: dict[str, list[Sample]] = {}
     failed: dict[str, str] = {}
@@ -276,7 +276,7 @@ def _add_round(
 
 
 def _entries(
-    draw: _Draw, indicator: Indicator, objective: Objective, *, acts: tuple[int, int, int, int]
+    draw: _OutageDraft, indicator: Indicator, objective: Objective, *, acts: tuple[int, int, int, int]
 ) -> tuple[ev.Entry, ...]:
     members = (draw.victim,) if draw.victim else ("bystander",)
     undo = tuple(Start(member) for member in members)
@@ -301,7 +301,7 @@ def _entries(
     return tuple(ev.Entry(seq=seq, t=t, event=event) for seq, (t, event) in enumerate(events))
 
 
-def _started(draw: _Draw, indicator: Indicator, objective: Objective) -> ev.RunStarted:
+def _started(draw: _OutageDraft, indicator: Indicator, objective: Objective) -> ev.RunStarted:
     step = FaultStep(id="hit", fault="kill", target=Target())
     scenario = Scenario(
         id="known",

@@ -12,9 +12,9 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent))
 
-from laws import broken
-from whole_runs import Simulated, simulate
-from worlds import draw
+from random_run_setups import generate_world
+from run_invariants import find_violations
+from run_simulator import SimulatedRun, simulate
 
 from meshkit_chaos.json_codec import encode
 
@@ -26,21 +26,21 @@ A run usually takes hundredths of a second, or seconds if an observation hangs.
 """
 
 
-def place() -> str | None:
+def journal_parent_directory() -> str | None:
     """Return a memory-backed directory for journals if there is one, because these tests check ordering and not disks."""
     return str(MEMORY) if MEMORY.is_dir() else None
 
 
-def replayed(seed: int) -> tuple[Simulated, list[str]]:
+def replay_seed(seed: int) -> tuple[SimulatedRun, list[str]]:
     """Return the run for a seed, and the invariants that it violates."""
-    with tempfile.TemporaryDirectory(dir=place(), prefix="meshkit-chaos-simulation-") as folder:
-        with _within(LONGEST_S, seed):
-            run = simulate(draw(seed), Path(folder) / "run")
-        return run, broken(run)
+    with tempfile.TemporaryDirectory(dir=journal_parent_directory(), prefix="meshkit-chaos-simulation-") as folder:
+        with _time_limit(LONGEST_S, seed):
+            run = simulate(generate_world(seed), Path(folder) / "run")
+        return run, find_violations(run)
 
 
 @contextlib.contextmanager
-def _within(seconds: int, seed: int) -> Iterator[None]:
+def _time_limit(seconds: int, seed: int) -> Iterator[None]:
     """Abort a stuck run with a traceback of where it is."""
 
     def late(*_: object) -> None:
@@ -55,8 +55,8 @@ def _within(seconds: int, seed: int) -> Iterator[None]:
         signal.signal(signal.SIGALRM, before)
 
 
-def _tell(seed: int) -> int:
-    run, wrong = replayed(seed)
+def _print_run(seed: int) -> int:
+    run, wrong = replay_seed(seed)
     lines = [run.world.told()]
     lines += [f"{(entry.t - run.began) / 1e9:8.3f}  {encode(entry.event).decode()[:220]}" for entry in run.record.entries[1:]]
     lines += [f"{found.verdict:12} {found.sentence} [{found.hint}]" for found in run.verdict.findings]
@@ -66,19 +66,19 @@ def _tell(seed: int) -> int:
     return bool(wrong)
 
 
-def _count(first: int, last: int) -> int:
+def _print_summary(first: int, last: int) -> int:
     seen: Counter[str] = Counter()
     failures = 0
     for seed in range(first, last + 1):
         try:
-            run, wrong = replayed(seed)
+            run, wrong = replay_seed(seed)
         except Exception as error:  # noqa: BLE001  # any exception from a run is a finding
             wrong = [f"raised: {type(error).__name__}: {error}"]
         else:
             seen[f"{run.verdict.verdict}, {run.verdict.outcome}, {run.verdict.environment}"] += 1
-        for told in wrong:
-            seen[f"BROKEN {told.partition(':')[0]}"] += 1
-            sys.stdout.write(f"seed {seed}: {told[:300]}\n")
+        for violation in wrong:
+            seen[f"BROKEN {violation.partition(':')[0]}"] += 1
+            sys.stdout.write(f"seed {seed}: {violation[:300]}\n")
             sys.stdout.flush()
         failures += bool(wrong)
     sys.stdout.write("".join(f"{count:6} {what}\n" for what, count in sorted(seen.items())))
@@ -87,4 +87,4 @@ def _count(first: int, last: int) -> int:
 
 if __name__ == "__main__":
     first, _, last = sys.argv[1].partition("-")
-    sys.exit(_count(int(first), int(last)) if last else _tell(int(first)))
+    sys.exit(_print_summary(int(first), int(last)) if last else _print_run(int(first)))

@@ -38,6 +38,6 @@ def test_raw_samples_hold_the_truth(bias: ModuleType) -> None:
         assert row.hi - row.lo <= 2 * row.every
 
 
-def test_the_page_is_what_was_generated(bias: ModuleType) -> None:
+def test_bias_table_in_docs_is_current(bias: ModuleType) -> None:
     """The table in the docs matches what the current code generates."""
     assert bias.written() == bias.made(), "run: python bench/bias_table.py --write"

@@ -10,10 +10,10 @@ from random import Random
 from typing import Any
 
 import pytest
-from known_outages import known
-from laws import broken
-from whole_runs import Simulated, simulate
-from worlds import BadLever, Vanishing, World, _Author, _environment
+from known_outages import generate_known_outage
+from random_run_setups import BadLever, SpontaneousDeath, World, _environment, _ScenarioGenerator
+from run_invariants import find_violations
+from run_simulator import SimulatedRun, simulate
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.recovery_objectives import judge_recovery_time
@@ -21,11 +21,11 @@ from meshkit_chaos.judge.recovery_objectives import judge_recovery_time
 PAUSED: Mapping[str, Any] = {"fault": "pause", "id": "s1", "target": {"names": ["node-3"]}, "hold": "1s"}
 
 
-def _world(*vanishing: Vanishing, step: Mapping[str, Any] = PAUSED) -> World:
+def _world(*vanishing: SpontaneousDeath, step: Mapping[str, Any] = PAUSED) -> World:
     """Return a setup in which a fault hits one follower of three, and nothing else happens except what is given."""
     rng = Random(1)
     environment = _environment(rng, 3, 200) | {"simulated": {"election": "300ms", "rejoin": "50ms"}}
-    document = _Author(rng, 3, 200).document()
+    document = _ScenarioGenerator(rng, 3, 200).document()
     document["indicators"] = {"one-leader": {"promql": "sum(etcd_server_is_leader)", "good": "== 1"}}
     document["scenarios"] = [
         {
@@ -47,20 +47,20 @@ def _world(*vanishing: Vanishing, step: Mapping[str, Any] = PAUSED) -> World:
     )
 
 
-def _ran(folder: Path, *vanishing: Vanishing) -> Simulated:
+def _simulate_checked(folder: Path, *vanishing: SpontaneousDeath) -> SimulatedRun:
     run = simulate(_world(*vanishing), folder / "run")
-    assert not broken(run)
+    assert not find_violations(run)
     return run
 
 
-def test_the_small_world_passes(tmp_path: Path) -> None:
+def test_minimal_setup_passes(tmp_path: Path) -> None:
     """The setup of these tests passes without any trouble, so their results come from the trouble that they add."""
-    assert _ran(tmp_path).verdict.verdict == "pass"
+    assert _simulate_checked(tmp_path).verdict.verdict == "pass"
 
 
 def test_a_member_that_dies_during_verification_is_not_called_clean(tmp_path: Path) -> None:
     """A member that dies while verification waits for indicators makes the environment dirty."""
-    run = _ran(tmp_path, Vanishing(member="node-2", at=0.01, back=None, phase="verify"))
+    run = _simulate_checked(tmp_path, SpontaneousDeath(member="node-2", at=0.01, back=None, phase="verify"))
     assert run.verdict.environment == "dirty"
     assert run.verdict.verdict != "pass"
 
@@ -68,7 +68,7 @@ def test_a_member_that_dies_during_verification_is_not_called_clean(tmp_path: Pa
 @pytest.mark.parametrize("at", [0.01, 0.03, 0.06])
 def test_a_member_that_restarts_while_the_rollback_is_verified_is_no_pass(tmp_path: Path, at: float) -> None:
     """The fingerprint detects a member that died after the last member check and restarted before the fingerprint."""
-    run = _ran(tmp_path, Vanishing(member="node-2", at=at, back=at + 0.01, phase="verify"))
+    run = _simulate_checked(tmp_path, SpontaneousDeath(member="node-2", at=at, back=at + 0.01, phase="verify"))
     assert [event.member for _, event in run.record.of(ev.MemberDied)] == ["node-2"]
     assert run.verdict.verdict != "pass"
 
@@ -76,7 +76,7 @@ def test_a_member_that_restarts_while_the_rollback_is_verified_is_no_pass(tmp_pa
 @pytest.mark.parametrize("at", [0.02, 0.13, 0.21, 0.34, 0.45])
 def test_a_member_that_restarts_by_itself_is_no_pass(tmp_path: Path, at: float) -> None:
     """A member that died and restarted between two checks is detected as a new process, and the run does not pass."""
-    run = _ran(tmp_path, Vanishing(member="node-2", at=at, back=at + 0.01, phase="settle"))
+    run = _simulate_checked(tmp_path, SpontaneousDeath(member="node-2", at=at, back=at + 0.01, phase="settle"))
     died = [event.member for _, event in run.record.of(ev.MemberDied)]
     assert died == ["node-2"]
     assert run.verdict.verdict == "inconclusive"
@@ -85,31 +85,31 @@ def test_a_member_that_restarts_by_itself_is_no_pass(tmp_path: Path, at: float) 
 def test_a_member_that_dies_after_its_restart_is_no_pass(tmp_path: Path) -> None:
     """The undo of a restart starts any stopped member, which could hide a death just before it."""
     world = _world(
-        Vanishing(member="node-3", at=0.02, back=None, phase="revert"),
+        SpontaneousDeath(member="node-3", at=0.02, back=None, phase="revert"),
         step={"fault": "restart", "id": "s1", "target": {"names": ["node-3"]}},
     )
     run = simulate(replace(world, levers=(BadLever(lever="start", how="slow", first=2, times=1),)), tmp_path / "run")
     assert [event.member for _, event in run.record.of(ev.MemberDied)] == ["node-3"]
     assert run.verdict.verdict != "pass"
-    assert not broken(run)
+    assert not find_violations(run)
 
 
-def test_good_before_the_revert_is_said_so(golden) -> None:
+def test_recovery_before_the_revert_is_described_as_such(golden) -> None:
     """For a disturbance that began before the injection and ended before the revert, the finding does not state a length of 0
     s.
     """
-    world = known(672, least=0)
+    world = generate_known_outage(672, least=0)
     found = judge_recovery_time(world.record, world.objective, world.indicator)
     assert found.measured is not None
     assert found.measured.hi == 0
     assert found.sentence == golden
 
 
-def test_what_is_about_to_inject_when_the_run_is_aborted_does_not(tmp_path: Path) -> None:
+def test_abort_cancels_a_pending_injection(tmp_path: Path) -> None:
     """An abort at the instant of an injection cancels it before it can write its intent."""
-    quiet = _ran(tmp_path / "quiet")
+    quiet = _simulate_checked(tmp_path / "quiet")
     looked = next(entry.seq for entry, event in quiet.record.of(ev.FingerprintTaken) if event.when == "before")
     run = simulate(replace(_world(), watchdog_dies_at=looked), tmp_path / "struck" / "run")
     assert run.record.first(ev.AbortDecided) is not None
     assert run.record.first(ev.FaultIntended) is None
-    assert not broken(run)
+    assert not find_violations(run)

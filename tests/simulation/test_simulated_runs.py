@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
-from replay import replayed
+from replay import replay_seed
 
 pytestmark = pytest.mark.slow  # hundreds of whole runs
 
@@ -23,7 +23,7 @@ def _run(seeds: range) -> Counter[str]:
     wrong: list[str] = []
     seen: Counter[str] = Counter()
     for seed in seeds:
-        run, broken = replayed(seed)
+        run, broken = replay_seed(seed)
         seen[run.verdict.verdict] += 1
         seen[run.verdict.environment] += 1
         wrong += [f"python tests/simulation/replay.py {seed}  # {told[:300]}" for told in broken]
@@ -32,7 +32,7 @@ def _run(seeds: range) -> Counter[str]:
 
 
 @pytest.mark.parametrize("seeds", _batches(0, QUICK), ids=lambda seeds: f"{seeds.start}-{seeds.stop - 1}")
-def test_every_law_holds(seeds: range) -> None:
+def test_every_invariant_holds(seeds: range) -> None:
     """Every invariant holds for every seed, and the seeds include both passing and disturbed runs."""
     seen = _run(seeds)
     assert seen["pass"] > BATCH // 20
@@ -41,6 +41,6 @@ def test_every_law_holds(seeds: range) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", _batches(QUICK, MANY), ids=lambda seeds: f"{seeds.start}-{seeds.stop - 1}")
-def test_every_law_holds_in_many_worlds(seeds: range) -> None:
+def test_every_invariant_holds_for_many_seeds(seeds: range) -> None:
     """Every invariant holds for more than a thousand further seeds."""
     _run(seeds)

@@ -1,8 +1,8 @@
-"""The traps are shown on whole runs: what builds them lies in the tests of the run and of the environments."""
+"""Makes the helpers in ``tests/run`` and ``tests/environments`` importable, because the trap tests use full runs."""
 
 from __future__ import annotations
 
 import sys
 from pathlib import Path
 
-sys.path[:0] = [str(Path(__file__).parents[1] / room) for room in ("run", "environments")]
+sys.path[:0] = [str(Path(__file__).parents[1] / directory) for directory in ("run", "environments")]

@@ -7,8 +7,8 @@ import json
 from pathlib import Path
 
 import pytest
-from not_a_pass import check_not_a_pass
-from virtual_runs import Staged, concluded, invoke
+from not_a_pass_checks import check_not_a_pass
+from virtual_runs import Staged, finish_invocation, invoke
 
 from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationLog, InvocationStarted, read_invocation_log
 from meshkit_chaos.errors import JournalUnwritable
@@ -16,7 +16,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal import store
 from meshkit_chaos.journal.record_reader import read_record
 
-PLACES = (
+EVENT_KINDS = (
     ev.DeployIntended,
     ev.DeployDone,
     ev.SteadyStateChecked,
@@ -32,7 +32,7 @@ PLACES = (
 )
 
 
-class FullFrom:
+class FillingDisk:
     """A disk that becomes full, except for the reserved space, when an event of the given kind is written."""
 
     def __init__(self, kind: type, *, reserve: int) -> None:
@@ -70,13 +70,13 @@ class FullFrom:
         monkeypatch.setattr(store.Journal, "release_reserve", releasing)
 
 
-@pytest.mark.parametrize("kind", PLACES, ids=lambda kind: kind.__name__)
+@pytest.mark.parametrize("kind", EVENT_KINDS, ids=lambda kind: kind.__name__)
 @pytest.mark.parametrize("reserve", [0, 100_000], ids=["nothing kept", "space kept"])
 def test_trap_27_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: type, reserve: int) -> None:
     """Whenever the disk fills up, no fault lacks its intent, all faults are reverted, the run does not pass, and the cause is
     named.
     """
-    disk = FullFrom(kind, reserve=reserve)
+    disk = FillingDisk(kind, reserve=reserve)
     disk.install(monkeypatch)
     staged = Staged()
     invoked = invoke(tmp_path / "out", staged=staged)
@@ -89,13 +89,13 @@ def test_trap_27_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind
         assert all(member.starts == 1 for member in staged.mesh.mesh.members.values()), "a fault came without its intent"
     assert disk.refused
     if reserve:
-        verdict = check_not_a_pass(concluded(invoked.out), code=2, verdict=_verdict(invoked.out))
+        verdict = check_not_a_pass(finish_invocation(invoked.out), code=2, verdict=_verdict(invoked.out))
         assert "the disk is full" in json.dumps(verdict)
         assert str(invoked.out) in json.dumps(verdict) or "free space" in json.dumps(verdict)
         assert isinstance(record.entries[-1].event, ev.RunFinished)
         assert record.entries[-1].event.outcome == "aborted"
     else:
-        assert concluded(invoked.out).code in {2, 3}
+        assert finish_invocation(invoked.out).code in {2, 3}
 
 
 def _verdict(out: Path) -> str:
@@ -120,19 +120,19 @@ def test_trap_27_invocation_log_takes_no_half_lines(tmp_path: Path, monkeypatch:
     )
     log.append(started)
     before = (tmp_path / LOG).read_bytes()
-    room = [10]
+    space_left = [10]
 
     def nearly_full(descriptor: int, data: bytes) -> int:
-        if not room:
+        if not space_left:
             raise OSError(errno.ENOSPC, "No space left on device")
-        return write(descriptor, data[: room.pop()])
+        return write(descriptor, data[: space_left.pop()])
 
     write = store.os.write
     monkeypatch.setattr("os.write", nearly_full)
-    with pytest.raises(JournalUnwritable) as told:
+    with pytest.raises(JournalUnwritable) as raised:
         log.append(InvocationEnded(reason="done"))
-    assert str(told.value) == golden
-    assert told.value.hint == golden
+    assert str(raised.value) == golden
+    assert raised.value.hint == golden
     monkeypatch.undo()
     assert (tmp_path / LOG).read_bytes() == before
     log.append(InvocationEnded(reason="done"))

@@ -82,7 +82,7 @@ scenarios:
     steps: [{fault: kill, id: hit, target: {names: [b]}, hold: 600ms}]
     objectives: [{recover: all-alive, within: 2s, settle: 400ms}]
 """
-WRITTEN_AS = (
+TOKEN_ENCODINGS = (
     TOKEN.encode(),
     json.dumps(TOKEN)[1:-1].encode(),
     quote_plus(TOKEN).encode(),
@@ -92,7 +92,7 @@ WRITTEN_AS = (
 )
 
 
-class Corner:
+class SecretSandbox:
     """The input files, results and console output of one test."""
 
     def __init__(self, folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -126,23 +126,23 @@ class Corner:
 
     def leaks(self) -> list[str]:
         """Return every place that contains the secret in any encoding."""
-        found = [f"{form!r} was said" for form in WRITTEN_AS if form in self.said.encode()]
+        found = [f"{form!r} was said" for form in TOKEN_ENCODINGS if form in self.said.encode()]
         for path in (path for path in (*self.out.rglob("*"), *(self.folder / "state").rglob("*")) if path.is_file()):
             data = path.read_bytes()
             if path.parent.name == "samples":
                 data = zlib.decompress(data)
-            found += [f"{form!r} in {path.relative_to(self.folder)}" for form in WRITTEN_AS if form in data]
+            found += [f"{form!r} in {path.relative_to(self.folder)}" for form in TOKEN_ENCODINGS if form in data]
         return found
 
 
 @pytest.fixture
-def corner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Corner:
+def corner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> SecretSandbox:
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.setenv("SOME_TOKEN", TOKEN)
-    return Corner(tmp_path, capsys)
+    return SecretSandbox(tmp_path, capsys)
 
 
-def test_trap_19_a_secret_that_members_are_given_and_print_reaches_no_file(corner: Corner) -> None:
+def test_trap_19_a_secret_that_members_are_given_and_print_reaches_no_file(corner: SecretSandbox) -> None:
     """A run with a secret in environment variables, headers, URLs and member output passes, and no file that it wrote contains
     it.
     """
@@ -157,7 +157,7 @@ def test_trap_19_a_secret_that_members_are_given_and_print_reaches_no_file(corne
     assert corner.record.first(ev.SecretLeaked) is None
 
 
-def test_the_url_of_a_failing_check_and_its_answer_are_redacted(corner: Corner) -> None:
+def test_url_and_response_of_a_failing_check_are_redacted(corner: SecretSandbox) -> None:
     """A failing check is reported with what was seen, except for the secret in its URL and response."""
     corner.environment(
         lambda text: (
@@ -173,7 +173,7 @@ def test_the_url_of_a_failing_check_and_its_answer_are_redacted(corner: Corner) 
     assert "ok is" in failed[1].reason
 
 
-def test_the_last_words_of_a_member_that_dies_are_redacted(corner: Corner) -> None:
+def test_last_output_of_a_dying_member_is_redacted(corner: SecretSandbox) -> None:
     """An exception that quotes a member's output quotes it without the secret."""
     corner.environment(lambda text: text.replace('"${member.port.http}"]', '"${member.port.http}", --die]'))
     assert corner.run() == 2
@@ -183,7 +183,7 @@ def test_the_last_words_of_a_member_that_dies_are_redacted(corner: Corner) -> No
     assert "cannot log in as admin with [secret TOKEN]" in failed[1].reason
 
 
-def test_a_secret_on_the_command_line_of_a_lever_is_redacted(corner: Corner, tmp_path: Path) -> None:
+def test_secret_in_an_action_command_line_is_redacted(corner: SecretSandbox, tmp_path: Path) -> None:
     """An action that fails and echoes its arguments is quoted without the secret, and the state file holds only a reference."""
     mesh = Mesh(tmp_path / "mesh", "staging-mesh")
     try:
@@ -209,8 +209,8 @@ def test_a_secret_on_the_command_line_of_a_lever_is_redacted(corner: Corner, tmp
     assert "${secret.TOKEN}" in (tmp_path / "state" / "environments" / "staging-mesh" / "environment.json").read_text()
 
 
-def test_trap_19_a_secret_that_gets_into_the_record_all_the_same_makes_the_run_invalid(
-    corner: Corner, monkeypatch: pytest.MonkeyPatch, golden
+def test_trap_19_secret_in_the_record_makes_the_run_invalid(
+    corner: SecretSandbox, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     """A secret that a member exports as a label is reported by file and name, never by value, and the run is invalid."""
     labels = "LABELS: '{token=\"${secret.TOKEN}\"}'"
@@ -234,7 +234,7 @@ def test_trap_19_a_secret_that_gets_into_the_record_all_the_same_makes_the_run_i
     )
 
 
-def test_the_watchdog_keeps_secrets_too(corner: Corner) -> None:
+def test_watchdog_redacts_secrets_too(corner: SecretSandbox) -> None:
     """If the runner is killed, the watchdog collects the logs and redacts them as well."""
     corner.scenarios(lambda text: text.replace("hold: 600ms", "hold: 60s"))
     file = str(corner.folder / "chaos-scenarios.yaml")
@@ -252,8 +252,8 @@ def test_the_watchdog_keeps_secrets_too(corner: Corner) -> None:
     assert corner.leaks() == []
 
 
-def test_a_secret_that_is_not_there_is_told_before_anything_starts(
-    corner: Corner, monkeypatch: pytest.MonkeyPatch, golden
+def test_missing_secret_is_reported_before_anything_starts(
+    corner: SecretSandbox, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     """If the variable is not set, the command exits with code 2 without starting anything."""
     monkeypatch.delenv("SOME_TOKEN")

@@ -15,18 +15,18 @@ from xml.etree import ElementTree as ET
 
 import httpx2
 import pytest
-from command_lines import command, write_documents
-from not_a_pass import check_not_a_pass
+from in_process_cli import command, write_scenario_files
+from not_a_pass_checks import check_not_a_pass
 from virtual_runs import (
     ENVIRONMENT,
     INDICATORS,
-    Invoked,
+    FinishedInvocation,
     Staged,
-    at,
-    concluded,
-    document,
+    finish_invocation,
     invoke,
+    on_nth_event,
     run_virtual,
+    scenario_file_text,
     scenario_text,
 )
 
@@ -36,7 +36,7 @@ from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.run_evaluation import judge
 
-TOUCHES = (ev.FaultIntended, ev.FaultInjected, ev.RevertIntended, ev.RollbackStarted)
+FAULT_EVENTS = (ev.FaultIntended, ev.FaultInjected, ev.RevertIntended, ev.RollbackStarted)
 METRICS = "/metrics"
 WITH_WRITES = (
     INDICATORS
@@ -51,11 +51,11 @@ WITH_WRITES = (
 )
 
 
-def record_of(invoked: Invoked, number: int = 1, scenario: str = "leader-killed") -> Record:
+def record_of(invoked: FinishedInvocation, number: int = 1, scenario: str = "leader-killed") -> Record:
     return read_record(invoked.out / "runs" / scenario / f"{number:03d}")
 
 
-def sentences(invoked: Invoked) -> str:
+def all_findings_text(invoked: FinishedInvocation) -> str:
     """Return the sentences and hints of all findings in the combined verdict, as one text."""
     runs = json.loads((invoked.out / "verdict.json").read_bytes())["runs"]
     return "\n".join(f"{finding['sentence']} {finding['hint']}" for run in runs for finding in run["findings"])
@@ -79,19 +79,19 @@ def with_metric(line: str, *, since: float = 0.0) -> Staged:
 
 def test_trap_01_prerequisite_false(tmp_path: Path, golden) -> None:
     """A false prerequisite gives ``not-run`` and exit code 2, and nothing is injected or rolled back."""
-    text = document(scenario_text(more='prerequisites: [{role: leader, members: ">= 2"}]'))
+    text = scenario_file_text(scenario_text(more='prerequisites: [{role: leader, members: ">= 2"}]'))
     invoked = invoke(tmp_path / "out", text)
     check_not_a_pass(invoked, code=2, verdict="not-run")
     record = record_of(invoked)
-    assert not [entry for kind in TOUCHES for entry in record.of(kind)]
-    assert sentences(invoked) == golden
+    assert not [entry for kind in FAULT_EVENTS for entry in record.of(kind)]
+    assert all_findings_text(invoked) == golden
 
 
 def test_trap_01_steady_state_false(tmp_path: Path) -> None:
     """A steady state that does not hold gives ``invalid`` and exit code 2, and nothing is injected or rolled back."""
-    invoked = invoke(tmp_path / "out", document(indicators=INDICATORS.replace("== 1", "== 2")))
+    invoked = invoke(tmp_path / "out", scenario_file_text(indicators=INDICATORS.replace("== 1", "== 2")))
     check_not_a_pass(invoked, code=2, verdict="invalid")
-    assert not [entry for kind in TOUCHES for entry in record_of(invoked).of(kind)]
+    assert not [entry for kind in FAULT_EVENTS for entry in record_of(invoked).of(kind)]
 
 
 def test_trap_02_injector_raises(tmp_path: Path, golden) -> None:
@@ -112,10 +112,10 @@ def test_trap_03_undo_fails(tmp_path: Path, how: str) -> None:
     invoked = invoke(tmp_path / "out", staged=Staged(misbehaviour={"start": how}))  # type: ignore[dict-item]  # as listed
     document_ = check_not_a_pass(invoked, code=3, verdict=_worst(invoked))
     assert document_["environment"] == "dirty"
-    assert "node-1 is down" in sentences(invoked)
+    assert "node-1 is down" in all_findings_text(invoked)
 
 
-def _worst(invoked: Invoked) -> str:
+def _worst(invoked: FinishedInvocation) -> str:
     (run,) = json.loads((invoked.out / "verdict.json").read_bytes())["runs"]
     assert run["verdict"] != "pass"
     return str(run["verdict"])
@@ -129,11 +129,11 @@ def test_trap_04_probe_raises_after_the_injection(tmp_path: Path) -> None:
             raise ValueError("the probe's own defect")
         return answer
 
-    text = document(scenario_text(objectives="[{converge: writes, within: 5s}]"), indicators=WITH_WRITES)
+    text = scenario_file_text(scenario_text(objectives="[{converge: writes, within: 5s}]"), indicators=WITH_WRITES)
     invoked = invoke(tmp_path / "out", text, staged=Staged(pages=pages))
     check_not_a_pass(invoked, code=2, verdict="inconclusive")
     assert record_of(invoked).first(ev.RevertDone) is not None
-    assert "the probe's own defect" in sentences(invoked)
+    assert "the probe's own defect" in all_findings_text(invoked)
 
 
 def test_trap_05_record_cut_anywhere(tmp_path: Path) -> None:
@@ -150,7 +150,7 @@ def test_trap_05_record_cut_anywhere(tmp_path: Path) -> None:
         assert verdict.outcome == "crashed"
 
 
-MOMENTS = {
+SIGNAL_POINTS = {
     "deploying": ev.DeployIntended,
     "deployed": ev.DeployDone,
     "steady": ev.SteadyStateChecked,
@@ -167,34 +167,34 @@ MOMENTS = {
 }
 
 
-@pytest.mark.parametrize("moment", MOMENTS)
-def test_trap_06_signal_at_any_moment(tmp_path: Path, moment: str) -> None:
+@pytest.mark.parametrize("moment", SIGNAL_POINTS)
+def test_trap_06_signal_at_any_point(tmp_path: Path, moment: str) -> None:
     """SIGTERM at any point aborts the run with exit code 2, reverts its faults, and starts no further fault or run."""
-    text = document(scenario_text(), scenario_text().replace("id: leader-killed", "id: second"))
-    staged = Staged(interfere=at(MOMENTS[moment], lambda run: os.kill(os.getpid(), signal.SIGTERM)))
+    text = scenario_file_text(scenario_text(), scenario_text().replace("id: leader-killed", "id: second"))
+    staged = Staged(interfere=on_nth_event(SIGNAL_POINTS[moment], lambda run: os.kill(os.getpid(), signal.SIGTERM)))
     invoked = invoke(tmp_path / "out", text, staged=staged)
     check_not_a_pass(invoked, code=2, verdict=_first_verdict(invoked), scenarios=("leader-killed", "second"))
     record = record_of(invoked)
-    asked = record.first(ev.SignalReceived)
-    assert asked is not None
-    assert all(entry.seq < asked[0].seq + 2 for entry, _ in record.of(ev.FaultIntended)), "a fault came after the signal"
+    received = record.first(ev.SignalReceived)
+    assert received is not None
+    assert all(entry.seq < received[0].seq + 2 for entry, _ in record.of(ev.FaultIntended)), "a fault came after the signal"
     intents = {event.node for _, event in record.of(ev.FaultIntended)}
     assert intents == {event.node for _, event in record.of(ev.RevertDone)}
     assert record.last(ev.RunFinished) == (record.entries[-1], ev.RunFinished(outcome="aborted"))
     assert not (invoked.out / "runs" / "second").exists()
 
 
-def _first_verdict(invoked: Invoked) -> str:
+def _first_verdict(invoked: FinishedInvocation) -> str:
     return str(json.loads((invoked.out / "verdict.json").read_bytes())["runs"][0]["verdict"])
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP])
-def test_trap_06_every_signal_that_ends_programs(tmp_path: Path, number: signal.Signals) -> None:
+def test_trap_06_sigint_and_sighup_abort_the_run(tmp_path: Path, number: signal.Signals) -> None:
     """Ctrl-C and a lost terminal end a run as SIGTERM does."""
-    staged = Staged(interfere=at(ev.FaultInjected, lambda run: os.kill(os.getpid(), number)))
+    staged = Staged(interfere=on_nth_event(ev.FaultInjected, lambda run: os.kill(os.getpid(), number)))
     invoked = invoke(tmp_path / "out", staged=staged)
     check_not_a_pass(invoked, code=2, verdict="inconclusive")
-    assert f"{number.name} received" in sentences(invoked)
+    assert f"{number.name} received" in all_findings_text(invoked)
 
 
 @pytest.mark.parametrize(
@@ -212,17 +212,17 @@ def test_trap_06_every_signal_that_ends_programs(tmp_path: Path, number: signal.
 )
 def test_trap_07_misspelt(tmp_path: Path, right: str, wrong: str, said: str) -> None:
     """A misspelt section, key, metric, role, fault or indicator is an error with its position and the closest valid name."""
-    text = document()
+    text = scenario_file_text()
     assert right in text
     names = "metrics:\n  names: [etcd_server_is_leader]"
-    file = write_documents(tmp_path, text.replace(right, wrong, 1), environment=ENVIRONMENT.replace("metrics:", names))
+    file = write_scenario_files(tmp_path, text.replace(right, wrong, 1), environment=ENVIRONMENT.replace("metrics:", names))
     for arguments in (("lint", file), ("plan", "--file", file), ("run", "--file", file, "--out", tmp_path / "out")):
         ended = command(*arguments)
         assert ended.code == 4, ended
-        told = ended.out + ended.err
+        output = ended.out + ended.err
         line = next(number for number, one in enumerate(text.replace(right, wrong, 1).splitlines(), 1) if wrong.strip() in one)
-        assert f"chaos-scenarios.yaml:{line}:" in told, told
-        assert said in told.replace(text, ""), told
+        assert f"chaos-scenarios.yaml:{line}:" in output, output
+        assert said in output.replace(text, ""), output
     assert not (tmp_path / "out").exists()
 
 
@@ -230,16 +230,16 @@ def test_trap_08_query_returns_nothing(tmp_path: Path) -> None:
     """A query without any result is inconclusive, and the finding names the query and the closest metric."""
     indicators = INDICATORS + '  typo: {promql: sum(etcd_server_is_leadr), good: "== 1"}\n'
     invoked = invoke(
-        tmp_path / "out", document(scenario_text(objectives="[{converge: typo, within: 5s}]"), indicators=indicators)
+        tmp_path / "out", scenario_file_text(scenario_text(objectives="[{converge: typo, within: 5s}]"), indicators=indicators)
     )
     check_not_a_pass(invoked, code=2, verdict="inconclusive")
-    assert "etcd_server_is_leadr" in sentences(invoked)
-    assert "etcd_server_is_leader" in sentences(invoked).replace("etcd_server_is_leadr)", "")
+    assert "etcd_server_is_leadr" in all_findings_text(invoked)
+    assert "etcd_server_is_leader" in all_findings_text(invoked).replace("etcd_server_is_leadr)", "")
 
 
 @pytest.mark.parametrize("value", ["NaN", "+Inf", "-Inf"])
 @pytest.mark.parametrize("since", [0.0, 4.0], ids=["always", "after the injection"])
-def test_trap_09_no_number(tmp_path: Path, value: str, since: float) -> None:
+def test_trap_09_nan_and_infinity(tmp_path: Path, value: str, since: float) -> None:
     """NaN and the infinities are unknown, so the run does not pass."""
     invoked = invoke(tmp_path / "out", staged=with_metric(f"etcd_server_is_leader {value}", since=since))
     check_not_a_pass(invoked, code=2, verdict=_first_verdict(invoked))
@@ -268,20 +268,20 @@ def test_trap_09_counter_reset(tmp_path: Path) -> None:
             )
         )
 
-    text = document(scenario_text(objectives="[{stay: changes, during: settle}]"), indicators=indicators)
+    text = scenario_file_text(scenario_text(objectives="[{stay: changes, during: settle}]"), indicators=indicators)
     invoked = invoke(tmp_path / "out", text, staged=Staged(pages=lambda m, p, a, s: pages(m, p, a, s) if p == METRICS else a))
     check_not_a_pass(invoked, code=_code(invoked), verdict=_first_verdict(invoked))
 
 
-def _code(invoked: Invoked) -> int:
+def _code(invoked: FinishedInvocation) -> int:
     assert invoked.code in {1, 2}
     return invoked.code
 
 
 def test_trap_10_filter_that_cannot_fail(tmp_path: Path) -> None:
     """A comparison that filters out every bad value cannot fail, so it is a lint error."""
-    text = document(indicators=INDICATORS.replace("sum(etcd_server_is_leader)", "etcd_server_is_leader == 1"))
-    ended = command("lint", write_documents(tmp_path, text))
+    text = scenario_file_text(indicators=INDICATORS.replace("sum(etcd_server_is_leader)", "etcd_server_is_leader == 1"))
+    ended = command("lint", write_scenario_files(tmp_path, text))
     assert ended.code == 4
     assert "MC105" in ended.out
 
@@ -290,11 +290,11 @@ def test_trap_11_many_series(tmp_path: Path) -> None:
     """Several series instead of one number make the run invalid, and the finding shows their labels and suggests an
     aggregation.
     """
-    text = document(indicators=INDICATORS.replace("sum(etcd_server_is_leader)", "etcd_server_is_leader"))
+    text = scenario_file_text(indicators=INDICATORS.replace("sum(etcd_server_is_leader)", "etcd_server_is_leader"))
     invoked = invoke(tmp_path / "out", text)
     check_not_a_pass(invoked, code=2, verdict="invalid")
-    assert 'instance="node-1"' in sentences(invoked)
-    assert "sum(" in sentences(invoked)
+    assert 'instance="node-1"' in all_findings_text(invoked)
+    assert "sum(" in all_findings_text(invoked)
 
 
 def test_trap_12_gap_across_the_recovery(tmp_path: Path) -> None:
@@ -314,28 +314,28 @@ def test_trap_12_gap_across_the_recovery(tmp_path: Path) -> None:
     assert gap.lo <= seen.hi
 
 
-LIARS: dict[str, tuple[str, LeverName]] = {"kill": ("kill", "kill"), "pause": ("pause", "pause")}
+INEFFECTIVE_FAULTS: dict[str, tuple[str, LeverName]] = {"kill": ("kill", "kill"), "pause": ("pause", "pause")}
 
 
-@pytest.mark.parametrize("fault", LIARS)
+@pytest.mark.parametrize("fault", INEFFECTIVE_FAULTS)
 def test_trap_13_fault_does_nothing(tmp_path: Path, fault: str) -> None:
     """A fault that reports success without an effect makes the run invalid."""
-    text = document(scenario_text(steps=f"[{{fault: {fault}, id: it, target: {{role: leader}}, hold: 3s}}]"))
-    invoked = invoke(tmp_path / "out", text, staged=Staged(misbehaviour={LIARS[fault][1]: "lies"}))
+    text = scenario_file_text(scenario_text(steps=f"[{{fault: {fault}, id: it, target: {{role: leader}}, hold: 3s}}]"))
+    invoked = invoke(tmp_path / "out", text, staged=Staged(misbehaviour={INEFFECTIVE_FAULTS[fault][1]: "lies"}))
     check_not_a_pass(invoked, code=2, verdict="invalid")
-    assert "did not take effect" in sentences(invoked)
+    assert "did not take effect" in all_findings_text(invoked)
 
 
 def test_trap_14_target_disappears(tmp_path: Path) -> None:
     """If the target dies during its fault, verification reports that it is down, and the run does not pass."""
-    text = document(scenario_text(steps="[{fault: pause, id: it, target: {role: leader}, hold: 3s}]"))
-    vanish = at(ev.EffectObserved, lambda run: run.mesh.mesh.change(Kill("node-1"), round(run.mesh_time * 1e9)))
+    text = scenario_file_text(scenario_text(steps="[{fault: pause, id: it, target: {role: leader}, hold: 3s}]"))
+    vanish = on_nth_event(ev.EffectObserved, lambda run: run.mesh.mesh.change(Kill("node-1"), round(run.mesh_time * 1e9)))
     invoked = invoke(tmp_path / "out", text, staged=Staged(interfere=vanish))
     check_not_a_pass(invoked, code=3, verdict=_first_verdict(invoked))
-    assert "node-1 is down" in sentences(invoked)
+    assert "node-1 is down" in all_findings_text(invoked)
 
 
-def test_trap_14_member_that_no_fault_holds_dies(tmp_path: Path) -> None:
+def test_trap_14_untargeted_member_dies(tmp_path: Path) -> None:
     """An untargeted member that dies is reported and prevents a pass, even if it comes back."""
 
     def die(run: Staged) -> None:
@@ -343,9 +343,9 @@ def test_trap_14_member_that_no_fault_holds_dies(tmp_path: Path) -> None:
         assert run.loop is not None
         run.loop.call_later(1.0, lambda: run.mesh.mesh.change(Start("node-3"), round(run.mesh_time * 1e9)))
 
-    invoked = invoke(tmp_path / "out", staged=Staged(interfere=at(ev.EffectObserved, die)))
+    invoked = invoke(tmp_path / "out", staged=Staged(interfere=on_nth_event(ev.EffectObserved, die)))
     check_not_a_pass(invoked, code=2, verdict=_first_verdict(invoked))
-    assert "node-3" in sentences(invoked)
+    assert "node-3" in all_findings_text(invoked)
 
 
 def test_trap_15_failure_then_success(tmp_path: Path) -> None:
@@ -357,8 +357,8 @@ def test_trap_15_failure_then_success(tmp_path: Path) -> None:
             return page(answer, answer.text.replace("is_leader 1", "is_leader 0"))
         return answer
 
-    staged = Staged(interfere=at_every(ev.RunStarted, runs), pages=slow_once)
-    text = document(scenario_text(more="repeats: {up_to: 3, fail_at: 2}"))
+    staged = Staged(interfere=record_every_event(ev.RunStarted, runs), pages=slow_once)
+    text = scenario_file_text(scenario_text(more="repeats: {up_to: 3, fail_at: 2}"))
     invoked = invoke(tmp_path / "out", text, staged=staged)
     document_ = json.loads((invoked.out / "verdict.json").read_bytes())
     assert [run["verdict"] for run in document_["runs"]] == ["fail", "pass", "pass"]
@@ -369,7 +369,7 @@ def test_trap_15_failure_then_success(tmp_path: Path) -> None:
     assert "flaky" in ET.tostring(root, encoding="unicode")
 
 
-def at_every(kind: type, seen: list[int]) -> object:
+def record_every_event(kind: type, seen: list[int]) -> object:
     def interfere(run: Staged, entry: ev.Entry) -> None:
         if isinstance(entry.event, kind):
             seen.append(entry.seq)
@@ -379,7 +379,7 @@ def at_every(kind: type, seen: list[int]) -> object:
 
 def test_trap_15_failure_and_success_in_one_run(tmp_path: Path) -> None:
     """Within one run, a met objective never makes up for a missed one. The worst result counts, and both are kept."""
-    text = document(
+    text = scenario_file_text(
         scenario_text(objectives="[{converge: one-leader, within: 5s}, {converge: one-leader, id: fast, within: 500ms}]")
     )
     invoked = invoke(tmp_path / "out", text)
@@ -392,7 +392,7 @@ def test_trap_16_names_that_contain_each_other(tmp_path: Path) -> None:
     """``node-1`` never matches ``node-10`` in the target, the fault or the undo."""
     ran = run_virtual(
         tmp_path / "run",
-        document(scenario_text(steps="[{fault: pause, id: it, target: {names: [node-1]}, hold: 3s}]")),
+        scenario_file_text(scenario_text(steps="[{fault: pause, id: it, target: {names: [node-1]}, hold: 3s}]")),
         environment=ENVIRONMENT.replace("count: 3", "count: 10"),
     )
     intent = ran.record.first(ev.FaultIntended)
@@ -426,18 +426,18 @@ def test_trap_21_results_damaged(tmp_path: Path, how: str) -> None:
                 block.write_bytes(block.read_bytes()[:-3] + b"abc")
     if run.exists():
         (run / "verdict.json").unlink()
-    check_not_a_pass(concluded(good.out), code=_not_zero(good.out), verdict=_first_verdict(good))
+    check_not_a_pass(finish_invocation(good.out), code=_not_zero(good.out), verdict=_first_verdict(good))
 
 
 def _not_zero(out: Path) -> int:
-    code = concluded(out).code
+    code = finish_invocation(out).code
     assert code in {2, 3}
     return code
 
 
 def test_trap_22_nothing_selected(tmp_path: Path, golden) -> None:
     """A selection that matches no scenario exits with code 2, and an unknown plain id with code 4."""
-    file = write_documents(tmp_path)
+    file = write_scenario_files(tmp_path)
     for selection in (["x*"], ["--tag", "nightly"]):
         ended = command("run", *selection, "--file", file, "--out", tmp_path / "out")
         assert ended.code == 2
@@ -449,8 +449,8 @@ def test_trap_22_nothing_selected(tmp_path: Path, golden) -> None:
 
 def test_trap_22_nothing_that_counts(tmp_path: Path, golden) -> None:
     """A scenario with only informational objectives is rejected, because it could never fail."""
-    text = document(scenario_text(objectives="[{converge: one-leader, within: 5s, informational: true}]"))
-    ended = command("run", "--file", write_documents(tmp_path, text), "--out", tmp_path / "out")
+    text = scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 5s, informational: true}]"))
+    ended = command("run", "--file", write_scenario_files(tmp_path, text), "--out", tmp_path / "out")
     assert ended.code == 4
     assert ended.err == golden
 
@@ -458,22 +458,22 @@ def test_trap_22_nothing_that_counts(tmp_path: Path, golden) -> None:
 @pytest.mark.parametrize("text", ["scenarios: []", "scenarios:"])
 def test_trap_22_no_scenario_at_all(tmp_path: Path, text: str) -> None:
     """A scenario file without scenarios is an error, not a pass."""
-    file = write_documents(tmp_path, f"version: 1\nenvironment: lab.yaml\n{text}\n")
+    file = write_scenario_files(tmp_path, f"version: 1\nenvironment: lab.yaml\n{text}\n")
     assert command("run", "--file", file, "--out", tmp_path / "out").code == 4
 
 
 def test_trap_23_window_hides_the_recovery(tmp_path: Path) -> None:
     """A range window that is too long to show the recovery in time is a lint error that names the window."""
     indicators = INDICATORS + '  errors: {promql: "sum(rate(etcd_server_proposals_failed_total[5m]))", good: "<= 0"}\n'
-    text = document(scenario_text(objectives="[{recover: errors, within: 30s}]"), indicators=indicators)
-    ended = command("lint", write_documents(tmp_path, text))
+    text = scenario_file_text(scenario_text(objectives="[{recover: errors, within: 30s}]"), indicators=indicators)
+    ended = command("lint", write_scenario_files(tmp_path, text))
     assert ended.code == 4
     assert "MC106" in ended.out
     assert "5m" in ended.out
 
 
 @pytest.mark.parametrize("how", ["cut", "html", "status"])
-def test_trap_25_partial_answer(tmp_path: Path, how: str) -> None:
+def test_trap_25_partial_response(tmp_path: Path, how: str) -> None:
     """A truncated page, an HTML page or an error status makes the member unknown, so the run is inconclusive and names it."""
 
     def pages(member: str, path: str, answer: httpx2.Response, seconds: float) -> httpx2.Response:
@@ -489,7 +489,7 @@ def test_trap_25_partial_answer(tmp_path: Path, how: str) -> None:
 
     invoked = invoke(tmp_path / "out", staged=Staged(pages=pages))
     check_not_a_pass(invoked, code=2, verdict="inconclusive")
-    assert "node-2" in sentences(invoked)
+    assert "node-2" in all_findings_text(invoked)
 
 
 HOSTILE = "<script>alert(1)</script> | [x](javascript:1) ]]> `rm` ${HOME} =cmd() @everyone &amp;"
@@ -499,7 +499,7 @@ def test_trap_29_injection_from_a_title(tmp_path: Path) -> None:
     """Markup in a scenario title appears as plain text in every report format."""
     hostile = json.dumps(HOSTILE, ensure_ascii=False)
     head = scenario_text().replace("title: A killed leader is replaced", f"title: {hostile}")
-    invoked = invoke(tmp_path / "out", document(head))
+    invoked = invoke(tmp_path / "out", scenario_file_text(head))
     assert invoked.code == 0
     html = (invoked.out / "report.html").read_text(encoding="utf-8")
     assert "<script>alert(1)" not in html

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import pytest
-from gate_worlds import HOUR, NOW
+from gate_builders import HOUR, NOW
 
 from meshkit_chaos.dashboard.binaries.page import build_binary_sections
 from meshkit_chaos.dashboard.binaries.size_chart import format_byte_size
 from meshkit_chaos.history.data_model import DeployedExecutable
 
 
-def built(*several: int, name: str = "node") -> list[DeployedExecutable]:
+def make_executables(*several: int, name: str = "node") -> list[DeployedExecutable]:
     """Return one executable per size, newest first. Pass the sizes oldest first; equal sizes get equal digests."""
-    ones = [
+    executables = [
         DeployedExecutable(
             invocation=f"I{number}",
             at=NOW - (len(several) - number) * 24 * HOUR,
@@ -24,21 +24,21 @@ def built(*several: int, name: str = "node") -> list[DeployedExecutable]:
         )
         for number, size in enumerate(several)
     ]
-    return ones[::-1]
+    return executables[::-1]
 
 
-def test_a_jump_names_its_build(golden) -> None:
+def test_size_jump_names_its_build(golden) -> None:
     """The chart and the summary show how much the size changed, and in which build."""
-    [block] = build_binary_sections(built(1_000_000, 1_000_000, 1_080_000, 1_081_000), page_path="binaries.html")
+    [block] = build_binary_sections(make_executables(1_000_000, 1_000_000, 1_080_000, 1_081_000), page_path="binaries.html")
     assert block.sentence == golden
     assert "+8.0 % c2" in block.drawing
     assert [row.jump for row in block.rows] == [False, True, False]
     assert 'href="invocation/I2.html"' in block.drawing
 
 
-def test_the_same_bytes_are_one_row(golden) -> None:
+def test_identical_binaries_share_one_row(golden) -> None:
     """Nightly runs that deployed the same digest share one table row, but each appears in the chart."""
-    [block] = build_binary_sections(built(500, 500, 500), page_path="binaries.html")
+    [block] = build_binary_sections(make_executables(500, 500, 500), page_path="binaries.html")
     assert len(block.rows) == 1
     assert block.drawing.count("<a ") == 3
     assert block.sentence == golden
@@ -47,7 +47,7 @@ def test_the_same_bytes_are_one_row(golden) -> None:
 @pytest.mark.parametrize("several", [(1,), (0, 0), (0, 5), (7, 7), (10**12, 1)])
 def test_any_sizes_can_be_drawn(several: tuple[int, ...]) -> None:
     """The chart renders for a single build, for zero or equal sizes, and for sizes that differ hugely."""
-    assert build_binary_sections(built(*several), page_path="binaries.html")[0].drawing.startswith("<svg")
+    assert build_binary_sections(make_executables(*several), page_path="binaries.html")[0].drawing.startswith("<svg")
 
 
 @pytest.mark.parametrize(

@@ -5,19 +5,19 @@ from __future__ import annotations
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from gate_worlds import history, result
+from gate_builders import make_history, make_result
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache.background_gate import SCENARIOS_PER_QUERY, BackgroundGate, RenderTracker, YieldingReader
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.history.data_model import ResultQuery
 
-PATIENT = 60.0
+TIMEOUT_S = 60.0
 NAMES = tuple(f"scenario-{number}" for number in range(2 * SCENARIOS_PER_QUERY + 1))
-HISTORY = history(*(result("pass", scenario=name, hours=hours) for name in NAMES for hours in (2, 9, 4)))
+HISTORY = make_history(*(make_result("pass", scenario=name, hours=hours) for name in NAMES for hours in (2, 9, 4)))
 
 
-def test_work_waits_until_the_last_page_is_made() -> None:
+def test_background_work_waits_for_last_page() -> None:
     """Background work keeps waiting as long as any page is still rendering."""
     traffic, went_on = RenderTracker(), threading.Event()
     first, second = threading.Event(), threading.Event()
@@ -25,26 +25,26 @@ def test_work_waits_until_the_last_page_is_made() -> None:
 
     def page(until: threading.Event) -> None:
         with traffic.page():
-            both.wait(PATIENT)
-            assert until.wait(PATIENT)
+            both.wait(TIMEOUT_S)
+            assert until.wait(TIMEOUT_S)
 
     def work() -> None:
-        while traffic.wait_until_idle(PATIENT) is False:
+        while traffic.wait_until_idle(TIMEOUT_S) is False:
             pass
         went_on.set()
 
     with ThreadPoolExecutor(3) as pool:
         pages = [pool.submit(page, until) for until in (first, second)]
-        both.wait(PATIENT)
+        both.wait(TIMEOUT_S)
         pool.submit(work)
         first.set()
-        pages[0].result(PATIENT)
+        pages[0].result(TIMEOUT_S)
         assert not went_on.is_set()
         second.set()
-        assert went_on.wait(PATIENT)
+        assert went_on.wait(TIMEOUT_S)
 
 
-def test_a_page_that_never_ends_does_not_stop_the_work() -> None:
+def test_stuck_page_does_not_block_background_work() -> None:
     """The wait for a page times out, so background work continues while the page renders."""
     traffic = RenderTracker()
     with traffic.page():
@@ -52,13 +52,13 @@ def test_a_page_that_never_ends_does_not_stop_the_work() -> None:
     assert traffic.wait_until_idle(0.001)
 
 
-def test_nobody_gives_way_to_a_page_that_waits_for_the_work() -> None:
+def test_page_waiting_for_decision_does_not_delay_it() -> None:
     """A page that waits for the decision does not count as rendering until the wait is over."""
     traffic = RenderTracker()
-    beside = BackgroundGate(lambda: "", ManualClock(), wait_s=PATIENT, traffic=traffic)
+    beside = BackgroundGate(lambda: "", ManualClock(), wait_s=TIMEOUT_S, traffic=traffic)
 
     def decide() -> Decision | None:
-        assert traffic.wait_until_idle(PATIENT)
+        assert traffic.wait_until_idle(TIMEOUT_S)
         return None
 
     with traffic.page():
@@ -69,7 +69,7 @@ def test_nobody_gives_way_to_a_page_that_waits_for_the_work() -> None:
     assert traffic.active_count == 0
 
 
-def test_a_question_in_parts_has_the_answer_of_the_whole_one() -> None:
+def test_batched_query_equals_single_query() -> None:
     """A query for many scenarios runs in batches, yields before each batch, and returns the same results."""
     gave_way: list[int] = []
     polite = YieldingReader(HISTORY, lambda: gave_way.append(1))
@@ -88,7 +88,7 @@ def test_a_question_in_parts_has_the_answer_of_the_whole_one() -> None:
     assert polite.invocations(since=1) == HISTORY.invocations(since=1)
 
 
-def test_after_a_decision_that_took_seconds_no_page_waits_for_the_next() -> None:
+def test_pages_do_not_wait_after_a_slow_decision() -> None:
     """After a decision that took seconds, pages skip the wait, because the next decision would not be ready in time either."""
     state, clock, may = ["one"], ManualClock(), threading.Event()
     beside = BackgroundGate(lambda: state[0], clock, wait_s=0.05)
@@ -102,9 +102,9 @@ def test_after_a_decision_that_took_seconds_no_page_waits_for_the_next() -> None
     state[0] = "two"
 
     def waits() -> Decision | None:
-        assert may.wait(PATIENT)
+        assert may.wait(TIMEOUT_S)
         return None
 
-    beside._wait_s = PATIENT  # makes any wait by the page noticeable
+    beside._wait_s = TIMEOUT_S  # makes any wait by the page noticeable
     assert not beside.answer("", waits).current
     may.set()

@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from gate_worlds import decided, history, result
-from history_builder import START, TWO, evidence_of, opened, variant, written
+from gate_builders import make_decision, make_history, make_result
+from history_builder import START, TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache.background_gate import REFRESH_FACTOR, BackgroundGate
@@ -23,13 +23,13 @@ from meshkit_chaos.history.data_model import ResultCell, ResultQuery
 from meshkit_chaos.history.location_parser import open_history_at
 from meshkit_chaos.history.summary_reader import DatabaseOverview
 
-PATIENT = 60.0
-DECISION = decided(history(result("pass")))
+TIMEOUT_S = 60.0
+DECISION = make_decision(make_history(make_result("pass")))
 
 
-def test_what_was_taken_in_or_marked_is_shown_at_once(location: str, tmp_path: Path) -> None:
+def test_ingests_and_marks_are_visible_immediately(location: str, tmp_path: Path) -> None:
     """After each change by another connection, the cached reader returns the same results as an uncached one."""
-    evidence, clock, artifacts = evidence_of(TWO), ManualClock(wall_ns=START), str(tmp_path / "artifacts")
+    evidence, clock, artifacts = evidence_of(TWO_SCENARIOS), ManualClock(wall_ns=START), str(tmp_path / "artifacts")
     with (
         open_history_at(location, clock, artifacts=artifacts) as writer,
         open_history_at(location, clock, artifacts=artifacts) as reading,
@@ -37,26 +37,26 @@ def test_what_was_taken_in_or_marked_is_shown_at_once(location: str, tmp_path: P
         plain = DatabaseOverview(reading.database)
         kept = CachedReader(plain, reading.database.state, partial(changed_since, reading.database))
         for number in range(3):
-            writer.add(written(variant(evidence, number * 90_000), tmp_path / f"out{number}"))
-            same_answers(kept, plain)
+            writer.add(write_results_dir(make_variant(evidence, number * 90_000), tmp_path / f"out{number}"))
+            assert_same_results(kept, plain)
             assert len(kept.newest(9)) == number + 1
         run = plain.results(ResultQuery())[0].runs[0].run
         writer.mark(run, counts=False, reason="its network was down", by="somebody")
-        same_answers(kept, plain)
+        assert_same_results(kept, plain)
         assert sum(not one.counts for one in kept.cells([one.invocation for one in kept.newest(9)])) == 1
 
 
-def in_order(cell: ResultCell) -> tuple[str, str]:
+def cell_sort_key(cell: ResultCell) -> tuple[str, str]:
     return cell.invocation, cell.scenario
 
 
-def same_answers(kept: CachedReader, plain: DatabaseOverview) -> None:
+def assert_same_results(kept: CachedReader, plain: DatabaseOverview) -> None:
     for _ in range(2):  # the second pass reads from the cache
         names = [one.invocation for one in plain.newest(9)]
         assert kept.newest(9) == plain.newest(9)
         assert kept.invocation_times() == plain.invocation_times() == tuple(one.at for one in plain.invocations())
         assert kept.known() == plain.known()
-        assert sorted(kept.cells(names), key=in_order) == sorted(plain.cells(names), key=in_order)
+        assert sorted(kept.cells(names), key=cell_sort_key) == sorted(plain.cells(names), key=cell_sort_key)
         assert kept.executables(names) == plain.executables(names)
         assert kept.results(ResultQuery(newest=1)) == plain.results(ResultQuery(newest=1))
         assert kept.results(ResultQuery(newest=1, verdicts=("pass",))) == plain.results(
@@ -64,9 +64,9 @@ def same_answers(kept: CachedReader, plain: DatabaseOverview) -> None:
         )
 
 
-def test_a_question_is_asked_once_while_nothing_changes(tmp_path: Path) -> None:
+def test_state_token_changes_only_with_the_database(tmp_path: Path) -> None:
     """The database's state token is stable across threads, and any write changes it."""
-    with opened(tmp_path / "history") as held:
+    with open_test_history(tmp_path / "history") as held:
         with ThreadPoolExecutor(8) as pool:
             words = set(pool.map(lambda _: held.database.state(), range(50)))
         assert len(words) == 1
@@ -75,9 +75,9 @@ def test_a_question_is_asked_once_while_nothing_changes(tmp_path: Path) -> None:
         assert held.database.state() not in words
 
 
-def test_a_change_is_seen_though_the_connection_that_looked_was_lost(tmp_path: Path) -> None:
+def test_change_is_seen_after_watch_connection_is_lost(tmp_path: Path) -> None:
     """A new SQLite connection restarts its change counter, so the counter alone could repeat an earlier state token."""
-    with opened(tmp_path / "history") as held:
+    with open_test_history(tmp_path / "history") as held:
         before = held.database.state()
         held.database._close_watch_connection()  # as after a database error
         with closing(sqlite3.connect(tmp_path / "history" / "index.sqlite")) as other, other:
@@ -85,7 +85,7 @@ def test_a_change_is_seen_though_the_connection_that_looked_was_lost(tmp_path: P
         assert held.database.state() != before
 
 
-def test_only_a_few_answers_are_kept_and_those_of_an_older_state_never() -> None:
+def test_cache_evicts_oldest_entry_and_clears_on_change() -> None:
     """The least recently used entry is evicted, and a new database state clears the cache."""
     made: list[str] = []
     state = ["one"]
@@ -97,7 +97,7 @@ def test_only_a_few_answers_are_kept_and_those_of_an_older_state_never() -> None
     assert kept.answer("a", lambda: f"a of {state[0]}") == "a of two"
 
 
-def test_what_could_not_be_read_is_not_kept() -> None:
+def test_errors_are_not_cached() -> None:
     """An error is raised to the caller, and the next call runs the query again."""
     kept = VersionedCache(HistoryVersions(lambda: "", assume_all_changed), capacity=2)
 
@@ -109,13 +109,13 @@ def test_what_could_not_be_read_is_not_kept() -> None:
     assert kept.answer("a", lambda: "there") == "there"
 
 
-def test_a_page_does_not_wait_for_a_slow_decision_and_is_told_so() -> None:
+def test_page_does_not_wait_for_slow_decision() -> None:
     """There is no decision until the slow one finishes. It is then returned, and was computed only once."""
     may, begun, clock = threading.Event(), [], ManualClock()
 
     def slow() -> Decision:
         begun.append(1)
-        assert may.wait(PATIENT)
+        assert may.wait(TIMEOUT_S)
         clock.advance_to(10**9)
         return DECISION
 
@@ -129,28 +129,28 @@ def test_a_page_does_not_wait_for_a_slow_decision_and_is_told_so() -> None:
     assert begun == [1]
 
 
-def test_a_decision_about_an_older_state_is_never_told_as_the_one_of_now() -> None:
+def test_outdated_decision_is_not_marked_current() -> None:
     """After a change, or with different overrides, the old decision is marked as outdated until a new one is ready."""
     state, blocked = ["one"], threading.Event()
-    beside = BackgroundGate(lambda: state[0], ManualClock(), wait_s=PATIENT)
+    beside = BackgroundGate(lambda: state[0], ManualClock(), wait_s=TIMEOUT_S)
     assert beside.answer("", lambda: DECISION).current
     beside = BackgroundGate(lambda: state[0], ManualClock(), wait_s=0.2)
     assert beside.answer("", lambda: DECISION).current
     state[0] = "two"
 
     def waits() -> Decision | None:
-        blocked.wait(PATIENT)
+        blocked.wait(TIMEOUT_S)
         return None
 
-    told = beside.answer("", waits)
-    assert (told.decision, told.current) == (DECISION, False)
+    answer = beside.answer("", waits)
+    assert (answer.decision, answer.current) == (DECISION, False)
     blocked.set()
-    patient = BackgroundGate(lambda: state[0], ManualClock(), wait_s=PATIENT)
+    patient = BackgroundGate(lambda: state[0], ManualClock(), wait_s=TIMEOUT_S)
     assert patient.answer("mine", lambda: DECISION).decision is DECISION
     assert patient.answer("other", lambda: None).decision is None
 
 
-def test_a_decision_is_made_again_when_it_has_grown_old() -> None:
+def test_old_decision_is_recomputed() -> None:
     """A decision expires after a multiple of the time that it took to compute, because evidence goes stale with time alone."""
     clock, made = ManualClock(), []
 
@@ -159,7 +159,7 @@ def test_a_decision_is_made_again_when_it_has_grown_old() -> None:
         clock.advance_to(clock.monotonic_ns() + 10**9)
         return DECISION
 
-    beside = BackgroundGate(lambda: "", clock, wait_s=PATIENT)
+    beside = BackgroundGate(lambda: "", clock, wait_s=TIMEOUT_S)
     for _ in range(3):
         beside.answer("", decide)
     assert len(made) == 1
@@ -168,9 +168,9 @@ def test_a_decision_is_made_again_when_it_has_grown_old() -> None:
     assert len(made) == 2
 
 
-def test_what_broke_while_deciding_is_told_and_tried_again() -> None:
+def test_decision_error_is_raised_and_retried() -> None:
     """An unreadable history raises an error that no page hides, and the next request tries again."""
-    beside = BackgroundGate(lambda: "", ManualClock(), wait_s=PATIENT)
+    beside = BackgroundGate(lambda: "", ManualClock(), wait_s=TIMEOUT_S)
 
     def breaks() -> Decision:
         raise OSError("gone")
@@ -180,7 +180,7 @@ def test_what_broke_while_deciding_is_told_and_tried_again() -> None:
     assert beside.answer("", lambda: DECISION).decision is DECISION
 
 
-def test_a_decision_that_nobody_asked_for_all_night_does_not_speak_for_now() -> None:
+def test_decision_from_hours_ago_is_not_current() -> None:
     """A decision that is hours old is marked as outdated, because its evidence may have gone stale."""
     clock, blocked = ManualClock(), threading.Event()
     beside = BackgroundGate(lambda: "", clock, wait_s=0.05)
@@ -189,15 +189,15 @@ def test_a_decision_that_nobody_asked_for_all_night_does_not_speak_for_now() -> 
     clock.advance_to(10 * 3600 * 10**9)
 
     def waits() -> Decision:
-        blocked.wait(PATIENT)
+        blocked.wait(TIMEOUT_S)
         return DECISION
 
-    told = beside.answer("", waits)
-    assert (told.decision, told.current) == (DECISION, False)
+    answer = beside.answer("", waits)
+    assert (answer.decision, answer.current) == (DECISION, False)
     blocked.set()
 
 
-def test_what_broke_when_nobody_waited_any_more_is_told_to_the_next_one() -> None:
+def test_late_decision_error_reaches_next_caller() -> None:
     """An error that occurs after the wait has ended goes to the next caller.
 
     Otherwise pages would show the gate as deciding forever.
@@ -206,7 +206,7 @@ def test_what_broke_when_nobody_waited_any_more_is_told_to_the_next_one() -> Non
     beside = BackgroundGate(lambda: "", clock, wait_s=0.01)
 
     def breaks() -> Decision:
-        assert may.wait(PATIENT)
+        assert may.wait(TIMEOUT_S)
         clock.advance_to(clock.monotonic_ns() + 10**9)
         raise OSError("gone")
 

@@ -36,20 +36,20 @@ spans = some.lists(
 )
 
 
-def seen(times: Sequence[float], every: int = 250 * MS) -> list[TimeInterval]:
+def to_sampled_intervals(times: Sequence[float], every: int = 250 * MS) -> list[TimeInterval]:
     """Convert times in seconds to the intervals between two samples that a run would observe."""
     rounds = [int(one * 1e9) // every for one in times]
     return [TimeInterval(one * every, (one + 1) * every) for one in rounds]
 
 
-def usual(chance: random.Random, count: int, scale: float = 1.0) -> list[float]:
+def draw_typical_times(chance: random.Random, count: int, scale: float = 1.0) -> list[float]:
     """Draw ``count`` random recovery times in seconds, with a mean of about 1.4 s times ``scale``."""
     return [chance.gammavariate(40, 0.034) * scale for _ in range(count)]
 
 
 @settings(deadline=None)
 @given(spans)
-def test_scores_count_what_is_surely_ordered(times: list[TimeInterval]) -> None:
+def test_scores_count_certainly_ordered_pairs(times: list[TimeInterval]) -> None:
     """A score is the number of certainly shorter times minus the number of certainly longer ones, as the gate compares them."""
     expected = [sum(is_certainly_longer(one, other) - is_certainly_longer(other, one) for other in times) for one in times]
     assert gehan_scores(times) == expected
@@ -57,7 +57,7 @@ def test_scores_count_what_is_surely_ordered(times: list[TimeInterval]) -> None:
 
 @settings(max_examples=examples(60), deadline=None)
 @given(some.lists(some.integers(-6, 6), min_size=2, max_size=9), some.data())
-def test_the_chance_is_never_below_the_exact_one(scores: list[int], data: some.DataObject) -> None:
+def test_p_value_is_never_below_exact_value(scores: list[int], data: some.DataObject) -> None:
     """The p-value is an upper bound on the exact value that enumerating all selections of runs gives."""
     place = data.draw(some.integers(1, len(scores) - 1))
     late = scores[place:]
@@ -69,13 +69,13 @@ def test_the_chance_is_never_below_the_exact_one(scores: list[int], data: some.D
 
 @settings(max_examples=examples(50), deadline=None)
 @given(spans.filter(lambda times: len(times) >= 2), some.data())
-def test_the_order_within_a_side_says_nothing(times: list[TimeInterval], data: some.DataObject) -> None:
+def test_order_within_a_side_does_not_affect_p_value(times: list[TimeInterval], data: some.DataObject) -> None:
     """Reordering the runs before or after a split leaves the p-value unchanged."""
     place = data.draw(some.integers(1, len(times) - 1))
     mixed = [*data.draw(some.permutations(times[:place])), *data.draw(some.permutations(times[place:]))]
     one, other = (gehan_scores(each) for each in (times, mixed))
-    told = [score_sum_p_value(scores, place, sum(scores[place:])) for scores in (one, other)]
-    assert told[0] == pytest.approx(told[1], rel=1e-6)
+    p_values = [score_sum_p_value(scores, place, sum(scores[place:])) for scores in (one, other)]
+    assert p_values[0] == pytest.approx(p_values[1], rel=1e-6)
 
 
 @pytest.mark.parametrize(
@@ -87,16 +87,16 @@ def test_the_order_within_a_side_says_nothing(times: list[TimeInterval], data: s
         ("shards-find-owners", None),
     ],
 )
-def test_what_is_planted_in_the_demo_is_found(scenario: str, after: int | None) -> None:
+def test_changes_planted_in_demo_are_found(scenario: str, after: int | None) -> None:
     """The demo's step and gradual slowdown are found no earlier than they begin, and a steady scenario shows no change."""
     ran = list_nights()
-    times = seen([build_world(night, scenario, 1).election.ns / 1e9 for night in ran])
+    times = to_sampled_intervals([build_world(night, scenario, 1).election.ns / 1e9 for night in ran])
     found = find_time_changes(times, level=0.005)
     assert bool(found) == (after is not None)
     assert all(one.up and after is not None and ran[one.at].number >= after for one in found)
 
 
-def test_a_side_that_is_wholly_above_has_the_exact_chance() -> None:
+def test_fully_separated_sides_have_exact_p_value() -> None:
     """Eight runs that are all slower than forty others have a p-value of about 1 / C(48, 8)."""
     scores = gehan_scores([TimeInterval(1, 2)] * 40 + [TimeInterval(5, 6)] * 8)
     assert score_sum_p_value(scores, 40, 8 * 40.0) == pytest.approx(1 / comb(48, 8), rel=0.2)
@@ -104,7 +104,7 @@ def test_a_side_that_is_wholly_above_has_the_exact_chance() -> None:
 
 @settings(deadline=None)
 @given(spans, some.integers(0, 10**12), some.integers(1, 1000))
-def test_another_zero_or_another_unit_changes_nothing(times: list[TimeInterval], more: int, unit: int) -> None:
+def test_changes_are_invariant_to_offset_and_unit(times: list[TimeInterval], more: int, unit: int) -> None:
     """Shifting or scaling all times has no effect, because only their order matters."""
     moved = [TimeInterval(one.lo * unit + more, None if one.hi is None else one.hi * unit + more) for one in times]
     assert find_time_changes(moved, level=0.5) == find_time_changes(times, level=0.5)
@@ -112,7 +112,7 @@ def test_another_zero_or_another_unit_changes_nothing(times: list[TimeInterval],
 
 @settings(deadline=None)
 @given(spans)
-def test_told_backwards_every_change_is_the_other_way_round(times: list[TimeInterval]) -> None:
+def test_reversed_series_reverses_the_change(times: list[TimeInterval]) -> None:
     """The first split of a reversed series is equally significant and has the opposite direction."""
     forth, back = (find_time_changes(one, level=0.05) for one in (times, times[::-1]))
     assert bool(forth) == bool(back)
@@ -124,7 +124,7 @@ def test_told_backwards_every_change_is_the_other_way_round(times: list[TimeInte
 @settings(max_examples=examples(50), deadline=None)
 @given(some.integers(8, 40), some.integers(8, 40), spans.filter(bool))
 @example(8, 21, [TimeInterval(0, 0), TimeInterval(0, None), TimeInterval(0, None)])
-def test_a_step_beyond_all_earlier_runs_is_found_where_it_is(before: int, after: int, slow: list[TimeInterval]) -> None:
+def test_clear_step_is_found_at_its_position(before: int, after: int, slow: list[TimeInterval]) -> None:
     """If all later times are certainly longer, the first of them is a suspect, however much they vary."""
     late = [TimeInterval(one.lo + 1000, None if one.hi is None else one.hi + 1000) for one in (slow * after)[:after]]
     found = find_time_changes([TimeInterval(10, 20)] * before + late, level=0.05)
@@ -134,7 +134,7 @@ def test_a_step_beyond_all_earlier_runs_is_found_where_it_is(before: int, after:
 
 @settings(deadline=None)
 @given(some.lists(some.integers(0, 1000), max_size=40))
-def test_times_that_may_all_be_equal_never_changed(starts: list[int]) -> None:
+def test_overlapping_intervals_show_no_change(starts: list[int]) -> None:
     """Intervals that all overlap have no certain order, so they show no change."""
     assert find_time_changes([TimeInterval(one, 1000) for one in starts], level=0.9) == ()
 
@@ -159,7 +159,7 @@ def test_up_and_down_again_are_two_changes() -> None:
     assert [(one.at, one.up) for one in found] == [(30, True), (60, False)]
 
 
-def test_a_spell_that_came_and_went_has_two_edges() -> None:
+def test_temporary_slowdown_has_start_and_end() -> None:
     """Two bad weeks in the middle of a series are found, although both halves look alike."""
     found = find_time_changes([TimeInterval(1, 2)] * 30 + [TimeInterval(5, 6)] * 14 + [TimeInterval(1, 2)] * 30, level=0.005)
     assert [(one.at, one.up) for one in found] == [(30, True), (44, False)]
@@ -167,28 +167,28 @@ def test_a_spell_that_came_and_went_has_two_edges() -> None:
     assert [one.up for one in failed] == [True, False]
 
 
-def shows(seed: int, kind: str, level: float) -> bool:
+def has_false_alarm(seed: int, kind: str, level: float) -> bool:
     """Return whether a change is detected in a simulated series that has none."""
     chance = random.Random(seed)
     if kind == "failures":
         return bool(find_failure_rate_changes([chance.random() < 0.2 for _ in range(NIGHTS)], level=level))
-    times = seen(usual(chance, NIGHTS), every=(10 if kind == "fine" else 500) * MS)
+    times = to_sampled_intervals(draw_typical_times(chance, NIGHTS), every=(10 if kind == "fine" else 500) * MS)
     if kind == "open":
         times = [TimeInterval(one.lo, None) if chance.random() < 0.2 else one for one in times]
     return bool(find_time_changes(times, level=level))
 
 
 @pytest.mark.parametrize("kind", ["fine", "coarse", "open", "failures"])
-def test_few_series_that_never_changed_show_a_change(kind: str) -> None:
+def test_false_alarm_rate_stays_within_level(kind: str) -> None:
     """At a level of 20 %, at most 20 % of 150 unchanged series show a change, within three standard deviations."""
-    assert sum(shows(seed, kind, 0.2) for seed in range(150)) <= 150 * 0.2 + 3 * (150 * 0.2 * 0.8) ** 0.5
+    assert sum(has_false_alarm(seed, kind, 0.2) for seed in range(150)) <= 150 * 0.2 + 3 * (150 * 0.2 * 0.8) ** 0.5
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["fine", "coarse", "open", "failures"])
-def test_one_unchanged_page_in_a_hundred_at_most_shows_a_change(kind: str) -> None:
+def test_false_alarm_rate_per_page_is_at_most_one_percent(kind: str) -> None:
     """At the level that a page uses, at most 1 % of 1,500 unchanged series show a change."""
-    assert sum(shows(seed, kind, 0.01) for seed in range(1500)) <= 15
+    assert sum(has_false_alarm(seed, kind, 0.01) for seed in range(1500)) <= 15
 
 
 @pytest.mark.parametrize(("before", "after", "least"), [(60, 5, 0.5), (60, 8, 0.95), (30, 8, 0.95), (15, 15, 0.95)])
@@ -197,53 +197,58 @@ def test_a_doubling_is_found_within_eight_nights(before: int, after: int, least:
     found = 0
     for seed in range(60):
         chance = random.Random(seed)
-        times = seen([*usual(chance, before), *usual(chance, after, 2.0)])
+        times = to_sampled_intervals([*draw_typical_times(chance, before), *draw_typical_times(chance, after, 2.0)])
         found += any(one.up and abs(one.at - before) <= 2 for one in find_time_changes(times, level=0.005))
     assert found >= least * 60
 
 
-def test_the_range_holds_the_true_place() -> None:
+def test_reported_range_contains_true_change_point() -> None:
     """For a step of 50 %, the reported range contains the true position in at least nine of ten histories."""
-    told = held = 0
+    detected = covered = 0
     for seed in range(80):
         chance = random.Random(seed)
-        found = find_time_changes(seen([*usual(chance, 40), *usual(chance, 30, 1.5)]), level=0.005)
+        found = find_time_changes(
+            to_sampled_intervals([*draw_typical_times(chance, 40), *draw_typical_times(chance, 30, 1.5)]), level=0.005
+        )
         if len(found) == 1:
-            told += 1
-            held += found[0].earliest <= 40 <= found[0].latest
-    assert told >= 60
-    assert held >= 0.9 * told
+            detected += 1
+            covered += found[0].earliest <= 40 <= found[0].latest
+    assert detected >= 60
+    assert covered >= 0.9 * detected
 
 
-def test_a_creep_becomes_steps_upward() -> None:
+def test_gradual_slowdown_is_reported_as_upward_steps() -> None:
     """A series that grows by 3 % per nightly run shows several steps, all upward."""
     chance = random.Random(7)
-    times = [*usual(chance, 50), *(one * 1.03**night for night, one in enumerate(usual(chance, 40)))]
-    found = find_time_changes(seen(times), level=0.005)
+    times = [*draw_typical_times(chance, 50), *(one * 1.03**night for night, one in enumerate(draw_typical_times(chance, 40)))]
+    found = find_time_changes(to_sampled_intervals(times), level=0.005)
     assert len(found) >= 2
     assert all(one.up for one in found)
 
 
-def test_runs_that_hang_together_show_more_changes_than_stated() -> None:
+def test_correlated_runs_exceed_false_alarm_level() -> None:
     """The level is not guaranteed for correlated runs: series with good and bad fortnights show changes far more often."""
     wrong = 0
     for seed in range(60):
         chance = random.Random(seed)
         fortnights = [chance.gammavariate(40, 1 / 40) for _ in range(5)]
-        times = [one * fortnights[night // 14] for night, one in enumerate(usual(chance, NIGHTS))]
-        wrong += bool(find_time_changes(seen(times, every=10 * MS), level=0.01))
+        times = [one * fortnights[night // 14] for night, one in enumerate(draw_typical_times(chance, NIGHTS))]
+        wrong += bool(find_time_changes(to_sampled_intervals(times, every=10 * MS), level=0.01))
     assert wrong >= 3
 
 
-def test_thousands_of_runs_are_looked_at() -> None:
+def test_step_is_found_in_thousands_of_runs() -> None:
     """A single step is found in a series of five thousand runs."""
     chance = random.Random(1)
-    found = find_time_changes(seen([*usual(chance, 3000), *usual(chance, 2000, 1.6)], every=10 * MS), level=0.005)
+    found = find_time_changes(
+        to_sampled_intervals([*draw_typical_times(chance, 3000), *draw_typical_times(chance, 2000, 1.6)], every=10 * MS),
+        level=0.005,
+    )
     assert any(abs(one.at - 3000) <= 20 and one.up for one in found)
 
 
 @given(some.integers(6, 11), some.data())
-def test_the_chance_of_such_a_place_anywhere_is_exact(runs: int, data: some.DataObject) -> None:
+def test_series_p_value_matches_enumeration(runs: int, data: some.DataObject) -> None:
     """The p-value equals the share of all orderings of the runs in which some split is at least as extreme."""
     failures = data.draw(some.integers(1, runs - 1))
     p = data.draw(some.sampled_from([0.02, 0.1, 0.3, 0.6]))

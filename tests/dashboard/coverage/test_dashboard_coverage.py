@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from gate_worlds import NOW, history, one_run, policy, result
+from gate_builders import NOW, make_history, make_policy, make_result, make_run
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
@@ -18,78 +18,82 @@ from meshkit_chaos.slo import Duration
 KINDS = ("kill", "pause", "partition")
 
 
-def proved(
+def make_fault_result(
     verdict: VerdictName = "pass", *, days: float = 0.1, module: str = "leadership", fault: str = "kill"
 ) -> PastScenario:
     """Return a result that tested ``module`` under ``fault``, ``days`` days ago."""
-    run = one_run(verdict, faults=(fault,))
-    return result(verdict, hours=24 * days, modules=(module,), runs=(run,), scenario=f"{module}-{fault}")
+    run = make_run(verdict, faults=(fault,))
+    return make_result(verdict, hours=24 * days, modules=(module,), runs=(run,), scenario=f"{module}-{fault}")
 
 
-def made(*results: PastScenario, within: dict[str, Duration] | None = None) -> CoverageMatrix:
+def build_matrix(*results: PastScenario, within: dict[str, Duration] | None = None) -> CoverageMatrix:
     return build_coverage_matrix(results, results, KINDS, now=NOW, page_path="coverage.html", max_ages=within)
 
 
 @pytest.mark.parametrize(("days", "age"), [(1, "new"), (10, "ageing"), (31, "old")])
-def test_a_proof_ages(days: float, age: str) -> None:
+def test_coverage_ages(days: float, age: str) -> None:
     """Coverage is marked as ageing after a week and as old after thirty days, whatever the verdict."""
-    assert made(proved(days=days)).rows[0].proofs[0].age == age
+    assert build_matrix(make_fault_result(days=days)).rows[0].proofs[0].age == age
 
 
-def test_the_policy_says_how_old_a_proof_may_be(golden) -> None:
+def test_policy_sets_maximum_coverage_age(golden) -> None:
     """A shorter limit in the policy makes a module's coverage old sooner, and the summary counts it."""
-    found = made(proved(days=4), within={"leadership": Duration.parse("3d")})
+    found = build_matrix(make_fault_result(days=4), within={"leadership": Duration.parse("3d")})
     assert found.rows[0].proofs[0].age == "old"
     assert found.sentence == golden
 
 
-def test_a_module_in_two_spellings_is_one() -> None:
+def test_module_names_are_case_insensitive() -> None:
     """Different spellings of a module share one row, and the policy's limit applies to all of them."""
-    found = made(
-        proved(days=4), proved(days=5, module="Leadership", fault="pause"), within={"LEADERSHIP": Duration.parse("3d")}
+    found = build_matrix(
+        make_fault_result(days=4),
+        make_fault_result(days=5, module="Leadership", fault="pause"),
+        within={"LEADERSHIP": Duration.parse("3d")},
     )
     assert [(row.module, [proof.age for proof in row.proofs]) for row in found.rows] == [("LEADERSHIP", ["old", "old"])]
 
 
-def test_what_was_never_exercised_is_named() -> None:
+def test_untested_faults_and_modules_are_listed() -> None:
     """Fault kinds and modules in which no fault took effect are listed, including a module that only the policy names."""
-    found = made(proved(), proved("inconclusive", module="shards"), within={"gossip": Duration.parse("7d")})
+    found = build_matrix(
+        make_fault_result(), make_fault_result("inconclusive", module="shards"), within={"gossip": Duration.parse("7d")}
+    )
     assert found.never == ("pause", "partition")
     assert found.bare == ("gossip", "shards")
     assert [kind for kind, _ in found.kinds] == ["kill"]
 
 
-def test_a_newer_failure_is_the_proof() -> None:
+def test_newer_failure_replaces_older_pass() -> None:
     """A cell shows the newest run, not the best one."""
-    assert made(proved(days=3), proved("fail", days=1)).rows[0].proofs[0].verdict == "fail"
+    assert build_matrix(make_fault_result(days=3), make_fault_result("fail", days=1)).rows[0].proofs[0].verdict == "fail"
 
 
 def test_a_filter_finds_modules_by_their_faults(golden) -> None:
     """A row's search text contains its fault kinds and their age."""
-    assert made(proved(days=31)).rows[0].search == golden
+    assert build_matrix(make_fault_result(days=31)).rows[0].search == golden
 
 
-def test_nothing_is_covered_by_nothing() -> None:
+def test_empty_history_has_no_coverage() -> None:
     """Without scenarios, the matrix has no rows and no exercised cells."""
-    found = made()
+    found = build_matrix()
     assert (found.rows, found.exercised, found.cells) == ((), 0, 0)
 
 
-def of_class(name: str) -> PastScenario:
-    one = proved()
+def make_result_in_class(name: str) -> PastScenario:
+    one = make_fault_result()
     runs = tuple(structs.replace(run, environment_class=name) for run in one.runs)
     return structs.replace(one, environment_class=name, runs=runs)
 
 
 @pytest.mark.parametrize("wanted", ["production-like", "prod*"])
-def test_what_the_gate_takes_for_no_proof_looks_like_none(wanted: str) -> None:
+def test_coverage_ignores_other_environment_classes(wanted: str) -> None:
     """If the policy requires an environment class, a run on a laptop covers no module, just as for the gate."""
-    laptop, alike = of_class("laptop"), of_class("production-like")
-    rules = structs.replace(policy(), environment_class=wanted, exercised_within={"leadership": Duration.parse("7d")})
+    laptop, alike = make_result_in_class("laptop"), make_result_in_class("production-like")
+    rules = structs.replace(make_policy(), environment_class=wanted, exercised_within={"leadership": Duration.parse("7d")})
 
     def page(one: PastScenario) -> str:
         settings = DashboardSettings(project="mesh", policy=rules)
-        made_of = DataSources(reader=history(one), settings=settings, clock=ManualClock(wall_ns=NOW))
+        made_of = DataSources(reader=make_history(one), settings=settings, clock=ManualClock(wall_ns=NOW))
         return Site(made_of).page(paths.COVERAGE) or ""
 
     assert f"in an environment of class {wanted}" in page(laptop)

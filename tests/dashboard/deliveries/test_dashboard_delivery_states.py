@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from gate_worlds import HOUR, NOW, history, result
+from gate_builders import HOUR, NOW, make_history, make_result
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
@@ -15,7 +15,7 @@ from meshkit_chaos.notify.delivery_types import DROPPED, Delivery, DeliveryState
 from meshkit_chaos.notify.message_content import Message
 
 
-def told(state: DeliveryState, *, channel: str = "chat", **changes: Any) -> Delivery:
+def make_delivery(state: DeliveryState, *, channel: str = "chat", **changes: Any) -> Delivery:
     action = NotifyAction(
         key=f"v1:{state}",
         channel=channel,
@@ -28,10 +28,16 @@ def told(state: DeliveryState, *, channel: str = "chat", **changes: Any) -> Deli
     return Delivery(action=action, state=state, **changes)
 
 
-def test_what_needs_somebody_stands_first_with_what_to_do(golden) -> None:
+def test_deliveries_needing_attention_come_first(golden) -> None:
     """Dead and ambiguous deliveries come first, and only they show the key that is needed to resolve them."""
     page = build_deliveries_page(
-        [told("delivered"), told("pending", attempts=3), told("dead"), told("superseded"), told("ambiguous")]
+        [
+            make_delivery("delivered"),
+            make_delivery("pending", attempts=3),
+            make_delivery("dead"),
+            make_delivery("superseded"),
+            make_delivery("ambiguous"),
+        ]
     )
     assert [one.state for one in page.lines[:3]] == ["dead", "ambiguous", "pending"]
     assert [one.key for one in page.lines] == ["v1:dead", "v1:ambiguous", "", "", ""]
@@ -42,7 +48,12 @@ def test_what_needs_somebody_stands_first_with_what_to_do(golden) -> None:
 def test_channels_are_counted_by_state() -> None:
     """Each channel has a count per state, and a channel that needs attention comes first."""
     page = build_deliveries_page(
-        [told("delivered"), told("delivered"), told("dead", channel="tracker"), told("delivered", channel="tracker")]
+        [
+            make_delivery("delivered"),
+            make_delivery("delivered"),
+            make_delivery("dead", channel="tracker"),
+            make_delivery("delivered", channel="tracker"),
+        ]
     )
     assert [(one.channel, [(state, count) for state, _, count in one.counts]) for one in page.channels] == [
         ("tracker", [("dead", 1), ("delivered", 1)]),
@@ -52,27 +63,27 @@ def test_channels_are_counted_by_state() -> None:
 
 def test_only_states_that_occur_are_explained() -> None:
     """The legend explains only the states that appear on the page."""
-    assert [state for state, _, _ in build_deliveries_page([told("ambiguous")]).states] == ["ambiguous"]
+    assert [state for state, _, _ in build_deliveries_page([make_delivery("ambiguous")]).states] == ["ambiguous"]
     assert set(STATE_MEANINGS) >= {"dead", "ambiguous", "pending", "sending", "delivered", "superseded"}
 
 
 @pytest.mark.parametrize("state", ["pending", "sending", "superseded"])
-def test_what_did_not_arrive_is_not_green(state: DeliveryState) -> None:
+def test_undelivered_message_is_not_green(state: DeliveryState) -> None:
     """Only a message that the channel accepted is shown as a success."""
-    page = build_deliveries_page([told(state)])
+    page = build_deliveries_page([make_delivery(state)])
     assert page.lines[0].tone == "not-run"
     assert page.channels[0].tone == "not-run"
     assert page.tone == "not-run"
 
 
-def dropped(by: str = "ann", **changes: Any) -> Delivery:
+def make_dropped_delivery(by: str = "ann", **changes: Any) -> Delivery:
     receipt = Receipt(did=DROPPED, note=f"{by} gave it up" if by else "")
-    return told("dead", settled_at=NOW - HOUR, error="no such channel", receipt=receipt, **changes)
+    return make_delivery("dead", settled_at=NOW - HOUR, error="no such channel", receipt=receipt, **changes)
 
 
-def test_what_a_person_dropped_needs_nobody_and_was_not_delivered(golden) -> None:
+def test_dropped_delivery_needs_no_attention(golden) -> None:
     """A dropped delivery shows who dropped it and when. It offers no command and is neither green nor red."""
-    page = build_deliveries_page([told("delivered"), dropped()])
+    page = build_deliveries_page([make_delivery("delivered"), make_dropped_delivery()])
     assert page.sentence == golden
     assert page.tone == "pass"
     line = next(one for one in page.lines if one.state == "dropped")
@@ -83,46 +94,48 @@ def test_what_a_person_dropped_needs_nobody_and_was_not_delivered(golden) -> Non
     assert {state for state, _, _ in page.states} == {"delivered", "dropped"}
 
 
-def test_what_was_only_dropped_is_no_good_sign(golden) -> None:
+def test_page_with_only_dropped_deliveries_is_not_green(golden) -> None:
     """Nothing is green if nothing was delivered. The person who dropped a delivery may be unknown."""
-    page = build_deliveries_page([dropped(by="")])
+    page = build_deliveries_page([make_dropped_delivery(by="")])
     assert page.tone == "not-run"
     assert page.channels[0].tone == "not-run"
     assert page.lines[0].did == golden
 
 
-def test_one_that_died_still_needs_somebody_beside_one_that_was_dropped(golden) -> None:
+def test_dead_delivery_needs_attention_beside_dropped_one(golden) -> None:
     """Dropping one delivery does not resolve another."""
-    page = build_deliveries_page([dropped(), told("dead")])
+    page = build_deliveries_page([make_dropped_delivery(), make_delivery("dead")])
     assert page.sentence == golden
     assert page.tone == "fail"
     assert [one.state for one in page.lines] == ["dead", "dropped"]
 
 
-def test_what_is_settled_raises_no_alarm() -> None:
+def test_resolved_deliveries_are_not_highlighted() -> None:
     """The errors of superseded and dropped deliveries are marked as resolved, but the error of a dead one is not."""
-    page = build_deliveries_page([dropped(), told("superseded", error="said by another"), told("dead", error="refused")])
+    page = build_deliveries_page(
+        [make_dropped_delivery(), make_delivery("superseded", error="said by another"), make_delivery("dead", error="refused")]
+    )
     assert {one.state: one.settled for one in page.lines} == {"dropped": True, "superseded": True, "dead": False}
 
 
-def test_metrics_tell_dropped_from_dead() -> None:
+def test_metrics_distinguish_dropped_from_dead() -> None:
     """The bundled alert queries dead deliveries, so a delivery that was dropped on purpose must not count as dead."""
     clock = ManualClock(wall_ns=NOW)
-    held = (dropped(), told("dead"), told("delivered"))
+    held = (make_dropped_delivery(), make_delivery("dead"), make_delivery("delivered"))
     feeds = StatusFeeds(
         DataSources(
-            reader=history(result("pass")),
+            reader=make_history(make_result("pass")),
             settings=DashboardSettings(project="m"),
             clock=clock,
             deliveries=lambda count: held[:count],
         )
     )
-    said = feeds.metrics()
-    assert 'meshkit_chaos_deliveries_recent{state="dead"} 1' in said
-    assert 'meshkit_chaos_deliveries_recent{state="dropped"} 1' in said
-    assert 'meshkit_chaos_deliveries_recent{state="delivered"} 1' in said
+    metrics = feeds.metrics()
+    assert 'meshkit_chaos_deliveries_recent{state="dead"} 1' in metrics
+    assert 'meshkit_chaos_deliveries_recent{state="dropped"} 1' in metrics
+    assert 'meshkit_chaos_deliveries_recent{state="delivered"} 1' in metrics
 
 
-def test_nothing_sent_is_no_good_sign() -> None:
+def test_empty_outbox_is_not_green() -> None:
     """An empty outbox is not shown as a success."""
     assert build_deliveries_page(()).tone == "not-run"

@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 import pytest
-from gate_worlds import HOUR, NOW, decided, history, overrides, policy, result
+from gate_builders import HOUR, NOW, make_decision, make_history, make_overrides, make_policy, make_result
 from msgspec import json, structs
 
 from meshkit_chaos.clock import ManualClock
@@ -21,7 +21,7 @@ from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.json_codec import encode
 
 DAY = 24 * HOUR
-GRANTED = overrides(
+GRANTED_OVERRIDES = make_overrides(
     """version: 1
 overrides:
   - {id: slower, subject: {commit: c0ffee}, scenario: leader-killed, objective: converge-one-leader, accept: {within: 9s},
@@ -30,7 +30,7 @@ overrides:
 )
 
 
-def log_of(*bodies: tuple[int, dict[str, Any]], kind: str = "decision") -> bytes:
+def build_log(*bodies: tuple[int, dict[str, Any]], kind: str = "decision") -> bytes:
     """Return a valid gate log with one entry for each pair of timestamp and body."""
     lines, before = b"", GENESIS_HASH
     for seq, (at, body) in enumerate(bodies):
@@ -39,23 +39,23 @@ def log_of(*bodies: tuple[int, dict[str, Any]], kind: str = "decision") -> bytes
     return lines
 
 
-def body(held: MemoryHistory, file: Overrides | None = None) -> dict[str, Any]:
-    made: dict[str, Any] = json.decode(encode(decided(held, file=file)))
+def make_decision_body(held: MemoryHistory, file: Overrides | None = None) -> dict[str, Any]:
+    made: dict[str, Any] = json.decode(encode(make_decision(held, file=file)))
     return made
 
 
 PASSED, FAILED, WAIVED = (
-    body(history(result("pass"))),
-    body(history(result("fail"))),
-    body(history(result("fail")), GRANTED),
+    make_decision_body(make_history(make_result("pass"))),
+    make_decision_body(make_history(make_result("fail"))),
+    make_decision_body(make_history(make_result("fail")), GRANTED_OVERRIDES),
 )
 
 
-def page(log: bytes | None, held: MemoryHistory | None = None) -> str:
-    files = GateFiles(overrides=lambda: GRANTED, log=lambda: log)
-    settings = DashboardSettings(project="mesh", policy=policy())
+def render_gate_page(log: bytes | None, held: MemoryHistory | None = None) -> str:
+    files = GateFiles(overrides=lambda: GRANTED_OVERRIDES, log=lambda: log)
+    settings = DashboardSettings(project="mesh", policy=make_policy())
     made_of = DataSources(
-        reader=held or history(result("fail")), settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files
+        reader=held or make_history(make_result("fail")), settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files
     )
     return Site(made_of).page(paths.GATE) or ""
 
@@ -63,7 +63,7 @@ def page(log: bytes | None, held: MemoryHistory | None = None) -> str:
 def test_decisions_are_counted_by_month(golden) -> None:
     """Months are listed newest first, with the share of decisions that used an override and its confidence interval."""
     made = build_decision_log(
-        verify_log(log_of((NOW - 60 * DAY, PASSED), (NOW - 2 * DAY, WAIVED), (NOW - DAY, FAILED), (NOW, PASSED)))
+        verify_log(build_log((NOW - 60 * DAY, PASSED), (NOW - 2 * DAY, WAIVED), (NOW - DAY, FAILED), (NOW, PASSED)))
     )
     assert [(one.month, one.decisions, one.opened, one.waived) for one in made.months] == [
         ("2026-11", 3, 2, 1),
@@ -73,17 +73,17 @@ def test_decisions_are_counted_by_month(golden) -> None:
     assert made.rate == golden
 
 
-def test_an_override_in_a_blocked_decision_opened_nothing() -> None:
+def test_blocked_decision_is_not_drawn_as_opened_by_override() -> None:
     """A month's bar shows a decision as opened by an override only if the gate was open."""
     blocked = {**WAIVED, "open": False}
-    (month,) = build_decision_log(verify_log(log_of((NOW - DAY, blocked), (NOW, PASSED)))).months
+    (month,) = build_decision_log(verify_log(build_log((NOW - DAY, blocked), (NOW, PASSED)))).months
     assert (month.opened, month.waived) == (1, 1)
     assert "invalid" not in re.sub(r'width="0[.0]*%"[^>]*', "", str(month.drawing))
 
 
-def test_each_decision_opens_to_its_findings(golden) -> None:
+def test_each_decision_lists_its_findings(golden) -> None:
     """Entries are listed newest first, each with its problems, overrides and hashes."""
-    made = build_decision_log(verify_log(log_of((NOW - DAY, WAIVED), (NOW, FAILED))))
+    made = build_decision_log(verify_log(build_log((NOW - DAY, WAIVED), (NOW, FAILED))))
     newest, older = made.entries
     assert (newest.what, newest.findings[0][:2]) == ("blocked", ("leader-killed", "failed"))
     assert older.tone == "invalid"
@@ -93,57 +93,62 @@ def test_each_decision_opens_to_its_findings(golden) -> None:
     assert made.head == newest.hash
 
 
-def test_an_entry_is_found_by_what_failed_and_by_its_build() -> None:
+def test_entries_are_searchable_by_failure_and_build() -> None:
     """An entry's search text contains its scenarios, codes, build and hash."""
-    [entry] = build_decision_log(verify_log(log_of((NOW, FAILED)))).entries
+    [entry] = build_decision_log(verify_log(build_log((NOW, FAILED)))).entries
     for word in ("leader-killed", "failed", "blocked", "c0ffee", entry.hash):
         assert word in entry.search
 
 
 def test_a_long_log_lists_the_newest_and_counts_the_others() -> None:
     """The page reports how many older entries it omits."""
-    made = build_decision_log(verify_log(log_of(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3)))))
+    made = build_decision_log(verify_log(build_log(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3)))))
     assert (len(made.entries), made.left) == (MAX_ENTRIES, 3)
-    assert "3 older entries" in page(log_of(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3))))
+    assert "3 older entries" in render_gate_page(build_log(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3))))
 
 
 @pytest.mark.parametrize("at", [-1, 10**30, 253_402_300_800 * 10**9])
 @pytest.mark.parametrize("odd", [{}, {"items": 3, "overrides": [1]}, {"subject": [], "items": [{}], "open": "yes"}])
-def test_whatever_a_changed_log_holds_is_shown_and_nothing_breaks(at: int, odd: dict[str, Any]) -> None:
+def test_malformed_entry_is_shown_as_blocked(at: int, odd: dict[str, Any]) -> None:
     """An entry with impossible values renders without an error and is never shown as open."""
-    [entry] = build_decision_log(verify_log(log_of((at, odd)))).entries
+    [entry] = build_decision_log(verify_log(build_log((at, odd)))).entries
     assert (entry.what, entry.when) == ("blocked", "invalid time")
-    assert page(log_of((at, odd)))
+    assert render_gate_page(build_log((at, odd)))
 
 
-def test_a_changed_line_is_told_with_what_to_do() -> None:
+def test_altered_line_is_reported() -> None:
     """The page names the altered line and explains that the log's overrides are ignored."""
-    lines = log_of((NOW - DAY, PASSED), (NOW, FAILED)).replace(b'"open":false', b'"open":true ')
-    shown = page(lines)
+    lines = build_log((NOW - DAY, PASSED), (NOW, FAILED)).replace(b'"open":false', b'"open":true ')
+    shown = render_gate_page(lines)
     assert "The log was altered" in shown
     assert "line 2 was altered" in shown
     assert "ignores the overrides that it records" in shown
 
 
-def test_a_torn_line_is_told() -> None:
+def test_incomplete_last_line_is_reported() -> None:
     """The page reports an unfinished line that a crashed writer left behind."""
-    assert "incomplete (7 bytes)" in page(log_of((NOW, PASSED)) + b'{"seq":')
+    assert "incomplete (7 bytes)" in render_gate_page(build_log((NOW, PASSED)) + b'{"seq":')
 
 
-def test_without_a_log_the_page_says_how_to_have_one() -> None:
+def test_page_without_log_explains_how_to_create_one() -> None:
     """Without a log, the page names the option and the command that writes one."""
-    shown = page(None)
+    shown = render_gate_page(None)
     assert "No gate log was specified. Pass" in shown
     assert "gate check --log" in shown
 
 
-def test_an_override_says_what_the_gate_made_of_it(golden) -> None:
+def test_override_shows_whether_gate_used_it(golden) -> None:
     """An unexpired override that the gate did not use is not shown as being in effect."""
-    assert "used for this build" in page(None)
-    assert "not used: " in page(None, history(result("fail", commit="beef")))
-    here = structs.replace(GRANTED, protected=False)
+    assert "used for this build" in render_gate_page(None)
+    assert "not used: " in render_gate_page(None, make_history(make_result("fail", commit="beef")))
+    here = structs.replace(GRANTED_OVERRIDES, protected=False)
     shown = build_gate_page(
-        decided(history(result("fail")), file=here), here, None, now=NOW, page_path=paths.GATE, known=frozenset()
+        make_decision(make_history(make_result("fail")), file=here),
+        here,
+        None,
+        now=NOW,
+        page_path=paths.GATE,
+        known=frozenset(),
     )
     assert shown.overrides[0].use == golden
     assert "--overrides-ref" not in shown.overrides[0].use
@@ -151,29 +156,29 @@ def test_an_override_says_what_the_gate_made_of_it(golden) -> None:
 
 def test_comparisons_are_a_table() -> None:
     """Comparisons of objectives with earlier releases are shown as table rows."""
-    rules = policy(
+    rules = make_policy(
         "version: 1\nmatch: commit\nrequirements: [{id: a, scenarios: [leader-killed], regression: on}]\n"
         "regression: {false_alarms: 5%, baseline: {subject: {branch: main}, releases_by: version, lag: 0s, at_least: 5}}\n"
     )
     earlier = [
-        result(
+        make_result(
             "pass", hours=30 + 24 * number, commit=f"a{number}", subject={"version": "1.4.1", "commit": "a", "branch": "main"}
         )
         for number in range(12)
     ]
-    held = history(result("pass"), *earlier)
+    held = make_history(make_result("pass"), *earlier)
     made_of = DataSources(reader=held, settings=DashboardSettings(project="mesh", policy=rules), clock=ManualClock(wall_ns=NOW))
     shown = Site(made_of).page(paths.GATE) or ""
     assert "Compared with earlier releases: 2 comparisons" in shown
     assert "converge-one-leader, time" in shown
 
 
-def test_no_page_believes_a_changed_log() -> None:
+def test_no_page_trusts_an_altered_log() -> None:
     """Waivers appear in the grid and decisions in the scenario's timeline only if the log is intact."""
-    held = history(result("fail", hours=2))
-    log = log_of((NOW - DAY, PASSED), (NOW - HOUR, WAIVED))
+    held = make_history(make_result("fail", hours=2))
+    log = build_log((NOW - DAY, PASSED), (NOW - HOUR, WAIVED))
     for told, believed in ((log, True), (log.replace(b'"seq":0', b'"seq":7', 1), False)):
-        files = GateFiles(overrides=lambda: GRANTED, log=lambda told=told: told)  # type: ignore[misc]  # binds the loop variable
+        files = GateFiles(overrides=lambda: GRANTED_OVERRIDES, log=lambda told=told: told)  # type: ignore[misc]  # binds the loop variable
         made = Site(
             DataSources(
                 reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW), gate_files=files
@@ -182,5 +187,5 @@ def test_no_page_believes_a_changed_log() -> None:
         grid, line = made.page(paths.GRID) or "", made.page(paths.scenario_page("leader-killed")) or ""
         assert (">waived<" in grid) is believed
         assert ('<span class="tag">gate</span>' in line) is believed
-        for told_page in (line, grid, made.page(paths.READINESS) or ""):
-            assert ("log was altered" in told_page) is not believed
+        for rendered in (line, grid, made.page(paths.READINESS) or ""):
+            assert ("log was altered" in rendered) is not believed

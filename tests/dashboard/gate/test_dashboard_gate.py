@@ -5,8 +5,8 @@
 
 from __future__ import annotations
 
-from gate_worlds import NOW, decided, policy
-from test_gate_situations import POLICIES, file_of, history_of, rows
+from gate_builders import NOW, make_decision, make_policy
+from test_gate_situations import POLICIES, history_for_row, load_rows, overrides_for_row
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
@@ -14,18 +14,22 @@ from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.release_candidate import Subject
 
 
-def test_every_situation_of_the_gate_is_decided_alike_on_the_pages() -> None:
+def test_dashboard_agrees_with_gate_in_every_situation() -> None:
     """For the newest build, both reach the same decision for the same reasons, and use and reject the same overrides."""
     compared = set()
-    for row in rows():
-        reader, rules, file = history_of(row.results), policy(POLICIES[row.policy]), file_of(row.override) or Overrides()
+    for row in load_rows():
+        reader, rules, file = (
+            history_for_row(row.results),
+            make_policy(POLICIES[row.policy]),
+            overrides_for_row(row.override) or Overrides(),
+        )
         settings = DashboardSettings(project="mesh", policy=rules)
         files = GateFiles(overrides=lambda file=file: file)  # type: ignore[misc]  # binds the loop variable
         pages = DataSources(reader=reader, settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files).decision()
         if pages is None:
             assert row.exit != 0, row
             continue
-        assert pages == decided(reader, rules, file, subject=Subject(pairs=pages.subject)), row
+        assert pages == make_decision(reader, rules, file, subject=Subject(pairs=pages.subject)), row
         if pages.subject["commit"] == "c0ffee":
             assert pages.exit_code == row.exit, row
             compared.add(row.exit)

@@ -17,11 +17,11 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from dashboard_server import serving
-from history_builder import START, TWO, evidence_of, variant, written
-from postgres_server import server
-from test_dashboard_feeds import feeds
-from test_dashboard_pages import HOSTILE, NIGHTLY
+from dashboard_server import serve_history
+from history_builder import START, TWO_SCENARIOS, evidence_of, make_variant, write_results_dir
+from postgres_server import run_postgres
+from test_dashboard_feeds import make_status_feeds
+from test_dashboard_pages import HOSTILE, NIGHTLY_POLICY
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.monitoring.alert_rules import render_alert_rules
@@ -32,11 +32,11 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(shutil.which("promtool") is None, reason="apt-get install prometheus: a real one is asked"),
 ]
-DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+NO_PROXY_OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 @contextlib.contextmanager
-def scraping(target: str, folder: Path) -> Iterator[str]:
+def run_prometheus(target: str, folder: Path) -> Iterator[str]:
     """Run a Prometheus that scrapes ``target`` and loads our alert rules, and yield its URL."""
     (folder / "rules.yaml").write_text(render_alert_rules(), encoding="utf-8")
     (folder / "prometheus.yml").write_text(
@@ -58,12 +58,12 @@ def scraping(target: str, folder: Path) -> Iterator[str]:
         process.wait(20)
 
 
-def ask(url: str, path: str, **fields: str) -> Any:
-    with DIRECT.open(f"{url}/api/v1/{path}?{urllib.parse.urlencode(fields)}", timeout=300) as answer:
+def query_prometheus(url: str, path: str, **fields: str) -> Any:
+    with NO_PROXY_OPENER.open(f"{url}/api/v1/{path}?{urllib.parse.urlencode(fields)}", timeout=300) as answer:
         return json.load(answer)["data"]
 
 
-def until(look: Any, *, seconds: float = 60) -> Any:
+def poll_until(look: Any, *, seconds: float = 60) -> Any:
     """Call ``look`` until it returns a non-empty value. Connection errors from a starting server are ignored."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
@@ -79,20 +79,25 @@ def test_no_panel_is_empty(tmp_path: Path) -> None:
 
     The alerts for stopped runs fire, and the dirty environment alert does not.
     """
-    (tmp_path / "chaos-gate.yaml").write_bytes(NIGHTLY)
-    with server() as place, open_history_at(place, ManualClock(wall_ns=START), artifacts=str(tmp_path / "artifacts")) as held:
+    (tmp_path / "chaos-gate.yaml").write_bytes(NIGHTLY_POLICY)
+    with (
+        run_postgres() as place,
+        open_history_at(place, ManualClock(wall_ns=START), artifacts=str(tmp_path / "artifacts")) as held,
+    ):
         for number in range(3):
-            held.add(written(variant(evidence_of(TWO), number * 90_000), tmp_path / f"out{number}"))
-        empty = [text for text in sql_queries() if not rows(place, text)]
+            held.add(write_results_dir(make_variant(evidence_of(TWO_SCENARIOS), number * 90_000), tmp_path / f"out{number}"))
+        empty = [text for text in sql_queries() if not run_grafana_sql(place, text)]
         assert empty == []
         with (
-            serving(held, policy=tmp_path / "chaos-gate.yaml") as client,
-            scraping(f"127.0.0.1:{client.port}", tmp_path) as url,
+            serve_history(held, policy=tmp_path / "chaos-gate.yaml") as client,
+            run_prometheus(f"127.0.0.1:{client.port}", tmp_path) as url,
         ):
-            until(lambda: ask(url, "query", query="meshkit_chaos_build_info")["result"])
-            assert [text for text in prometheus_queries() if not ask(url, "query", query=text)["result"]] == []
-            firing = until(
-                lambda: {one["labels"]["alertname"] for one in ask(url, "alerts")["alerts"] if one["state"] == "firing"}
+            poll_until(lambda: query_prometheus(url, "query", query="meshkit_chaos_build_info")["result"])
+            assert [text for text in prometheus_queries() if not query_prometheus(url, "query", query=text)["result"]] == []
+            firing = poll_until(
+                lambda: {
+                    one["labels"]["alertname"] for one in query_prometheus(url, "alerts")["alerts"] if one["state"] == "firing"
+                }
             )
             assert {"ChaosRunsStopped", "ChaosNightMissed"} <= firing
             assert "ChaosEnvironmentDirty" not in firing
@@ -110,7 +115,7 @@ def sql_queries() -> list[str]:
     return [*found, *(one["target"]["rawSql"] for one in build_grafana_dashboard()["annotations"]["list"])]
 
 
-def rows(place: str, text: str) -> list[Any]:
+def run_grafana_sql(place: str, text: str) -> list[Any]:
     """Run a panel's SQL query, expanding its one macro as the Grafana documentation describes."""
     since, until_ = START - 10**15, START + 10**15
     query = re.sub(r"\$__unixEpochNanoFilter\(([^)]+)\)", rf"\1 >= {since} AND \1 <= {until_}", text)
@@ -125,12 +130,15 @@ def rows(place: str, text: str) -> list[Any]:
 @pytest.mark.parametrize("hostile", [False, True])
 def test_promtool_reads_our_metrics(hostile: bool) -> None:
     """promtool finds no errors or lint warnings in the metrics, whatever the scenario names are."""
-    from gate_worlds import history, result  # noqa: PLC0415  # only here
+    from gate_builders import make_history, make_result  # noqa: PLC0415  # only here
 
     name = HOSTILE + '\n"\\' if hostile else "leader-killed"
-    held = history(result("fail", scenario=name, modules=(name,), subject={"version": name}, environment="dirty"))
+    held = make_history(make_result("fail", scenario=name, modules=(name,), subject={"version": name}, environment="dirty"))
     checked = subprocess.run(
-        ["promtool", "check", "metrics"], input=feeds(held, nightly=True).metrics().encode(), capture_output=True, check=False
+        ["promtool", "check", "metrics"],
+        input=make_status_feeds(held, nightly=True).metrics().encode(),
+        capture_output=True,
+        check=False,
     )
     assert (checked.returncode, checked.stdout, checked.stderr) == (0, b"", b"")
 
@@ -182,8 +190,8 @@ def test_alerts_fire_when_they_should(tmp_path: Path) -> None:
     text = ALERTS_TEST
     for word, name in (("NIGHT", "ChaosNightMissed"), ("RUNS", "ChaosRunsStopped"), ("METRICS", "ChaosMetricsMissing"),
                        ("DIRTY", "ChaosEnvironmentDirty")):  # fmt: skip
-        told = render_alert_rules().partition(f"alert: {name}\n")[2]
-        summary, what = re.findall(r'summary: "(.*?)", description: "(.*?)"}', told)[0]
+        rule = render_alert_rules().partition(f"alert: {name}\n")[2]
+        summary, what = re.findall(r'summary: "(.*?)", description: "(.*?)"}', rule)[0]
         text = text.replace(f"SUMMARY_{word}", summary).replace(f"WHAT_{word}", what)
     (tmp_path / "rules.yaml").write_text(render_alert_rules(), encoding="utf-8")
     (tmp_path / "test.yaml").write_text(text, encoding="utf-8")

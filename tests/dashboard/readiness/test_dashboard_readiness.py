@@ -8,7 +8,17 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from gate_worlds import HOUR, NOW, decided, history, invocation, one_run, overrides, policy, result
+from gate_builders import (
+    HOUR,
+    NOW,
+    make_decision,
+    make_history,
+    make_invocation,
+    make_overrides,
+    make_policy,
+    make_result,
+    make_run,
+)
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import json, structs
@@ -31,14 +41,14 @@ from meshkit_chaos.slo import Duration
 from thoroughness import examples
 
 SECOND = 10**9
-GRANTED = """version: 1
+OVERRIDES_YAML = """version: 1
 overrides:
   - {id: slower, subject: {commit: c0ffee}, scenario: leader-killed, objective: converge-one-leader, accept: {within: 9s},
      reason: on purpose, ticket: MESH-1, author: ann, approver: bo, created: 2026-11-20, expires: 2026-12-01}
 """
 
 
-def told(
+def compute_readiness(
     results: Sequence[PastScenario],
     *,
     key: str = "version",
@@ -48,7 +58,7 @@ def told(
     retired: RetiredCheck = never_retired,
 ) -> Readiness:
     """Return the current readiness of a small history."""
-    held = MemoryHistory([*invocations], results) if invocations else history(*results)
+    held = MemoryHistory([*invocations], results) if invocations else make_history(*results)
     newest = held.newest(60)
     return build_readiness(
         key,
@@ -65,21 +75,21 @@ def told(
     )
 
 
-def only(made: Readiness, column: int = 0) -> ScenarioStatus:
+def get_first_status(made: Readiness, column: int = 0) -> ScenarioStatus:
     return made.rows[0].cells[column].scenarios[0]
 
 
-def of(version: str, commit: str, branch: str = "main") -> dict[str, str]:
+def make_subject(version: str, commit: str, branch: str = "main") -> dict[str, str]:
     return {"version": version, "commit": commit, "branch": branch}
 
 
-def test_what_blocks_names_both_commits_and_their_days() -> None:
+def test_blocker_names_first_bad_and_last_good_commit() -> None:
     """The first bad and last good builds are identified by commit and day, not by the version that they share."""
-    made = told(
+    made = compute_readiness(
         [
-            result("fail", hours=2, subject=of("1.1", "cccccccccc")),
-            result("fail", hours=26, subject=of("1.1", "bbbbbbbbbb")),
-            result("pass", hours=50, subject=of("1.1", "aaaaaaaaaa")),
+            make_result("fail", hours=2, subject=make_subject("1.1", "cccccccccc")),
+            make_result("fail", hours=26, subject=make_subject("1.1", "bbbbbbbbbb")),
+            make_result("pass", hours=50, subject=make_subject("1.1", "aaaaaaaaaa")),
         ]
     )
     one = made.blocking[0]
@@ -89,64 +99,67 @@ def test_what_blocks_names_both_commits_and_their_days() -> None:
     assert (one.last_good.build, one.last_good.day, one.nights) == ("aaaaaaa", "2026-11-23", 2)
 
 
-def test_a_lucky_pass_does_not_hide_how_often_it_fails(golden) -> None:
+def test_lucky_pass_does_not_hide_earlier_failures(golden) -> None:
     """Failures before the last pass are reported next to the current streak, counting only the same branch."""
     verdicts: tuple[VerdictName, ...] = ("fail", "pass", "fail", "fail", "pass", "pass")
-    held = [result(one, hours=2 + 24 * n, subject=of("1.1", f"c{n}")) for n, one in enumerate(verdicts)]
-    elsewhere = result("fail", hours=30, subject=of("1.0", "ee", "release"))
-    made = told([held[0], elsewhere, *held[1:]])
+    held = [make_result(one, hours=2 + 24 * n, subject=make_subject("1.1", f"c{n}")) for n, one in enumerate(verdicts)]
+    elsewhere = make_result("fail", hours=30, subject=make_subject("1.0", "ee", "release"))
+    made = compute_readiness([held[0], elsewhere, *held[1:]])
     assert made.blocking[0].nights == 1
     assert made.blocking[0].lately == golden
-    assert told([held[0], held[1]]).blocking[0].lately == ""
+    assert compute_readiness([held[0], held[1]]).blocking[0].lately == ""
 
 
-def test_another_branch_is_not_where_it_was_good_last() -> None:
+def test_last_good_build_comes_from_same_branch() -> None:
     """The first bad and last good builds come from the failure's own branch, if the scenario ever passed there."""
-    made = told(
+    made = compute_readiness(
         [
-            result("fail", hours=2, subject=of("1.1", "cc")),
-            result("pass", hours=3, subject=of("1.0", "ee", "release")),
-            result("fail", hours=26, subject=of("1.1", "bb")),
-            result("pass", hours=50, subject=of("1.1", "aa")),
+            make_result("fail", hours=2, subject=make_subject("1.1", "cc")),
+            make_result("pass", hours=3, subject=make_subject("1.0", "ee", "release")),
+            make_result("fail", hours=26, subject=make_subject("1.1", "bb")),
+            make_result("pass", hours=50, subject=make_subject("1.1", "aa")),
         ]
     )
     assert made.blocking[0].last_good is not None
     assert made.blocking[0].last_good.build == "aa"
 
 
-def test_by_branch_a_failure_that_passed_there_is_a_regression() -> None:
+def test_failure_after_pass_on_same_branch_is_regression() -> None:
     """By branch, only the branch's own history counts, and old passes are stale on every branch."""
-    made = told(
+    made = compute_readiness(
         [
-            result("fail", hours=2, subject=of("1.1", "cc"), scenario="turned"),
-            result("pass", hours=20, subject=of("1.1", "bb"), scenario="turned"),
-            result("pass", hours=300, subject=of("1.0", "aa", "release"), scenario="turned"),
+            make_result("fail", hours=2, subject=make_subject("1.1", "cc"), scenario="turned"),
+            make_result("pass", hours=20, subject=make_subject("1.1", "bb"), scenario="turned"),
+            make_result("pass", hours=300, subject=make_subject("1.0", "aa", "release"), scenario="turned"),
         ],
         key="branch",
     )
     assert [cell.status for cell in made.rows[0].cells] == ["regressed", "stale"]
 
 
-def test_a_module_that_the_policy_names_and_nobody_tests_is_missing(golden) -> None:
+def test_required_module_without_tests_is_missing(golden) -> None:
     """A module that the policy requires but no scenario tests is reported and blocks the release."""
-    made = told([result("pass", modules=("leadership",))], required=("leadership", "gossip"))
+    made = compute_readiness([make_result("pass", modules=("leadership",))], required=("leadership", "gossip"))
     assert made.untested == ("gossip",)
     assert not made.ready
     assert made.sentence == golden
 
 
-def test_a_scenario_that_was_retired_while_it_failed_keeps_nothing_back() -> None:
+def test_retired_failing_scenario_does_not_block() -> None:
     """A failure stops blocking only if the branch is known to have removed the scenario, not if it merely did not run."""
-    past = [result("fail", hours=30, scenario="old", subject=of("1", "b")), result("pass", hours=2, subject=of("1", "c"))]
-    assert [one.scenario for one in told(past).blocking] == ["old"]
-    made = told(past, retired=lambda scenario, branch: (scenario, branch) == ("old", "main"))
+    past = [
+        make_result("fail", hours=30, scenario="old", subject=make_subject("1", "b")),
+        make_result("pass", hours=2, subject=make_subject("1", "c")),
+    ]
+    assert [one.scenario for one in compute_readiness(past).blocking] == ["old"]
+    made = compute_readiness(past, retired=lambda scenario, branch: (scenario, branch) == ("old", "main"))
     assert (made.ready, made.blocking) == (True, ())
 
 
 def test_a_module_in_two_spellings_has_one_row() -> None:
     """The row uses the policy's spelling and contains the scenarios of all spellings."""
-    made = told(
-        [result("pass", modules=("LEADERSHIP",)), result("pass", scenario="other", modules=("leadership",))],
+    made = compute_readiness(
+        [make_result("pass", modules=("LEADERSHIP",)), make_result("pass", scenario="other", modules=("leadership",))],
         required=("Leadership",),
     )
     assert [(row.module, len(row.cells[0].scenarios)) for row in made.rows] == [("Leadership", 2)]
@@ -154,33 +167,33 @@ def test_a_module_in_two_spellings_has_one_row() -> None:
 
 def test_a_scenario_without_a_module_has_a_row() -> None:
     """A scenario without a module still appears in the table."""
-    assert [row.module for row in told([result("pass")]).rows] == [NO_MODULE]
+    assert [row.module for row in compute_readiness([make_result("pass")]).rows] == [NO_MODULE]
 
 
 def test_a_release_without_results_is_missing_everywhere(golden) -> None:
     """An invocation without results adds a column for its release, in which no cell passes."""
-    good = result("pass", hours=20, subject=of("1.0", "aa"))
-    empty = structs.replace(invocation([good]), invocation="lost", at=NOW - HOUR, subject=of("1.1", "bb"))
-    made = told([good], invocations=[empty, invocation([good])])
+    good = make_result("pass", hours=20, subject=make_subject("1.0", "aa"))
+    empty = structs.replace(make_invocation([good]), invocation="lost", at=NOW - HOUR, subject=make_subject("1.1", "bb"))
+    made = compute_readiness([good], invocations=[empty, make_invocation([good])])
     assert [cell.status for cell in made.rows[0].cells] == ["missing", "pass"]
-    assert only(made).sentence == golden
+    assert get_first_status(made).sentence == golden
 
 
-def test_a_newer_night_that_left_nothing_hides_an_older_pass() -> None:
+def test_newer_missing_result_hides_older_pass() -> None:
     """A result that was announced but never arrived is missing, even if the same release passed the night before."""
-    good = result("pass", hours=20)
-    lost = structs.replace(invocation([good]), invocation="lost", at=NOW - HOUR)
-    assert only(told([good], invocations=[lost, invocation([good])])).status == "missing"
+    good = make_result("pass", hours=20)
+    lost = structs.replace(make_invocation([good]), invocation="lost", at=NOW - HOUR)
+    assert get_first_status(compute_readiness([good], invocations=[lost, make_invocation([good])])).status == "missing"
 
 
-def test_a_release_is_compared_with_the_last_and_the_best(golden) -> None:
+def test_release_is_compared_with_previous_and_best(golden) -> None:
     """Medians are intervals. A release is significantly slower only if they do not overlap and there are enough results."""
     times = {"1.2": (2.3, 2.7), "1.1": (1.1, 1.3), "1.0": (0.9, 1.0)}
-    found = only(told(_timed(times, each=6))).times
+    found = get_first_status(compute_readiness(_make_timed_results(times, each=6))).times
     assert found is not None
     assert found.slower
     assert found.sentence == golden
-    other = only(told(_timed({**times, "1.2": (1.2, 2.0)}, each=6))).times
+    other = get_first_status(compute_readiness(_make_timed_results({**times, "1.2": (1.2, 2.0)}, each=6))).times
     assert other is not None
     assert not other.slower
 
@@ -188,27 +201,34 @@ def test_a_release_is_compared_with_the_last_and_the_best(golden) -> None:
 @pytest.mark.parametrize("each", [1, 2, 3])
 def test_few_results_never_make_a_release_slower(each: int) -> None:
     """A few slow results against a few fast ones can occur by chance, so they are not significant."""
-    made = told(_timed({"1.2": (2.3, 2.7), "1.1": (1.1, 1.3)}, each=each))
-    found = only(made).times
+    made = compute_readiness(_make_timed_results({"1.2": (2.3, 2.7), "1.1": (1.1, 1.3)}, each=each))
+    found = get_first_status(made).times
     assert found is not None
     assert not found.slower
     assert "surely" not in found.sentence
     assert made.rows[0].cells[0].slower == 0
 
 
-def _timed(times: dict[str, tuple[float, float]], *, each: int) -> list[PastScenario]:
+def _make_timed_results(times: dict[str, tuple[float, float]], *, each: int) -> list[PastScenario]:
     """Return ``each`` passing results per release, newest release first."""
     return [
-        result("pass", hours=2 + index * 30 + number, subject=of(version, version), runs=(one_run("pass", time=_ns(*time)),))
+        make_result(
+            "pass",
+            hours=2 + index * 30 + number,
+            subject=make_subject(version, version),
+            runs=(make_run("pass", time=_ns(*time)),),
+        )
         for index, (version, time) in enumerate(times.items())
         for number in range(each)
     ]
 
 
-def test_a_time_without_an_end_is_never_what_another_is_slower_than() -> None:
+def test_release_is_never_slower_than_censored_median() -> None:
     """A previous release whose median has no upper bound cannot be shown to be faster."""
-    ones = [summarise_as_cell(result("pass", runs=(one_run("pass", time=time),))) for time in ((5, 6), (4, None))]
-    held = group_releases([invocation([result("pass", subject=of(name, name))]) for name in ("b", "a")], key="version")
+    ones = [summarise_as_cell(make_result("pass", runs=(make_run("pass", time=time),))) for time in ((5, 6), (4, None))]
+    held = group_releases(
+        [make_invocation([make_result("pass", subject=make_subject(name, name))]) for name in ("b", "a")], key="version"
+    )
     found = compare_median_times([[ones[0]], [ones[1]]], held, 0, level=1)
     assert found is not None
     assert found.before is not None
@@ -220,41 +240,43 @@ def _ns(lo: float, hi: float) -> tuple[int, int]:
     return round(lo * SECOND), round(hi * SECOND)
 
 
-def test_many_scenarios_of_a_module_are_counted_and_some_are_listed() -> None:
+def test_cell_lists_worst_scenarios_and_counts_the_rest() -> None:
     """A cell lists the twelve worst scenarios, and its summary counts the others that are equally bad."""
-    results = [result("fail", scenario=f"s{number:02}", modules=("m",), invocation="I") for number in range(40)]
-    ready = told(results)
+    results = [make_result("fail", scenario=f"s{number:02}", modules=("m",), invocation="I") for number in range(40)]
+    ready = compute_readiness(results)
     cell = ready.rows[0].cells[0]
     assert ready.listed == 12
     assert cell.sentence.endswith(", and 39 more")
 
 
-def test_release_keys() -> None:
+def test_release_key_precedence() -> None:
     """Releases are grouped by the preferred key, otherwise by version, otherwise by branch."""
-    branch = invocation([result("pass", subject={"branch": "main"})])
+    branch = make_invocation([make_result("pass", subject={"branch": "main"})])
     assert find_release_key([branch]) == "branch"
-    assert find_release_key([branch, invocation([result("pass")])]) == "version"
+    assert find_release_key([branch, make_invocation([make_result("pass")])]) == "version"
     assert find_release_key([branch], preferred="train") == "train"
 
 
 # Waivers
 
 
-def chain_of(file: Overrides, *results: PastScenario, hours: float = 1, kind: str = "decision") -> VerifiedLog:
+def make_decision_log(file: Overrides, *results: PastScenario, hours: float = 1, kind: str = "decision") -> VerifiedLog:
     """Return a gate log with one decision about the default build, based on these results."""
-    body = json.decode(encode(decided(history(*results), file=file)))
+    body = json.decode(encode(make_decision(make_history(*results), file=file)))
     entry = LogEntry(seq=0, at=NOW - int(hours * HOUR), kind=kind, body=body, before=GENESIS_HASH)
     return VerifiedLog(entries=(seal_entry(entry),), problems=())
 
 
-FAILED = result("fail")
-FILE = overrides(GRANTED)
+FAILED = make_result("fail")
+OVERRIDES_FILE = make_overrides(OVERRIDES_YAML)
 
 
 def test_a_waiver_shows_who_why_and_until_when() -> None:
     """A failure that the gate accepted is shown as waived, not as passed, and does not block the release."""
-    made = told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))
-    one = only(made)
+    made = compute_readiness(
+        [FAILED], given_waivers=find_waivers(make_decision_log(OVERRIDES_FILE, FAILED), None, OVERRIDES_FILE, now=NOW)
+    )
+    one = get_first_status(made)
     assert one.status == "waived"
     assert one.waiver is not None
     for words in ("ann", "bo", "on purpose", "MESH-1", "2026-12-01"):
@@ -271,82 +293,100 @@ def test_a_waiver_shows_who_why_and_until_when() -> None:
         (None, "not in the overrides"),
     ],
 )
-def test_an_override_that_does_not_hold_any_more_waives_nothing(change: dict[str, Any] | None, said: str) -> None:
+def test_edited_or_removed_override_waives_nothing(change: dict[str, Any] | None, said: str) -> None:
     """The failure stays a failure, and the page explains what happened to the override."""
-    kept = () if change is None else (structs.replace(FILE.entries[0], **change),)
-    found = find_waivers(chain_of(FILE, FAILED), None, structs.replace(FILE, entries=kept), now=NOW)
-    one = only(told([FAILED], given_waivers=found))
+    kept = () if change is None else (structs.replace(OVERRIDES_FILE.entries[0], **change),)
+    found = find_waivers(
+        make_decision_log(OVERRIDES_FILE, FAILED), None, structs.replace(OVERRIDES_FILE, entries=kept), now=NOW
+    )
+    one = get_first_status(compute_readiness([FAILED], given_waivers=found))
     assert one.status == "fail"
     assert said in one.note
 
 
 def test_a_revoked_override_waives_nothing() -> None:
     """A revoked override has no effect although a logged decision used it, and the gate page shows it as revoked."""
-    revoked = structs.replace(FILE, revoked={FILE.entries[0].id: "cy: it loses writes"})
-    one = only(told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, revoked, now=NOW)))
+    revoked = structs.replace(OVERRIDES_FILE, revoked={OVERRIDES_FILE.entries[0].id: "cy: it loses writes"})
+    one = get_first_status(
+        compute_readiness(
+            [FAILED], given_waivers=find_waivers(make_decision_log(OVERRIDES_FILE, FAILED), None, revoked, now=NOW)
+        )
+    )
     assert (one.status, "cy" in one.note) == ("fail", True)
     page = build_gate_page(None, revoked, None, now=NOW, page_path="gate.html", known=set())
     assert [line.state for line in page.overrides] == ["revoked"]
 
 
-def test_an_override_that_ended_waives_nothing() -> None:
+def test_expired_override_waives_nothing() -> None:
     """An override has no effect a day after it expired."""
-    late = FILE.entries[0].expires + 24 * HOUR
-    found = find_waivers(chain_of(FILE, FAILED), None, FILE, now=late)
+    late = OVERRIDES_FILE.entries[0].expires + 24 * HOUR
+    found = find_waivers(make_decision_log(OVERRIDES_FILE, FAILED), None, OVERRIDES_FILE, now=late)
     assert not found.in_force
     assert "expired on 2026-12-01" in next(iter(found.ended.values()))
 
 
-def test_a_refused_override_waives_nothing() -> None:
+def test_rejected_override_waives_nothing() -> None:
     """An override that the gate rejected has no effect, in the current decision or in the log."""
-    loose = structs.replace(FILE, protected=False)
-    decision = decided(history(FAILED), file=loose)
-    assert find_waivers(chain_of(loose, FAILED), decision, loose, now=NOW) == Waivers()
+    loose = structs.replace(OVERRIDES_FILE, protected=False)
+    decision = make_decision(make_history(FAILED), file=loose)
+    assert find_waivers(make_decision_log(loose, FAILED), decision, loose, now=NOW) == Waivers()
 
 
-def test_a_decision_of_now_that_refuses_outweighs_the_log() -> None:
+def test_current_rejection_takes_precedence_over_log() -> None:
     """A waiver ends if a worse result for the same build arrives after the gate accepted the first."""
-    worse = result("fail", hours=1, runs=(one_run("fail", time=_ns(20, 21)),))
-    decision = decided(history(FAILED, worse), file=FILE)
-    assert not find_waivers(chain_of(FILE, FAILED), decision, FILE, now=NOW).in_force
+    worse = make_result("fail", hours=1, runs=(make_run("fail", time=_ns(20, 21)),))
+    decision = make_decision(make_history(FAILED, worse), file=OVERRIDES_FILE)
+    assert not find_waivers(make_decision_log(OVERRIDES_FILE, FAILED), decision, OVERRIDES_FILE, now=NOW).in_force
 
 
-def test_that_we_read_an_override_from_a_file_takes_nothing_from_the_gate() -> None:
+def test_local_copy_of_override_keeps_logged_waiver() -> None:
     """A waiver holds if the dashboard reads from a local file the same override that the gate read from its
     protected branch.
     """
-    here = structs.replace(FILE, protected=False)
-    decision = decided(history(FAILED), file=here)
-    assert find_waivers(chain_of(FILE, FAILED), decision, here, now=NOW).in_force
+    here = structs.replace(OVERRIDES_FILE, protected=False)
+    decision = make_decision(make_history(FAILED), file=here)
+    assert find_waivers(make_decision_log(OVERRIDES_FILE, FAILED), decision, here, now=NOW).in_force
 
 
-def test_a_log_that_was_changed_waives_nothing() -> None:
+def test_altered_log_waives_nothing() -> None:
     """Even the intact lines of an altered log are ignored."""
-    chain = structs.replace(chain_of(FILE, FAILED), problems=("line 2 was changed",))
-    assert find_waivers(chain, None, FILE, now=NOW) == Waivers()
+    chain = structs.replace(make_decision_log(OVERRIDES_FILE, FAILED), problems=("line 2 was changed",))
+    assert find_waivers(chain, None, OVERRIDES_FILE, now=NOW) == Waivers()
 
 
-def test_a_waiver_does_not_speak_for_what_came_after_it() -> None:
+def test_waiver_does_not_cover_later_failure() -> None:
     """A failure of the same build that arrived after the gate's decision is not waived."""
-    later = result("fail", hours=0.5)
-    one = only(told([FAILED, later], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW)))
+    later = make_result("fail", hours=0.5)
+    one = get_first_status(
+        compute_readiness(
+            [FAILED, later],
+            given_waivers=find_waivers(make_decision_log(OVERRIDES_FILE, FAILED), None, OVERRIDES_FILE, now=NOW),
+        )
+    )
     assert one.status == "fail"
 
 
 def test_a_waiver_is_for_one_build() -> None:
     """The same failure on another commit is not waived."""
-    other = result("fail", hours=0.5, commit="beef")
-    assert only(told([other], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))).status == "fail"
+    other = make_result("fail", hours=0.5, commit="beef")
+    assert (
+        get_first_status(
+            compute_readiness(
+                [other], given_waivers=find_waivers(make_decision_log(OVERRIDES_FILE, FAILED), None, OVERRIDES_FILE, now=NOW)
+            )
+        ).status
+        == "fail"
+    )
 
 
 def test_the_newest_decision_about_a_build_counts() -> None:
     """A failure that was first accepted and later rejected is not waived."""
-    once = chain_of(FILE, FAILED, hours=2).entries
-    again = chain_of(structs.replace(FILE, protected=False), FAILED).entries
-    assert not find_waivers(VerifiedLog(entries=(*once, *again), problems=()), None, FILE, now=NOW).in_force
+    once = make_decision_log(OVERRIDES_FILE, FAILED, hours=2).entries
+    again = make_decision_log(structs.replace(OVERRIDES_FILE, protected=False), FAILED).entries
+    assert not find_waivers(VerifiedLog(entries=(*once, *again), problems=()), None, OVERRIDES_FILE, now=NOW).in_force
 
 
-def test_what_is_no_decision_waives_nothing() -> None:
+def test_other_log_entries_waive_nothing() -> None:
     """Log entries that are not decisions, and malformed decisions, are skipped."""
     odd: list[dict[str, Any]] = [
         {},
@@ -356,18 +396,22 @@ def test_what_is_no_decision_waives_nothing() -> None:
         {"subject": {"commit": "c"}, "items": [{"scenario": "s", "code": "waived", "overrides": 5}]},
     ]
     entries = tuple(LogEntry(seq=0, at=0, kind="decision", body=body, before="") for body in odd)
-    assert find_waivers(VerifiedLog(entries=entries, problems=()), None, FILE, now=NOW) == Waivers()
-    assert find_waivers(chain_of(FILE, FAILED, kind="note"), None, FILE, now=NOW) == Waivers()
+    assert find_waivers(VerifiedLog(entries=entries, problems=()), None, OVERRIDES_FILE, now=NOW) == Waivers()
+    assert find_waivers(make_decision_log(OVERRIDES_FILE, FAILED, kind="note"), None, OVERRIDES_FILE, now=NOW) == Waivers()
 
 
-def test_a_release_with_a_waiver_is_not_green_on_its_badge() -> None:
+def test_badge_of_waived_release_is_not_green() -> None:
     """The badge says ready and counts the waivers, but is not green. An untested module is also shown on the badge."""
-    ready = told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))
+    ready = compute_readiness(
+        [FAILED], given_waivers=find_waivers(make_decision_log(OVERRIDES_FILE, FAILED), None, OVERRIDES_FILE, now=NOW)
+    )
     assert "ready, 1 waived" in render_release_badge(ready)
-    good = told([result("pass", modules=("m",))])
+    good = compute_readiness([make_result("pass", modules=("m",))])
     colours = [re.findall('fill="(#[0-9a-f]{6})"', render_release_badge(one))[1] for one in (ready, good)]
     assert colours[0] != colours[1]
-    assert "1 module untested" in render_release_badge(told([result("pass", modules=("m",))], required=("gossip",)))
+    assert "1 module untested" in render_release_badge(
+        compute_readiness([make_result("pass", modules=("m",))], required=("gossip",))
+    )
 
 
 # Properties
@@ -376,71 +420,77 @@ VERDICTS: tuple[VerdictName, ...] = ("pass", "fail", "inconclusive", "invalid", 
 
 
 @st.composite
-def pasts(draw: st.DrawFn) -> list[PastScenario]:
+def nightly_histories(draw: st.DrawFn) -> list[PastScenario]:
     """Generate up to six nightly results of one scenario, across two releases and a few builds."""
     rows = draw(st.lists(st.tuples(st.sampled_from(VERDICTS), st.sampled_from("ab"), st.sampled_from("12")), max_size=6))
     return [
-        result(verdict, hours=2 + 9 * night, subject=of(version, commit + version), invocation=f"I{night}", modules=("m",))
+        make_result(
+            verdict,
+            hours=2 + 9 * night,
+            subject=make_subject(version, commit + version),
+            invocation=f"I{night}",
+            modules=("m",),
+        )
         for night, (verdict, commit, version) in enumerate(rows)
     ]
 
 
-def standings(results: Sequence[PastScenario], whole: Sequence[PastScenario], given_waivers: Waivers) -> dict[str, str]:
+def compute_statuses(results: Sequence[PastScenario], whole: Sequence[PastScenario], given_waivers: Waivers) -> dict[str, str]:
     """Return the status of each release. The invocations come from ``whole``, and all announce the scenario."""
-    nights = [invocation([one], "leader-killed") for one in whole]
-    made = told(results, invocations=nights, given_waivers=given_waivers)
+    nights = [make_invocation([one], "leader-killed") for one in whole]
+    made = compute_readiness(results, invocations=nights, given_waivers=given_waivers)
     return {name: row.cells[index].status for row in made.rows for index, (name, _) in enumerate(made.releases)}
 
 
-def waived_all(*, decided_hours: float) -> Waivers:
+def waive_all_builds(*, decided_hours: float) -> Waivers:
     one = Waiver(id="w", who="", why="", accepts="", ticket="", until="", decided=NOW - int(decided_hours * HOUR))
     return Waivers(in_force={(a + b, "leader-killed"): one for a, b in itertools.product("ab", "12")})
 
 
 @settings(max_examples=examples(80), deadline=None)
-@given(pasts(), st.booleans(), st.integers(0, 5))
+@given(nightly_histories(), st.booleans(), st.integers(0, 5))
 def test_losing_a_result_never_makes_a_release_good(whole: list[PastScenario], waive: bool, lost: int) -> None:
     """Losing an announced result turns no cell green, if that result is the newest or is not a failure."""
     if lost >= len(whole) or len(whole) < 2:
         return
-    given_waivers = waived_all(decided_hours=0) if waive else NO_WAIVERS
+    given_waivers = waive_all_builds(decided_hours=0) if waive else NO_WAIVERS
     gone = whole[lost]
     newest = next(one for one in whole if one.subject["version"] == gone.subject["version"])
     if gone.verdict == "fail" and gone is not newest:
         return
-    before = standings(whole, whole, given_waivers)
-    after = standings([one for one in whole if one is not gone], whole, given_waivers)
+    before = compute_statuses(whole, whole, given_waivers)
+    after = compute_statuses([one for one in whole if one is not gone], whole, given_waivers)
     for name, standing in after.items():
         assert standing != "pass" or before[name] == "pass", name
         assert standing not in NON_BLOCKING or before[name] in NON_BLOCKING, name
 
 
 @settings(max_examples=examples(80), deadline=None)
-@given(pasts(), st.integers(0, 30))
-def test_a_waiver_never_makes_a_pass_and_only_touches_what_did_not_pass(whole: list[PastScenario], hours: int) -> None:
+@given(nightly_histories(), st.integers(0, 30))
+def test_waiver_only_turns_non_passes_into_waived(whole: list[PastScenario], hours: int) -> None:
     """A waiver leaves a cell unchanged, or marks it as waived if it was failed or undecided."""
-    bare = standings(whole, whole, NO_WAIVERS)
-    for name, standing in standings(whole, whole, waived_all(decided_hours=hours)).items():
+    bare = compute_statuses(whole, whole, NO_WAIVERS)
+    for name, standing in compute_statuses(whole, whole, waive_all_builds(decided_hours=hours)).items():
         assert standing == bare[name] or (standing == "waived" and bare[name] in ("regressed", "fail", "undecided"))
 
 
 @settings(max_examples=examples(80), deadline=None)
-@given(pasts(), st.integers(0, 5), st.sampled_from(VERDICTS[1:]))
+@given(nightly_histories(), st.integers(0, 5), st.sampled_from(VERDICTS[1:]))
 def test_a_worse_result_never_makes_a_cell_good(whole: list[PastScenario], which: int, worse: VerdictName) -> None:
     """Changing a pass to any other verdict never makes a cell pass."""
     if which >= len(whole) or whole[which].verdict != "pass":
         return
     changed = [structs.replace(one, verdict=worse) if one is whole[which] else one for one in whole]
-    before, after = standings(whole, whole, NO_WAIVERS), standings(changed, whole, NO_WAIVERS)
+    before, after = compute_statuses(whole, whole, NO_WAIVERS), compute_statuses(changed, whole, NO_WAIVERS)
     for name, standing in after.items():
         assert standing != "pass" or before[name] == "pass"
 
 
 @settings(max_examples=examples(80), deadline=None)
-@given(pasts())
+@given(nightly_histories())
 def test_green_needs_a_pass_of_that_release(whole: list[PastScenario]) -> None:
     """A cell passes only if its release has a pass of its own, and a module has the status of its worst scenario."""
-    made = told(whole) if whole else None
+    made = compute_readiness(whole) if whole else None
     for index, (name, _) in enumerate(made.releases if made else ()):
         for row in made.rows if made else ():
             cell = row.cells[index]
@@ -450,44 +500,44 @@ def test_green_needs_a_pass_of_that_release(whole: list[PastScenario]) -> None:
             assert made is None or index or made.good == all(one.status in NON_BLOCKING for one in cell.scenarios)
 
 
-def test_a_policy_names_its_modules() -> None:
+def test_required_modules_exclude_globs() -> None:
     """Globs in a policy require no module, because they only match modules that exist."""
     from meshkit_chaos.dashboard.readiness.readiness_table import required_modules  # noqa: PLC0415  # only here
 
-    rules = policy(
+    rules = make_policy(
         'version: 1\nmatch: commit\nrequirements: [{id: a, modules: [leadership, "sh*"]}]\nexercised_within: {gossip: 7d}\n'
     )
     assert required_modules(rules) == ("gossip", "leadership")
 
 
-def test_what_a_pass_means_is_true_of_every_column(golden) -> None:
+def test_legend_for_pass_fits_old_releases(golden) -> None:
     """An old release that passed stays green, so the legend must not claim that the pass is recent."""
-    old = result("pass", hours=24 * 60, subject=of("1.0", "a"), modules=("m",))
-    made = told([result("pass", hours=2, subject=of("1.1", "b"), modules=("m",)), old])
+    old = make_result("pass", hours=24 * 60, subject=make_subject("1.0", "a"), modules=("m",))
+    made = compute_readiness([make_result("pass", hours=2, subject=make_subject("1.1", "b"), modules=("m",)), old])
     assert [cell.status for cell in made.rows[0].cells] == ["pass", "pass"]
     assert STATUS_MEANINGS["pass"] == golden
 
 
-def only_watching(**more: Any) -> PastScenario:
+def make_fault_free_pass(**more: Any) -> PastScenario:
     """Return a passing result of a scenario that injected no fault."""
     stays = PastObjective(name="stay-one-leader", verdict="pass", sentence="it stayed good")
-    return result("pass", runs=(structs.replace(one_run("pass"), faults=(), objectives=(stays,)),), **more)
+    return make_result("pass", runs=(structs.replace(make_run("pass"), faults=(), objectives=(stays,)),), **more)
 
 
-def test_a_module_that_was_only_watched_is_not_ready(golden) -> None:
+def test_module_without_fault_scenario_is_not_ready(golden) -> None:
     """A pass without faults does not show that a module tolerates faults. Next to a fault scenario, it does not block."""
-    quiet = only_watching(scenario="by-itself", modules=("leadership",), invocation="I")
-    made = told([quiet])
+    quiet = make_fault_free_pass(scenario="by-itself", modules=("leadership",), invocation="I")
+    made = compute_readiness([quiet])
     assert (made.ready, made.watched) == (False, ("leadership",))
     assert made.sentence == golden
     assert made.rows[0].cells[0].status == "missing"
     assert "1 module untested" in render_release_badge(made)
-    both = told([quiet, result("pass", modules=("leadership",), invocation="I")])
+    both = compute_readiness([quiet, make_result("pass", modules=("leadership",), invocation="I")])
     assert (both.ready, both.watched) == (True, ())
 
 
-def test_a_quiet_scenario_without_a_module_keeps_nothing_back() -> None:
+def test_fault_free_scenario_without_module_does_not_block() -> None:
     """A fault-free scenario without a module does not block a release, but cannot make it ready on its own."""
-    quiet = only_watching(scenario="by-itself", invocation="I")
-    assert told([quiet, result("pass", modules=("leadership",), invocation="I")]).ready
-    assert not told([quiet]).ready
+    quiet = make_fault_free_pass(scenario="by-itself", invocation="I")
+    assert compute_readiness([quiet, make_result("pass", modules=("leadership",), invocation="I")]).ready
+    assert not compute_readiness([quiet]).ready

@@ -10,12 +10,12 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
-from gate_worlds import NOW
-from history_builder import START, evidence_of, opened, variant, written
+from gate_builders import NOW
+from history_builder import START, evidence_of, make_variant, open_test_history, write_results_dir
 from hypothesis import given
 from hypothesis import strategies as st
-from log_builder import logged
-from test_dashboard_xss import CORPUS, Shape
+from log_builder import write_results_with_logs
+from test_dashboard_xss import XSS_PAYLOADS, PageStructure
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
@@ -32,22 +32,28 @@ from meshkit_chaos.history.summary_reader import DatabaseOverview
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.report.chart_axes import TimeAxis
 
-LARGEST = 300_000
-QUARTER = 10**9 // 4
-BEGAN = datetime.fromtimestamp(START // 10**9 + 1000, tz=UTC)
+MAX_PAGE_BYTES = 300_000
+QUARTER_SECOND = 10**9 // 4
+RUN_START = datetime.fromtimestamp(START // 10**9 + 1000, tz=UTC)
 """The wall-clock time at which the simulated run began."""
 
 
 @contextmanager
-def pages(folder: Path, files: Mapping[str, bytes] | None, *, served: bool = False) -> Iterator[tuple[Site, History]]:
+def open_site_with_logs(
+    folder: Path, files: Mapping[str, bytes] | None, *, served: bool = False
+) -> Iterator[tuple[Site, History]]:
     """Yield the site and history of one run with these log files, or without logs if ``files`` is None."""
-    with opened(folder / "history") as history:
-        out = written(evidence_of(), folder / "out") if files is None else logged(folder / "out", files)
+    with open_test_history(folder / "history") as history:
+        out = (
+            write_results_dir(evidence_of(), folder / "out")
+            if files is None
+            else write_results_with_logs(folder / "out", files)
+        )
         history.add(out)
-        yield site(history, served=served), history
+        yield make_site(history, served=served), history
 
 
-def site(history: History, *, served: bool = False, files: bool = False) -> Site:
+def make_site(history: History, *, served: bool = False, files: bool = False) -> Site:
     return Site(
         DataSources(
             reader=DatabaseOverview(history.database),
@@ -59,33 +65,36 @@ def site(history: History, *, served: bool = False, files: bool = False) -> Site
     )
 
 
-def run_page(site: Site, history: History) -> str:
+def render_only_run_page(site: Site, history: History) -> str:
     (run,) = (run.run for one in history.results(ResultQuery(invalidated=True)) for run in one.runs)
     return site.page(f"run/{run}.html") or ""
 
 
-def page_of(folder: Path, files: Mapping[str, bytes] | None, *, served: bool = False) -> str:
-    with pages(folder, files, served=served) as (made, history):
-        return run_page(made, history)
+def render_page_with_logs(folder: Path, files: Mapping[str, bytes] | None, *, served: bool = False) -> str:
+    with open_site_with_logs(folder, files, served=served) as (made, history):
+        return render_only_run_page(made, history)
 
 
-def line(second: float, text: str, level: str = "info") -> bytes:
-    at = BEGAN + timedelta(seconds=second)
+def make_log_line(second: float, text: str, level: str = "info") -> bytes:
+    at = RUN_START + timedelta(seconds=second)
     return encode({"level": level, "ts": at.isoformat(), "msg": text}) + b"\n"
 
 
-def times(page: str) -> list[float]:
+def extract_log_times(page: str) -> list[float]:
     """Return the times of a page's log lines, in seconds after the first injection."""
     part = page.partition('id="logs"')[2]
     return [float(at) for at, mark in re.findall(r'<tr data-at="([-\d.]+)"( class="log-mark")?', part) if not mark]
 
 
-def test_lines_stand_on_the_time_line_of_the_run(tmp_path: Path) -> None:
+def test_log_lines_are_placed_on_run_timeline(tmp_path: Path) -> None:
     """Log lines are sorted and show their time, member and level, with phases and faults in between."""
-    logs = {"node-1/node-1.log": line(3, "three") + line(1, "one"), "node-2/node-2.log": line(2, "two", "error")}
-    page = page_of(tmp_path, logs)
+    logs = {
+        "node-1/node-1.log": make_log_line(3, "three") + make_log_line(1, "one"),
+        "node-2/node-2.log": make_log_line(2, "two", "error"),
+    }
+    page = render_page_with_logs(tmp_path, logs)
     assert "all 3 lines" in page
-    placed = times(page)
+    placed = extract_log_times(page)
     assert placed == sorted(placed)
     assert [round(b - a, 3) for a, b in itertools.pairwise(placed)] == [1.0, 1.0]
     assert "<td>node-2</td><td>error</td><td>two</td>" in page
@@ -96,60 +105,61 @@ def test_lines_stand_on_the_time_line_of_the_run(tmp_path: Path) -> None:
 
 def test_a_run_without_logs_says_so(tmp_path: Path) -> None:
     """A run without logs shows one sentence instead of an empty table."""
-    page = page_of(tmp_path, None)
+    page = render_page_with_logs(tmp_path, None)
     assert "No member logs are stored for this run." in page
     assert "data-logs-filter]" not in page.partition("<script")[0]
 
 
-def test_altered_logs_are_told_and_the_rest_of_the_page_stays(tmp_path: Path) -> None:
+def test_corrupt_logs_are_reported_and_page_still_renders(tmp_path: Path) -> None:
     """Corrupt logs are reported, and the rest of the page is unaffected."""
-    with pages(tmp_path, {"a/a.log": line(1, "x")}) as (made, history):
+    with open_site_with_logs(tmp_path, {"a/a.log": make_log_line(1, "x")}) as (made, history):
         (name,) = (name for name in history.store.names() if name.startswith("logs/"))
         (tmp_path / "history/artifacts" / name).write_bytes(b"altered")
-        page = run_page(made, history)
+        page = render_only_run_page(made, history)
     assert "cannot be unpacked" in page
     assert "Timeline" in page
 
 
-def test_of_very_many_lines_the_telling_ones_are_shown(tmp_path: Path) -> None:
+def test_large_logs_are_reduced_to_important_lines(tmp_path: Path) -> None:
     """The page stays small, prefers errors and lines near the fault, and reports how many lines it shows."""
     noise = b"".join(
-        line(1 + second / 1000, f"all is well, for the {second}th time, and nothing is to be done") for second in range(5000)
+        make_log_line(1 + second / 1000, f"all is well, for the {second}th time, and nothing is to be done")
+        for second in range(5000)
     )
     members = {f"node-{number}/node-{number}.log": noise for number in range(20)}
-    page = page_of(tmp_path, {**members, "last/last.log": noise + line(6, "the needle", "error")})
-    assert len(page.encode()) < LARGEST, len(page.encode())
+    page = render_page_with_logs(tmp_path, {**members, "last/last.log": noise + make_log_line(6, "the needle", "error")})
+    assert len(page.encode()) < MAX_PAGE_BYTES, len(page.encode())
     assert "the needle" in page
-    told = re.search(r"(\d+) of (\d+) lines; errors", page)
-    assert told is not None
-    assert len(times(page)) == int(told[1]) <= 2000
-    assert int(told[2]) > 5000
+    counts = re.search(r"(\d+) of (\d+) lines; errors", page)
+    assert counts is not None
+    assert len(extract_log_times(page)) == int(counts[1]) <= 2000
+    assert int(counts[2]) > 5000
 
 
-def test_what_is_cut_or_cannot_be_read_is_told(tmp_path: Path) -> None:
+def test_truncated_and_unreadable_logs_are_reported(tmp_path: Path) -> None:
     """The page explains a truncated log, a binary log and lines without a timestamp."""
     logs = {
         "a/a.log": b"no stamp at all\n" * 60,
         "b/b.log": b"\0" * 999,
         "c/c.log": (b"x" * 99 + b"\n") * 6000,
     }
-    page = page_of(tmp_path, logs)
+    page = render_page_with_logs(tmp_path, logs)
     assert "b/b.log: binary data, not shown" in page
     assert re.search(r"only the last \d+ of 600000 bytes of c/c.log are stored", page)
     assert re.search(r"\d+ lines without a recognised timestamp, which cannot be placed on the timeline; the first 50", page)
 
 
-def test_stamps_without_a_zone_are_told(tmp_path: Path) -> None:
+def test_inferred_time_zone_is_reported(tmp_path: Path) -> None:
     """The page states which time zone it inferred, and for which log."""
-    at = BEGAN + timedelta(hours=1, seconds=2)
-    page = page_of(tmp_path, {"r/r.log": f"7:M {at.day:02} {at:%b} {at.year} {at:%H:%M:%S}.000 * up\n".encode()})
+    at = RUN_START + timedelta(hours=1, seconds=2)
+    page = render_page_with_logs(tmp_path, {"r/r.log": f"7:M {at.day:02} {at:%b} {at.year} {at:%H:%M:%S}.000 * up\n".encode()})
     assert "timestamps in r/r.log have no time zone; they are read as UTC+01:00, the zone of the run" in page
 
 
-def test_what_is_kept_is_listed(tmp_path: Path) -> None:
+def test_stored_evidence_files_are_listed(tmp_path: Path) -> None:
     """Stored files are listed, with download links on a server and with instructions in an export."""
-    logs = {"a/a.log": line(1, "x")}
-    served, exported = page_of(tmp_path / "1", logs, served=True), page_of(tmp_path / "2", logs)
+    logs = {"a/a.log": make_log_line(1, "x")}
+    served, exported = render_page_with_logs(tmp_path / "1", logs, served=True), render_page_with_logs(tmp_path / "2", logs)
     for page in (served, exported):
         for name in ("journal.jsonl", "samples/ (", "logs/a/a.log"):
             assert f"<code>{name}" in page
@@ -159,23 +169,23 @@ def test_what_is_kept_is_listed(tmp_path: Path) -> None:
     assert "To get them, export" in exported
 
 
-def test_logs_can_be_taken_along(tmp_path: Path) -> None:
+def test_logs_can_be_downloaded(tmp_path: Path) -> None:
     """The download contains the logs that the history stores, and a run without logs has no download."""
-    with pages(tmp_path, {"a/a.log": line(1, "x")}) as (_, history):
+    with open_site_with_logs(tmp_path, {"a/a.log": make_log_line(1, "x")}) as (_, history):
         (invocation,) = history.bundles()
         found = load_download(history.database, history.store, f"{invocation}/logs.tar.gz")
         assert found is not None
         (name,) = (name for name in history.store.names() if name.startswith("logs/"))
-        assert list(unpack_logs(name, found.data).data.values()) == [line(1, "x")]
-        history.add(written(variant(evidence_of(), 7), tmp_path / "other"))
+        assert list(unpack_logs(name, found.data).data.values()) == [make_log_line(1, "x")]
+        history.add(write_results_dir(make_variant(evidence_of(), 7), tmp_path / "other"))
         (other,) = history.bundles().keys() - {invocation}
         assert load_download(history.database, history.store, f"{other}/logs.tar.gz") is None
 
 
-def test_an_export_can_hold_its_evidence(tmp_path: Path) -> None:
+def test_export_can_include_evidence(tmp_path: Path) -> None:
     """Evidence and logs of the included runs are written where their pages link to, and a later export removes old ones."""
-    with pages(tmp_path, {"a/a.log": line(1, "x")}) as (_, history):
-        history.add(written(variant(evidence_of(), 7), tmp_path / "newer"))
+    with open_site_with_logs(tmp_path, {"a/a.log": make_log_line(1, "x")}) as (_, history):
+        history.add(write_results_dir(make_variant(evidence_of(), 7), tmp_path / "newer"))
         newer, older = (one.invocation for one in history.invocations())
         get = partial(load_download, history.database, history.store)
         assert [path for path, _ in collect_evidence_files(DatabaseOverview(history.database), get, max_runs=1)] == [
@@ -185,7 +195,7 @@ def test_an_export_can_hold_its_evidence(tmp_path: Path) -> None:
         assert sorted(every) == sorted(
             [f"evidence/{newer}.tar.gz", f"evidence/{older}.tar.gz", f"evidence/{older}/logs.tar.gz"]
         )
-        made, silent = site(history, files=True), lambda count: None  # progress is ignored
+        made, silent = make_site(history, files=True), lambda count: None  # progress is ignored
         export_site(made, tmp_path / "site", progress=silent, extra_files=every.items())
         linked = {
             (page.parent / link).resolve().relative_to(tmp_path / "site").as_posix()
@@ -194,21 +204,21 @@ def test_an_export_can_hold_its_evidence(tmp_path: Path) -> None:
         }
         assert linked == every.keys()
         assert all((tmp_path / "site" / path).read_bytes() == data for path, data in every.items())
-        export_site(site(history), tmp_path / "site", progress=silent)
+        export_site(make_site(history), tmp_path / "site", progress=silent)
         assert not list((tmp_path / "site").rglob("*.tar.gz"))
 
 
 def test_no_log_line_becomes_markup(tmp_path: Path) -> None:
     """Injection payloads in messages, keys, raw lines and timestamped lines are shown as plain text."""
-    raw = "\n".join(one.replace("\n", " ") for one in CORPUS).encode("utf-8", "surrogatepass")
-    placed = b"".join(line(1 + index / 100, one, one) for index, one in enumerate(CORPUS) if one.isprintable())
-    keys = b"".join(encode({"ts": "2026-01-01T00:00:01Z", one: one}) + b"\n" for one in CORPUS if one.isprintable())
+    raw = "\n".join(one.replace("\n", " ") for one in XSS_PAYLOADS).encode("utf-8", "surrogatepass")
+    placed = b"".join(make_log_line(1 + index / 100, one, one) for index, one in enumerate(XSS_PAYLOADS) if one.isprintable())
+    keys = b"".join(encode({"ts": "2026-01-01T00:00:01Z", one: one}) + b"\n" for one in XSS_PAYLOADS if one.isprintable())
     logs = {"a/a.log": raw, "b/b.log": placed, "c/c.log": keys}
     harmless, attacked = (
-        Shape(page_of(tmp_path / "1", {name: line(1, "x", "error") + b"y\n" for name in logs})),
-        page_of(tmp_path / "2", logs),
+        PageStructure(render_page_with_logs(tmp_path / "1", {name: make_log_line(1, "x", "error") + b"y\n" for name in logs})),
+        render_page_with_logs(tmp_path / "2", logs),
     )
-    shape = Shape(attacked)
+    shape = PageStructure(attacked)
     assert shape.scripts == 1
     assert not [name for _, name in shape.elements - harmless.elements if name.startswith("on")]
     assert {tag for tag, _ in shape.elements} - {tag for tag, _ in harmless.elements} <= {"details", "summary"}
@@ -216,7 +226,7 @@ def test_no_log_line_becomes_markup(tmp_path: Path) -> None:
     assert not re.search("[\\x00-\\x08\\x0b-\\x1f\\x7f\u2028\u2029\u202e\ufeff]", attacked)
 
 
-def test_of_very_many_members_the_worst_have_lanes() -> None:
+def test_chart_shows_members_with_most_errors() -> None:
     """With very many members, those with the most errors get a lane, and the rest are counted."""
     axis = TimeAxis(start=0, end=10**10, zero=0)
     quiet = [Lane(member=f"quiet-{number}", lines=((10**9, "info"),)) for number in range(100)]
@@ -238,9 +248,9 @@ def test_a_lane_without_lines_is_drawn_empty() -> None:
 
 
 @given(st.integers(-50, 50), st.lists(st.integers(-40, 40), max_size=6))
-def test_the_nearest_instant_is_found_without_looking_at_all(quarter: int, instants: list[int]) -> None:
+def test_distance_to_fault_matches_linear_search(quarter: int, instants: list[int]) -> None:
     """The fast search equals a linear scan, which took 15 seconds per page for very large logs."""
-    at, every = quarter * QUARTER, sorted(one * QUARTER for one in instants)
+    at, every = quarter * QUARTER_SECOND, sorted(one * QUARTER_SECOND for one in instants)
     after = [at - one for one in every]
-    near = any(-4 * QUARTER <= one <= 20 * QUARTER for one in after)
+    near = any(-4 * QUARTER_SECOND <= one <= 20 * QUARTER_SECOND for one in after)
     assert _distance_to_fault(at, every) == (min(map(abs, after), default=0), near)

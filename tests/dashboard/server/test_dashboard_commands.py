@@ -12,19 +12,19 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from command_lines import command
-from history_builder import TWO, evidence_of, opened, variant, written
+from history_builder import TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
+from in_process_cli import command
 
 
 @pytest.fixture
 def place(tmp_path: Path) -> str:
     """The path of a history with one invocation."""
-    with opened(tmp_path / "history") as held:
-        held.add(written(variant(evidence_of(TWO), 0), tmp_path / "out"))
+    with open_test_history(tmp_path / "history") as held:
+        held.add(write_results_dir(make_variant(evidence_of(TWO_SCENARIOS), 0), tmp_path / "out"))
     return str(tmp_path / "history")
 
 
-def test_metrics_are_written_whole(place: str, tmp_path: Path) -> None:
+def test_metrics_file_is_replaced_atomically(place: str, tmp_path: Path) -> None:
     """The file is replaced, is world-readable and leaves no temporary file. The path - prints the same text."""
     file = tmp_path / "textfile" / "chaos.prom"
     file.parent.mkdir()
@@ -36,24 +36,24 @@ def test_metrics_are_written_whole(place: str, tmp_path: Path) -> None:
     assert 'verdict="fail"} 1' in file.read_text(encoding="utf-8")
 
 
-def test_what_cannot_be_written_is_told(place: str, tmp_path: Path, golden) -> None:
+def test_unwritable_metrics_file_is_an_error(place: str, tmp_path: Path, golden) -> None:
     """A path that cannot be written gives an error message and exit code 4."""
     ended = command("dashboard", "metrics", tmp_path / "nowhere" / "chaos.prom", "--history", place)
     assert ended.code == 4
     assert ended.err == golden
 
 
-def test_no_history_is_no_metrics(tmp_path: Path) -> None:
+def test_missing_history_writes_no_metrics(tmp_path: Path) -> None:
     """Without a history, the command fails and writes no file that could be mistaken for current data."""
     assert command("dashboard", "metrics", str(tmp_path / "chaos.prom"), "--history", str(tmp_path / "none")).code == 2
     assert not (tmp_path / "chaos.prom").exists()
 
 
-def test_grafana_and_alerts_are_files(tmp_path: Path) -> None:
+def test_grafana_command_writes_dashboard_and_alerts(tmp_path: Path) -> None:
     """The command writes two files and prints their paths."""
-    told = command("dashboard", "grafana", tmp_path / "monitoring").out.split()
-    assert sorted(told) == sorted(str(one) for one in (tmp_path / "monitoring").iterdir())
-    assert len(told) == 2
+    printed = command("dashboard", "grafana", tmp_path / "monitoring").out.split()
+    assert sorted(printed) == sorted(str(one) for one in (tmp_path / "monitoring").iterdir())
+    assert len(printed) == 2
 
 
 @pytest.fixture
@@ -63,17 +63,17 @@ def serving(place: str) -> Iterator[tuple[subprocess.Popen[str], int]]:
     line = [sys.executable, "-m", "meshkit_chaos", "dashboard", "serve", "--port", "0", "--history", place]
     with subprocess.Popen(line, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None
-        told = process.stderr.readline()
+        first_line = process.stderr.readline()
         try:
-            found = re.search(r"http://127\.0\.0\.1:(\d+);", told)
-            assert found is not None, told
+            found = re.search(r"http://127\.0\.0\.1:(\d+);", first_line)
+            assert found is not None, first_line
             yield process, int(found[1])
         finally:
             process.kill()
 
 
 @pytest.mark.parametrize("told", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.slow)])
-def test_a_server_that_is_told_to_end_ends_well(serving: tuple[subprocess.Popen[str], int], told: signal.Signals) -> None:
+def test_server_exits_cleanly_on_signal(serving: tuple[subprocess.Popen[str], int], told: signal.Signals) -> None:
     """The server responds and then exits with code 0 on a signal, so that a supervisor sees no failure."""
     process, port = serving
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=300)
@@ -84,7 +84,7 @@ def test_a_server_that_is_told_to_end_ends_well(serving: tuple[subprocess.Popen[
     assert process.wait(60) == 0
 
 
-def test_a_port_that_is_taken_is_told(place: str) -> None:
+def test_port_in_use_is_reported(place: str) -> None:
     """The error names the port, and exit code 2 separates it from a failed test."""
     pytest.importorskip("uvicorn", reason="pip install 'meshkit-chaos[dashboard]': the dashboard is served")
     with socket.create_server(("127.0.0.1", 0)) as taken:

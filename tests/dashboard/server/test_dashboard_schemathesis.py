@@ -10,8 +10,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from dashboard_server import serving
-from history_builder import TWO, evidence_of, opened, variant, written
+from dashboard_server import serve_history
+from history_builder import TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 
 PROGRAM = Path(sys.executable).with_name("schemathesis")
 pytestmark = [
@@ -21,12 +21,12 @@ pytestmark = [
 ]
 
 
-def test_nothing_that_can_be_asked_breaks_the_api(tmp_path: Path) -> None:
+def test_generated_requests_do_not_break_the_api(tmp_path: Path) -> None:
     """There is no 5xx status, every response matches the OpenAPI document, and invalid requests are rejected."""
-    with opened(tmp_path / "history") as held:
+    with open_test_history(tmp_path / "history") as held:
         for number in range(3):
-            held.add(written(variant(evidence_of(TWO), number * 90_000), tmp_path / f"out{number}"))
-        with serving(held) as client:
+            held.add(write_results_dir(make_variant(evidence_of(TWO_SCENARIOS), number * 90_000), tmp_path / f"out{number}"))
+        with serve_history(held) as client:
             (tmp_path / "openapi.json").write_bytes(client.get("/api/openapi.json").body)
             described = json.loads((tmp_path / "openapi.json").read_bytes())
             done = subprocess.run(

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from dashboard_server import Client, serving
-from history_builder import TWO, evidence_of, opened, variant, written
+from dashboard_server import Client, serve_history
+from history_builder import TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 from jsonschema import Draft202012Validator
 
 from meshkit_chaos.errors import HistoryProblem
@@ -28,9 +28,9 @@ PAGES = ("/", "/grid.html", "/coverage.html", "/compare.html", "/gate.html", "/d
 def held(tmp_path_factory: pytest.TempPathFactory) -> Iterator[History]:
     """A history with two invocations of two scenarios, each invocation with an attached report."""
     folder = tmp_path_factory.mktemp("served")
-    with opened(folder / "history") as history:
+    with open_test_history(folder / "history") as history:
         for number in range(2):
-            out = written(variant(evidence_of(TWO), number * 90_000), folder / f"out{number}")
+            out = write_results_dir(make_variant(evidence_of(TWO_SCENARIOS), number * 90_000), folder / f"out{number}")
             history.add(out, documents=lambda results: {"report.html": b"<script>alert(1)</script>"})
         yield history
 
@@ -39,8 +39,8 @@ def held(tmp_path_factory: pytest.TempPathFactory) -> Iterator[History]:
 def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory of results directories, with one run in progress whose journal is unfinished."""
     folder = tmp_path_factory.mktemp("results")
-    evidence = evidence_of(TWO)
-    out = written(evidence, folder / "now")
+    evidence = evidence_of(TWO_SCENARIOS)
+    out = write_results_dir(evidence, folder / "now")
     journal = out / "runs/leader-killed/001/journal.jsonl"
     whole = journal.read_bytes().splitlines(keepends=True)
     journal.write_bytes(b"".join(whole[: len(whole) // 2]).replace(b'"title":"', b'"title":"<img src=x onerror=alert(1)>'))
@@ -49,11 +49,11 @@ def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def client(held: History, results: Path) -> Iterator[Client]:
-    with serving(held, runs=results, names=("chaos.example.org",)) as served:
+    with serve_history(held, runs=results, names=("chaos.example.org",)) as served:
         yield served
 
 
-def run_of(held: History) -> tuple[str, str]:
+def find_failed_run(held: History) -> tuple[str, str]:
     """Return the ids of an invocation and of a run of the failing scenario."""
     one = held.results(ResultQuery(scenarios=("too-strict",)))[0]
     return one.invocation, one.runs[0].run
@@ -63,7 +63,7 @@ def run_of(held: History) -> tuple[str, str]:
     "path",
     [*PAGES, "/live.html", "/metrics", "/badge/release.svg", "/api/openapi.json", "/api/v1/scenarios", "/healthz", "/no"],
 )
-def test_every_answer_forbids_what_it_does_not_need(client: Client, path: str) -> None:
+def test_every_response_has_security_headers(client: Client, path: str) -> None:
     """Every response forbids content sniffing, framing, referrers and external sources."""
     answer = client.get(path)
     assert answer.status == (404 if path == "/no" else 200)
@@ -78,7 +78,7 @@ def test_every_answer_forbids_what_it_does_not_need(client: Client, path: str) -
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "FOO"])
 @pytest.mark.parametrize("path", ["/", "/metrics", "/api/v1/scenarios", "/live/stream", "/healthz"])
-def test_only_reading_is_answered(client: Client, method: str, path: str) -> None:
+def test_only_get_and_head_are_allowed(client: Client, method: str, path: str) -> None:
     """Any other method gets status 405 on every path."""
     assert client.get(path, method=method).status == 405
 
@@ -93,7 +93,7 @@ def test_head_is_get_without_a_body(client: Client, path: str) -> None:
 @pytest.mark.parametrize(
     "host", ["evil.example", "chaos.example.org.evil.example", "127.0.0.1.evil", "", "localhost@evil", "[::1"]
 )
-def test_another_name_is_refused(client: Client, host: str) -> None:
+def test_unknown_host_header_is_rejected(client: Client, host: str) -> None:
     """Unknown host names are rejected, so that another site cannot read pages through DNS rebinding."""
     answer = client.get("/", headers={"Host": host})
     assert answer.status in (400, 421)
@@ -103,12 +103,12 @@ def test_another_name_is_refused(client: Client, host: str) -> None:
 @pytest.mark.parametrize(
     "host", ["localhost", "LOCALHOST:8080", "127.0.0.1:1", "[::1]:80", "chaos.example.org", "Chaos.Example.org:443"]
 )
-def test_loopback_and_allowed_names_are_answered(client: Client, host: str) -> None:
+def test_loopback_and_allowed_hosts_are_accepted(client: Client, host: str) -> None:
     """Allowed hosts are accepted with any port, because a proxy may be in front of the server."""
     assert client.get("/", headers={"Host": host}).status == 200
 
 
-def test_what_somebody_has_already_is_not_sent_again(client: Client) -> None:
+def test_matching_etag_returns_304(client: Client) -> None:
     """An unchanged response is not sent again to a client that has its ETag."""
     first = client.get("/api/v1/scenarios")
     again = client.get("/api/v1/scenarios", headers={"If-None-Match": first.headers["etag"]})
@@ -127,9 +127,9 @@ TRAVERSALS = (
     "place", ["/evidence/", "/", "/run/", "/scenario/", "/invocation/", "/badge/", "/badge/scenario/", "/api/v1/"]
 )
 @pytest.mark.parametrize("path", TRAVERSALS)
-def test_no_path_leads_to_a_file(client: Client, held: History, place: str, path: str) -> None:
+def test_path_traversal_reaches_no_file(client: Client, held: History, place: str, path: str) -> None:
     """A requested path is looked up in the index and is never used as a file system path."""
-    answer = client.get(place + path.format(invocation=run_of(held)[0]))
+    answer = client.get(place + path.format(invocation=find_failed_run(held)[0]))
     if (place, path) == ("/invocation/", "{invocation}"):
         assert answer.status == 404
     assert answer.status in (400, 404)
@@ -137,9 +137,9 @@ def test_no_path_leads_to_a_file(client: Client, held: History, place: str, path
     assert b"SQLite" not in answer.body
 
 
-def test_a_bundle_and_its_documents_can_be_taken_along(client: Client, held: History) -> None:
+def test_bundles_and_reports_are_served_as_downloads(client: Client, held: History) -> None:
     """Stored files are served as sandboxed attachments, because they are untrusted and must not render as dashboard pages."""
-    invocation, _ = run_of(held)
+    invocation, _ = find_failed_run(held)
     assert f'href="../evidence/{invocation}.tar.gz"' in client.get(f"/invocation/{invocation}.html").text
     bundle = client.get(f"/evidence/{invocation}.tar.gz")
     assert unpack_bundle(held.bundles()[invocation], bundle.body)
@@ -151,19 +151,19 @@ def test_a_bundle_and_its_documents_can_be_taken_along(client: Client, held: His
         assert "sandbox" in answer.headers["content-security-policy"]
 
 
-def test_the_api_answers_as_its_description_says(client: Client, held: History) -> None:
+def test_api_responses_match_openapi_schemas(client: Client, held: History) -> None:
     """Each endpoint's response is valid against its schema in the OpenAPI document."""
     described = json.loads(client.get("/api/openapi.json").body)
-    invocation, run = run_of(held)
-    asked = {
+    invocation, run = find_failed_run(held)
+    queries = {
         "/api/v1/scenarios": "",
         "/api/v1/invocations": "?limit=1",
         "/api/v1/invocations/{invocation}": "",
         "/api/v1/results": "?scenario=too-strict&verdict=fail&limit=1",
         "/api/v1/runs/{run}/what-if": "?objective=converge-one-leader&within=60",
     }
-    assert set(asked) == set(described["paths"])
-    for path, parameters in asked.items():
+    assert set(queries) == set(described["paths"])
+    for path, parameters in queries.items():
         answer = client.get(path.format(invocation=invocation, run=run) + parameters)
         assert answer.status == 200, answer.text
         schema = described["paths"][path]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
@@ -194,19 +194,19 @@ def test_the_api_answers_as_its_description_says(client: Client, held: History) 
         "/api/v1/runs/{run}/what-if?objective=nobody&within=1",
     ],
 )
-def test_a_wrong_question_is_told_what_is_wrong(client: Client, held: History, path: str) -> None:
+def test_invalid_api_request_gets_error_and_hint(client: Client, held: History, path: str) -> None:
     """An invalid request gets status 400 with a JSON error and hint, instead of a guess."""
-    answer = client.get(path.format(run=run_of(held)[1]))
+    answer = client.get(path.format(run=find_failed_run(held)[1]))
     assert answer.status == 400, answer.text
     assert set(json.loads(answer.body)) == {"error", "hint"}
 
 
-def test_what_if_judges_again_and_keeps_nothing(client: Client, held: History) -> None:
+def test_what_if_reevaluates_without_saving(client: Client, held: History) -> None:
     """A different limit gives a verdict marked as a what-if, the recorded limit gives the recorded verdict, and nothing is
     written.
     """
-    before = everything_on_disk(held)
-    _, run = run_of(held)
+    before = snapshot_history(held)
+    _, run = find_failed_run(held)
 
     def asked(within: str) -> dict[str, object]:
         found: dict[str, object] = json.loads(
@@ -216,10 +216,10 @@ def test_what_if_judges_again_and_keeps_nothing(client: Client, held: History) -
 
     assert (asked("3")["verdict"], asked("3")["what_if"], asked("3")["recorded"]) == ("pass", True, "fail")
     assert (asked("0.5")["verdict"], asked("0.5")["what_if"]) == ("fail", False)
-    assert everything_on_disk(held) == before
+    assert snapshot_history(held) == before
 
 
-def everything_on_disk(held: History) -> tuple[object, ...]:
+def snapshot_history(held: History) -> tuple[object, ...]:
     return held.results(ResultQuery(invalidated=True)), held.bundles()
 
 
@@ -238,13 +238,13 @@ def test_a_run_in_progress_is_streamed_as_text(client: Client) -> None:
     assert "<img" not in page
     with client.stream("/live/stream") as stream:
         assert stream.headers["content-type"].startswith("text/event-stream")
-        lines = [json.loads(data) for kind, data in events(stream) if kind == "line"]
+        lines = [json.loads(data) for kind, data in read_initial_events(stream) if kind == "line"]
     assert any(line["word"] == "inject" for line in lines)
     assert all(line["key"] == "now/runs/leader-killed/001" for line in lines)
     assert "<img" in "".join(line["text"] for line in lines)
 
 
-def events(stream: object) -> Iterator[tuple[str, str]]:
+def read_initial_events(stream: object) -> Iterator[tuple[str, str]]:
     """Yield server-sent events up to the first ``runs`` event, which follows all existing lines."""
     kind = ""
     for raw in stream:  # type: ignore[attr-defined]  # a response iterates over its lines
@@ -256,12 +256,12 @@ def events(stream: object) -> Iterator[tuple[str, str]]:
                 return
 
 
-def test_a_run_goes_on_and_ends(held: History, tmp_path: Path) -> None:
+def test_watcher_follows_a_run_to_its_end(held: History, tmp_path: Path) -> None:
     """Appended lines are reported once, an incomplete line waits for its remainder, and a finished run is no longer listed."""
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # only here
     from meshkit_chaos.dashboard.shared.runs_in_progress import JournalFollower, RunWatcher  # noqa: PLC0415  # as above
 
-    out = written(evidence_of(TWO), tmp_path / "out")
+    out = write_results_dir(evidence_of(TWO_SCENARIOS), tmp_path / "out")
     journal = out / "runs/leader-killed/001/journal.jsonl"
     (out / "runs/too-strict/001/journal.jsonl").unlink()
     whole = journal.read_bytes()
@@ -279,12 +279,12 @@ def test_a_run_goes_on_and_ends(held: History, tmp_path: Path) -> None:
     assert hashlib.sha256(journal.read_bytes()).hexdigest() == hashlib.sha256(whole).hexdigest()
 
 
-def test_no_link_is_followed_to_a_run(tmp_path: Path) -> None:
+def test_watcher_follows_no_symlinks(tmp_path: Path) -> None:
     """Symlinks and pipes are skipped, and a file that is not a journal is reported as unreadable."""
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # only here
     from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # as above
 
-    elsewhere = written(evidence_of(TWO), tmp_path / "elsewhere" / "out")
+    elsewhere = write_results_dir(evidence_of(TWO_SCENARIOS), tmp_path / "elsewhere" / "out")
     results = tmp_path / "results"
     (results / "out/runs/a").mkdir(parents=True)
     (results / "out/invocation.jsonl").write_bytes(b"")
@@ -296,20 +296,20 @@ def test_no_link_is_followed_to_a_run(tmp_path: Path) -> None:
     os.mkfifo(results / "out/runs/a/003/journal.jsonl")
     (results / "out/runs/a/004").mkdir()
     (results / "out/runs/a/004/journal.jsonl").write_bytes(b"\x00\xff not a journal\n" * 10)
-    look = RunWatcher(results, SystemClock()).poll()
-    assert [(run.key, run.phase) for run in look.runs] == [("out/runs/a/004", "the journal is unreadable")]
-    assert look.lines == ()
+    state = RunWatcher(results, SystemClock()).poll()
+    assert [(run.key, run.phase) for run in state.runs] == [("out/runs/a/004", "the journal is unreadable")]
+    assert state.lines == ()
 
 
-def test_the_page_of_a_run_asks_its_server(client: Client, held: History) -> None:
+def test_run_page_uses_what_if_endpoint(client: Client, held: History) -> None:
     """A served run page refers to the what-if endpoint by a relative URL that works."""
-    _, run = run_of(held)
+    _, run = find_failed_run(held)
     page = client.get(f"/run/{run}.html").text
     assert f'data-ask="../api/v1/runs/{run}/what-if"' in page
     assert client.get(f"/api/v1/runs/{run}/what-if?objective=converge-one-leader&within=3").status == 200
 
 
-def test_a_page_that_breaks_tells_nothing_of_why(held: History) -> None:
+def test_internal_error_leaks_no_details(held: History) -> None:
     """The client gets a generic 500 response with the usual headers. The details are only for the log."""
     from meshkit_chaos.dashboard.server.app import ServerComponents, create_app  # noqa: PLC0415  # needs the packages that dashboard_server checks for
 
@@ -342,12 +342,12 @@ def test_a_page_that_breaks_tells_nothing_of_why(held: History) -> None:
     assert b"internal error" in sent[1]["body"]
 
 
-def test_a_page_is_sent_compressed_to_whoever_takes_it(client: Client) -> None:
+def test_page_is_gzipped_only_if_accepted(client: Client) -> None:
     """A client that accepts gzip gets the same content compressed, and other clients get it uncompressed."""
     plain = client.get("/grid.html")
     packed = client.get("/grid.html", headers={"Accept-Encoding": "br, gzip;q=0.8"})
     assert (plain.headers.get("content-encoding"), packed.headers["content-encoding"]) == (None, "gzip")
-    assert without_minute(gzip.decompress(packed.body).decode()) == without_minute(plain.text)
+    assert strip_footer(gzip.decompress(packed.body).decode()) == strip_footer(plain.text)
     assert len(packed.body) < len(plain.body) / 2
     assert {plain.headers["vary"], packed.headers["vary"]} == {"Accept-Encoding"}
     again = client.get("/grid.html", headers={"Accept-Encoding": "gzip", "If-None-Match": packed.headers["etag"]})
@@ -355,7 +355,7 @@ def test_a_page_is_sent_compressed_to_whoever_takes_it(client: Client) -> None:
     assert "content-encoding" not in client.get("/healthz", headers={"Accept-Encoding": "gzip"}).headers
 
 
-def without_minute(page: str) -> str:
+def strip_footer(page: str) -> str:
     """Return the page without its footer, which contains the current time."""
     return page.partition("<footer")[0]
 
@@ -371,7 +371,7 @@ def without_minute(page: str) -> str:
         ("x-gzip, *", False),
     ],
 )
-def test_only_who_says_so_takes_gzip(header: str, takes: bool) -> None:
+def test_accept_encoding_header_is_parsed(header: str, takes: bool) -> None:
     """Only an explicit gzip entry counts, and a weight of zero means no, as RFC 9110 specifies."""
     from meshkit_chaos.dashboard.server.app import accepts_gzip  # noqa: PLC0415  # needs the packages that dashboard_server checks for
 

@@ -40,15 +40,15 @@ class Member(threading.Thread):
         self.join()
 
 
-def marked(marker):
+def find_member_threads(marker):
     """Return the threads of one environment, by member name."""
     return {one.name.removeprefix(marker): one for one in threading.enumerate() if one.name.startswith(marker)}
 
 
 def end_all(marker):
-    for thread in marked(marker).values():
+    for thread in find_member_threads(marker).values():
         thread.end()
-    return tuple(f"thread {name} is still there" for name in marked(marker))
+    return tuple(f"thread {name} is still there" for name in find_member_threads(marker))
 
 
 class ThreadMesh:
@@ -75,19 +75,19 @@ class ThreadMesh:
         return tuple(MemberUp(name=name, pid=0, binary="", binary_digest="", configuration_digest="") for name in self._names)
 
     async def pull(self, call):
-        thread = marked(self.marker).get(call.member)
+        thread = find_member_threads(self.marker).get(call.member)
         if isinstance(call, Kill) and thread is not None:
             thread.end()
         elif not isinstance(call, Kill) and thread is None:
             Member(self.marker + call.member, self._answer).start()
 
     async def observe(self):
-        return {name: MemberState(up=name in marked(self.marker), paused=False) for name in self._names}
+        return {name: MemberState(up=name in find_member_threads(self.marker), paused=False) for name in self._names}
 
     async def check(self, member, check, within):
         """Run the only check that a thread supports, whichever check was requested."""
         try:
-            port = marked(self.marker)[member].server.server_port
+            port = find_member_threads(self.marker)[member].server.server_port
             answer = await self._client.get(f"http://127.0.0.1:{port}", timeout=within.seconds)
         except (KeyError, httpx2.HTTPError):
             return CheckResult(ok=False, detail="no response")

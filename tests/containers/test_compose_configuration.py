@@ -1,0 +1,125 @@
+"""Tests for Compose environments that need no Engine: lint, the per-run project, and the choice of Compose binary."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+from pathlib import Path
+
+import pytest
+from small_compose_project import MESH, SCENARIOS, STAGING, write_project
+
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.docker_cli import find_compose
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.network_fault_requirements import QDISCS_BY_FAULT
+from meshkit_chaos.environments.kinds.compose.project_isolation import (
+    ServiceOverrides,
+    isolate_project,
+    map_members_to_services,
+)
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import CATALOGUE
+
+
+@pytest.mark.parametrize(
+    ("mesh", "said"),
+    [
+        (MESH.replace("files: [compose.yaml]", "profiles: [a]"), "expected one of files and project, got neither"),
+        (MESH.replace("replicas: 3", "replica: 3"), "did you mean"),
+        (MESH.replace("{web: 8080, gossip: 7946}", "[web]"), "kind compose, ports need numbers"),
+        (MESH + "env: {DATA: '${member.dir}'}", "member.dir"),
+        (MESH + "network: isolated", "is not supported by kind: compose"),
+        (MESH + "dependencies: [{name: node-1}]", "'node-1' is listed twice"),
+        (MESH + "clients: [{name: load, ports: [web]}]", "the ports of a service need numbers"),
+        (STAGING + "env: {A: b}", "is not supported for a project that is already running, whose"),
+    ],
+    ids=lambda text: "" if "\n" in text else text,
+)
+def test_lint_reports_invalid_compose_environments(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], mesh: str, said: str
+) -> None:
+    """Each mistake in the environment file is an error with a clear message."""
+    write_project(tmp_path, mesh)
+    assert run(["lint", str(tmp_path / "mesh.yaml")]) != 0
+    assert said in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "said"),
+    [
+        ("fault: kill", "fault: disk-full", "do not support this: define a custom action"),
+        ("need: all", "need: all, from: load", "but probes cannot run inside a container"),
+        ("delay: 50ms", "delay: 50ms, jitter: 5ms, distribution: pareto", "pareto jitter is not supported"),
+    ],
+)
+def test_lint_rejects_what_containers_do_not_support(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], old: str, new: str, said: str
+) -> None:
+    """Unsupported faults and probes are detected from the YAML files alone."""
+    write_project(tmp_path, MESH + "clients: [{name: load}]")
+    (tmp_path / "chaos-scenarios.yaml").write_text(SCENARIOS.replace(old, new))
+    run(["lint", str(tmp_path / "chaos-scenarios.yaml")])
+    assert said in "".join(capsys.readouterr())
+
+
+def test_replicas_become_services_that_others_wait_for() -> None:
+    """Each replica responds to its own name and the service's name, whatever scale the file sets."""
+    healthy = {"condition": "service_healthy"}
+    node = {"deploy": {"replicas": 5}, "networks": {"default": None}}
+    model = {"services": {"node": node, "load": {"depends_on": {"node": healthy}}}}
+    services = isolate_project(model, "own", dict.fromkeys(("node-1", "node-2"), ServiceOverrides(publish=(80,))))["services"]
+    assert services["load"]["depends_on"] == {"node": healthy, "node-2": healthy}
+    for service, member in (("node", "node-1"), ("node-2", "node-2")):
+        assert (services[service]["networks"]["default"]["aliases"], services[service]["deploy"]) == (["node", member], {})
+        assert [port["host_ip"] for port in services[service]["ports"]] == ["127.0.0.1"]
+
+
+@pytest.mark.parametrize(("member", "said"), [("nod", "no service for nod"), ("node", "has 3 replicas")])
+def test_a_member_is_exactly_one_container(member: str, said: str) -> None:
+    """A member that matches no container, or several, is an error."""
+    with pytest.raises(EnvironmentProblem, match=said):
+        map_members_to_services({"services": {"node": {"scale": 3}}}, [member])
+
+
+def test_loopback_port_of_a_remote_engine_is_unreachable() -> None:
+    """A port published on a remote host's loopback is not used, since that port is something else on this machine."""
+    network = {"Networks": {}, "Ports": {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "4000"}]}}
+    container = Container({"NetworkSettings": network, "HostConfig": {"NetworkMode": "default"}})
+    routes = [EngineLocation(host=host, direct=False).route(container, 80) for host in ("127.0.0.1", "engine.example")]
+    assert routes == [("127.0.0.1", 4000), None]
+
+
+def test_every_network_fault_declares_its_kernel_needs() -> None:
+    """Each network fault either only drops packets or lists the qdiscs that it needs, so a new fault must declare them."""
+    dropping = {"partition", "packet-loss", "dns-failure", "udp-blocked", "port-blocked"}
+    assert {kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls} == dropping | QDISCS_BY_FAULT.keys()
+
+
+def test_compose_plugin_is_preferred_and_v1_is_rejected(tmp_path: Path, golden) -> None:
+    """With stub programs that only print a version, ``docker compose`` is preferred and Compose 1 is an error."""
+
+    def found_after(program: str, version: str) -> tuple[str, ...]:
+        (tmp_path / program).write_text(f"#!/bin/sh\necho {version}\n")
+        (tmp_path / program).chmod(0o755)
+        return asyncio.run(find_compose({"PATH": str(tmp_path)}))
+
+    with pytest.raises(EnvironmentProblem) as raised:
+        found_after("docker-compose", "1.29.2")
+    assert str(raised.value) == golden
+    assert found_after("docker-compose", "10.0.1") == ("docker-compose",)
+    assert found_after("docker", "v2.40.3") == ("docker", "compose")
+
+
+def test_unreachable_engine_is_reported_with_its_address(tmp_path: Path, golden) -> None:
+    """The error for an Engine that cannot be reached includes its address."""
+
+    async def ask() -> None:
+        async with aclosing(DockerEngine({"DOCKER_HOST": f"unix://{tmp_path}/no.sock"})) as engine:
+            await engine.get("/info")
+
+    with pytest.raises(EnvironmentProblem) as raised:
+        asyncio.run(ask())
+    assert str(raised.value) == golden

@@ -1,0 +1,99 @@
+"""Follows "Adding a page to the dashboard" and "Adding a channel" from CONTRIBUTING.md in a copy of the package."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from documentation import ROOT, Page
+
+OWNERS_PAGE_PROGRAM = """
+from gate_builders import NOW, make_history, make_result
+from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.dashboard.page_router import Site
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+
+held, settings = make_history(make_result("pass", owner="team-a")), DashboardSettings(project="m")
+print(Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page("owners.html"))
+"""
+ROUTES = """
+version: 1
+project: mesh
+channels:
+  - {id: phones, ntfy: {topic: nights, server: "%s"}}
+routes:
+  - {id: all, to: [phones]}
+"""
+NTFY_SEND_PROGRAM = f"""
+from pathlib import Path
+
+from chat_harness import make_action, open_test_sender
+from threaded_server import FaultyHandler, serve_in_thread
+from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.measure.loopback_http_server import HttpResponse
+
+async def taken(request):
+    return HttpResponse()
+
+ntfy = FaultyHandler(taken)
+with serve_in_thread(ntfy) as url:
+    routing = load_routing(({ROUTES!r} % url).encode(), path="chaos-notify.yaml")
+    print(routing.problems, open_test_sender(routing.value.channels[0], {{}}, Path()).send(make_action("recovered"), ()))
+print(ntfy.requests[0].body.decode())
+"""
+
+
+def apply_diff(text: str, change: str) -> str:
+    """Return the text with a diff applied. The diff's old lines must occur exactly once."""
+    lines = change.splitlines()
+    before = "\n".join(line[1:] for line in lines if line.startswith((" ", "-")))
+    assert text.count(before) == 1, f"not there, or more than once: {before}"
+    return text.replace(before, "\n".join(line[1:] for line in lines if not line.startswith("-")))
+
+
+@pytest.fixture(scope="module")
+def walked(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A copy of the package with every file and diff of the tutorials applied."""
+    copy = tmp_path_factory.mktemp("walked")
+    shutil.copytree(ROOT / "src", copy / "src", ignore=shutil.ignore_patterns("__pycache__"))
+    for block in Page(ROOT / "CONTRIBUTING.md").blocks():
+        if block.file:
+            file = copy / block.file
+            file.parent.mkdir(exist_ok=True)
+            file.write_text(
+                apply_diff(file.read_text(encoding="utf-8"), block.text) if block.language == "diff" else block.text
+            )
+    return copy
+
+
+def run_against_copy(program: str, *, walked: Path, worlds: str) -> str:
+    """Run a program against the copy, with the helpers of the test directory ``worlds``, and return its stdout."""
+    paths = os.pathsep.join((str(walked / "src"), str(ROOT / "tests" / worlds)))
+    done = subprocess.run(
+        [sys.executable, "-c", program], env={**os.environ, "PYTHONPATH": paths}, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def test_page_tutorial_adds_a_working_page(walked: Path) -> None:
+    """The dashboard has the new page with its data, and a link to it."""
+    page = run_against_copy(OWNERS_PAGE_PROGRAM, walked=walked, worlds="gate")
+    assert "<li>team-a: 1</li>" in page
+    assert '<a href="owners.html" aria-current="page">Owners</a>' in page
+
+
+def test_channel_tutorial_adds_a_working_channel(walked: Path) -> None:
+    """Routes that use the new channel load without problems, and its server receives the message."""
+    answer, body = run_against_copy(NTFY_SEND_PROGRAM, walked=walked, worlds="notify").splitlines()
+    assert answer == "() Delivered(receipt=Receipt(did='sent', reference='', url='', shown=True, note='', details={}))"
+    assert json.loads(body) == {
+        "topic": "nights",
+        "title": "Recovered: meshkit: leader-killed, new leader within 5s",
+        "message": "3 passes in a row since 2026-01-01 02:10Z; first reported on 2025-12-25 02:10Z.",
+    }

@@ -1,0 +1,184 @@
+"""Tests of defects that show only at some injection offsets: the gate stays closed until enough offsets have passed."""
+
+from __future__ import annotations
+
+import importlib.util
+import re
+import sys
+from pathlib import Path
+from types import ModuleType
+
+import pytest
+from gate_builders import COMMIT_POLICY, make_decision, make_history, make_overrides, make_policy, make_result, make_run
+from msgspec import structs
+from test_gate_evasions import override_entry, overrides_yaml
+
+from meshkit_chaos.gate.intermittent_failure_fixes import REQUIRED_PASSES
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.judge.verdict import VerdictName
+
+ROOT = Path(__file__).parents[2]
+SECOND = 10**9
+WINDOW = 10 * SECOND
+
+
+def nightly_result(
+    verdict: VerdictName, day: float, *, strikes: int = 5, commit: str = "", window: int = WINDOW
+) -> PastScenario:
+    """Build a result from ``day`` days ago with ``strikes`` runs. Only the last run has ``verdict``, and the others pass."""
+    verdicts: list[VerdictName] = ["pass"] * (strikes - 1) + [verdict]
+    runs = tuple(
+        make_run(
+            word, number, prefix=f"D{day}x", moment=number * SECOND + int(day * 1000) if window else None, spread=window or None
+        )
+        for number, word in enumerate(verdicts)
+    )
+    return make_result(verdict, hours=24 * day + 2, commit=commit or f"build{day}", runs=runs)
+
+
+def test_lucky_pass_after_an_intermittent_failure_is_blocked(golden) -> None:
+    """The newest build passed by luck. The reason names the failed night, the passes since, and the command to run."""
+    tonight = nightly_result("pass", 0, commit="c0ffee")
+    decision = make_decision(
+        make_history(tonight, nightly_result("fail", 1), *(nightly_result("pass", day) for day in range(2, 9)))
+    )
+    (item,) = decision.items
+    assert (decision.exit_code, item.code, item.verdict) == (1, "failed", "pass")
+    assert item.sentence == golden
+    assert f"meshkit-chaos run leader-killed --repeat {REQUIRED_PASSES} --spread 10s --subject version=1.4.2" in item.remedy
+
+
+@pytest.mark.parametrize(
+    ("opens", "nights"),
+    [
+        (True, [nightly_result("pass", 1), nightly_result("pass", 2), nightly_result("fail", 3)]),
+        (False, [nightly_result("pass", 1), nightly_result("fail", 3)]),
+        (True, [nightly_result("fail", 1, window=0)]),
+        (False, [nightly_result("fail", 1, window=5 * SECOND)]),
+        (True, [nightly_result("pass", 1), nightly_result("pass", 2), nightly_result("fail", 3, window=5 * SECOND)]),
+        (False, [nightly_result("pass", 1), nightly_result("pass", 2), nightly_result("fail", 3, window=20 * SECOND)]),
+        (True, [nightly_result("fail", 11)]),
+        (True, [nightly_result("pass", day) for day in range(1, 9)]),
+    ],
+)
+def test_enough_passes_since_the_failure_open_the_gate(opens: bool, nights: list[PastScenario]) -> None:
+    """Enough consecutive passes show a fix. Failures from long ago or without an injection window do not block."""
+    assert make_decision(make_history(nightly_result("pass", 0, commit="c0ffee"), *nights)).open is opens
+
+
+def test_enough_passes_of_the_build_itself_open_the_gate() -> None:
+    """The build's own passes suffice whatever other builds did meanwhile, because a fix is tested before it is merged."""
+    own = nightly_result("pass", 1, strikes=REQUIRED_PASSES, commit="c0ffee")
+    assert make_decision(make_history(own, nightly_result("fail", 0))).open
+    assert not make_decision(
+        make_history(nightly_result("pass", 1, strikes=REQUIRED_PASSES - 1, commit="c0ffee"), nightly_result("fail", 0))
+    ).open
+
+
+def test_extra_run_without_a_window_does_not_clear_a_failure() -> None:
+    """One more pass that injects directly after the baseline does not cancel a failure within the injection window."""
+    own = nightly_result("pass", 0.1, commit="c0ffee")
+    again = nightly_result("pass", 0, commit="c0ffee", strikes=1, window=0)
+    assert not make_decision(make_history(again, own, nightly_result("fail", 1))).open
+
+
+@pytest.mark.parametrize(("window", "moment"), [(0, None), (None, SECOND), (2 * SECOND, SECOND)])
+def test_easier_injection_timing_does_not_open_the_gate(window: int | None, moment: int | None, golden) -> None:
+    """A pass directly after the baseline, at a chosen offset or in another window does not cancel earlier failed nights."""
+    (run,) = (make_run("pass", 1, prefix="LUCKY", moment=moment, spread=window or None),)
+    own = make_result("pass", hours=1, commit="c0ffee", runs=(run,))
+    decision = make_decision(make_history(own, nightly_result("fail", 1), nightly_result("fail", 2)))
+    assert not decision.open
+    assert decision.items[0].sentence == golden
+
+
+def test_override_of_the_builds_failure_also_covers_failed_nights() -> None:
+    """An override that accepts the build's measured time opens the gate without a second override for the failed nights."""
+    held = make_history(nightly_result("fail", 0, commit="c0ffee"), nightly_result("fail", 1))
+    assert not make_decision(held).open
+    assert make_decision(held, file=make_overrides(overrides_yaml(override_entry()))).open
+
+
+def test_failures_of_a_former_stricter_limit_are_ignored() -> None:
+    """Nights that took 1 s against a mistaken limit of 500 ms do not count as failures now that the limit is 5 s."""
+
+    def strict(one: PastScenario) -> PastScenario:
+        slow = [structs.replace(run.objectives[0], lo=SECOND, hi=SECOND * 6 // 5, limit=SECOND // 2) for run in one.runs]
+        return structs.replace(
+            one, runs=tuple(structs.replace(run, objectives=(it,)) for run, it in zip(one.runs, slow, strict=True))
+        )
+
+    tonight = nightly_result("pass", 0, commit="c0ffee")
+    assert not make_decision(make_history(tonight, nightly_result("fail", 1))).open
+    assert make_decision(make_history(tonight, strict(nightly_result("fail", 1)))).open
+
+
+def test_failure_at_a_chosen_offset_counts() -> None:
+    """A failure at a deliberately chosen offset is real, so the next commit must show that it is fixed."""
+    found = make_result("fail", hours=26, commit="worst", runs=(make_run("fail", 1, prefix="SOUGHT", moment=SECOND),))
+    assert not make_decision(make_history(nightly_result("pass", 0, commit="c0ffee"), found)).open
+    assert make_decision(make_history(nightly_result("pass", 0, strikes=REQUIRED_PASSES, commit="c0ffee"), found)).open
+
+
+def test_policy_or_override_can_allow_failed_nights() -> None:
+    """A policy's own limit of failed nights replaces the default rule, and an override can accept failed nights."""
+    held = make_history(nightly_result("pass", 0, commit="c0ffee"), nightly_result("fail", 1))
+    assert make_decision(
+        held, make_policy(COMMIT_POLICY.replace(b"killed]}", b"killed], failures: {at_most: 1, nights: 10}}"))
+    ).open
+    accepted = overrides_yaml(override_entry().replace("within: 9s", "failing_runs: 1"))
+    assert make_decision(held, file=make_overrides(accepted)).open
+
+
+@pytest.fixture(scope="module")
+def nights() -> ModuleType:
+    """Load ``bench/lucky_nights.py`` as a module."""
+    spec = importlib.util.spec_from_file_location("lucky_nights", ROOT / "bench" / "lucky_nights.py")
+    assert spec is not None
+    assert spec.loader is not None
+    module = importlib.util.module_from_spec(spec)
+    sys.modules["lucky_nights"] = module  # dataclasses resolves annotations through sys.modules
+    spec.loader.exec_module(module)
+    return module
+
+
+def test_regression_at_a_quarter_of_the_offsets_is_found(nights: ModuleType) -> None:
+    """With five injections a night, the first bad build is nearly always blocked, and the change is reported within five
+    nights.
+    """
+    found = nights.seen(nights.Nights(strikes=5, spread=True), histories=40)
+    assert found.shut >= 0.9
+    assert found.told >= 0.95
+    assert found.lucky <= 0.01
+    blind = nights.seen(nights.Nights(strikes=1, spread=False), histories=20)
+    assert blind.shut <= 0.6
+    assert blind.lucky >= 0.3
+
+
+def test_unchanged_system_rarely_causes_a_false_alarm(nights: ModuleType) -> None:
+    """An unchanged system rarely shows a change, whether or not it fails at some offsets."""
+    kind = nights.Nights(strikes=5, spread=True, restarted=False)
+    assert nights.false_alarms(kind, 12.0, histories=60) <= 3
+    assert nights.false_alarms(kind, 8.0, histories=20) == 0
+
+
+def test_documented_detection_rates_meet_their_targets(nights: ModuleType) -> None:
+    """The documented detection rates reach their targets at the stated cost, and false alarms stay within 1 %."""
+    regression, alarms = nights.written().split("**False alarms.**")
+    for mesh, strikes in (("deployed by each run", 5), ("already running", 10)):
+        row = re.search(rf"\| {mesh} \| {strikes} \| 10 s \| (\d+) % \| (\d+) % \| (\d+) % \| ([\d.]+) \|", regression)
+        assert row is not None
+        assert int(row[1]) >= 90
+        assert int(row[2]) >= 95
+        assert int(row[3]) <= 1
+        assert float(row[4]) == pytest.approx(strikes * 28 / 60, abs=0.1)
+    shares = re.findall(r"\| ([\d.]+) % \|$", alarms, re.MULTILINE)
+    assert len(shares) == 3
+    assert all(float(share) <= 1 for share in shares)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
+def test_documented_tables_match_the_simulation(nights: ModuleType) -> None:
+    """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
+    assert nights.written() == nights.made(), "run: python bench/lucky_nights.py --write"

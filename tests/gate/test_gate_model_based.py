@@ -1,0 +1,24 @@
+"""Model-based tests that the gate never opens wrongly, that its advice opens it, and that a ticket's command reproduces."""
+
+from __future__ import annotations
+
+import pytest
+from life_model import check_seeds
+
+QUICK, IN_CI, IN_ALL, AT_A_TIME = 3, 23, 2000, 20
+
+
+def seed_batches(start, stop, *marks):
+    spans = (range(first, min(first + AT_A_TIME, stop)) for first in range(start, stop, AT_A_TIME))
+    return [pytest.param(seeds, marks=marks, id=f"{seeds.start}-{seeds.stop}") for seeds in spans]
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [*seed_batches(0, QUICK), *seed_batches(QUICK, IN_CI, pytest.mark.slow), *seed_batches(IN_CI, IN_ALL, pytest.mark.nightly)],
+)
+def test_the_gate_agrees_with_the_oracle_and_has_no_dead_end(seeds):
+    """The gate agrees with the oracle for every seed, and each batch includes both decisions and advice that was followed."""
+    findings = check_seeds(seeds)
+    assert findings.wrong == []
+    assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts

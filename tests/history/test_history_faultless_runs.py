@@ -1,0 +1,29 @@
+"""Tests of how the history records runs that inject no fault."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from history_builder import all_results, evidence_of, make_variant, open_test_history, write_results_dir
+from virtual_runs import scenario_file_text, scenario_text
+
+from meshkit_chaos.history.integrity_check import verify_history
+from meshkit_chaos.history.result_summaries import summarise_as_cell
+from meshkit_chaos.history.summary_reader import DatabaseOverview
+
+NO_FAULTS = scenario_file_text(scenario_text(steps="[{wait: 3s}]", objectives="[{stay: one-leader, during: hold}]"))
+
+
+def test_index_marks_runs_without_faults_as_watched(tmp_path: Path, golden) -> None:
+    """A run without faults is marked as watched in both the database and the Python summary, and its sentence gives the
+    duration.
+    """
+    with open_test_history(tmp_path / "h") as history:
+        for number, evidence in enumerate((evidence_of(), evidence_of(NO_FAULTS))):
+            history.add(write_results_dir(make_variant(evidence, number), tmp_path / f"out-{number}"))
+        faultless, faulted = all_results(history)
+        assert (faultless.watched, faulted.watched) == (True, False)
+        assert faultless.sentence == golden
+        cells = DatabaseOverview(history.database).cells([one.invocation for one in (faultless, faulted)])
+        assert {summarise_as_cell(one) for one in (faultless, faulted)} == set(cells)
+        assert verify_history(history).problems == ()

@@ -1,0 +1,236 @@
+"""Tests that ``verify`` finds altered, lost or forged data, and that ``rebuild`` recreates the index from bundles and marks."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import pytest
+import sqlalchemy as sa
+from history_builder import START, all_results, evidence_of, make_variant, open_test_history, simulate_crash, write_results_dir
+
+from meshkit_chaos.campaign.result_loader import Results
+from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.execution.reports import render_reports
+from meshkit_chaos.history import index_tables as t
+from meshkit_chaos.history.file_store import FolderStore
+from meshkit_chaos.history.history_store import History
+from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
+from meshkit_chaos.history.remote_sync import TransferReport, pull, push
+from meshkit_chaos.history.retention_cleanup import plan_prune, prune_invocations
+from meshkit_chaos.history.retention_rules import RetentionRules
+from meshkit_chaos.history.run_invalidations import is_mark
+from meshkit_chaos.report.verdict_json import encode_verdict
+from meshkit_chaos.slo import Duration
+from unpacking import untar
+
+
+def fake_reports(results: Results) -> dict[str, bytes]:
+    return {"verdict.json": b"{}" + results.started.invocation.encode()}
+
+
+def fill_history(history: History, folder: Path) -> None:
+    """Add three invocations with one report each. One is updated after a crash, and one has an invalidated run."""
+    whole = evidence_of()
+    for number, state in enumerate((simulate_crash(whole), whole, make_variant(whole, 1), make_variant(whole, 2))):
+        history.add(write_results_dir(state, folder / f"out-{number}"), documents=fake_reports)
+    history.mark(all_results(history)[0].runs[0].run, counts=False, reason="bad lab", by="jo")
+
+
+def tamper_with_index(history: History, statement: sa.Update | sa.Delete) -> None:
+    with history.database.writing() as connection:
+        connection.execute(statement)
+
+
+def test_intact_history_verifies(tmp_path: Path) -> None:
+    """Marks, reports and earlier states of an invocation are not reported as problems."""
+    with open_test_history(tmp_path / "h") as history:
+        fill_history(history, tmp_path)
+        checked = verify_history(history)
+        assert (checked.invocations, checked.marks, checked.documents, checked.problems) == (3, 1, 3, ())
+
+
+def test_tampered_index_is_detected_and_rebuilt(tmp_path: Path) -> None:
+    """A verdict, time, subject or run that was changed in the database is detected by re-evaluation and fixed by a rebuild."""
+    changes = (
+        sa.update(t.results).values(verdict="fail"),
+        sa.update(t.objectives).values(hi=1),
+        sa.update(t.invocations).values(subject='{"version":"2"}'),
+        sa.delete(t.runs),
+    )
+    for number, change in enumerate(changes):
+        with open_test_history(tmp_path / f"h-{number}") as history:
+            history.add(write_results_dir(evidence_of(), tmp_path / f"out-{number}"))
+            tamper_with_index(history, change)
+            assert len(verify_history(history).problems) == 1, change
+            assert rebuild_index(history).problems == ()
+            assert verify_history(history).problems == (), change
+
+
+def test_history_of_the_first_release_verifies(tmp_path: Path) -> None:
+    """A history that the first release wrote still verifies, because later additions to plans do not change their digests."""
+    untar(Path(__file__).with_name("first-release.tar.gz"), tmp_path)
+    with open_test_history(tmp_path / "chaos-history") as history:
+        checked = verify_history(history)
+        assert (checked.invocations, checked.documents, checked.problems) == (1, 4, ())
+        tamper_with_index(history, sa.update(t.runs).values(plan_digest="of another version"))
+        assert "`history rebuild`" in verify_history(history).problems[0][1]
+        assert rebuild_index(history).problems == ()
+        assert verify_history(history).problems == ()
+
+
+def test_reworded_sentences_are_no_problem(tmp_path: Path) -> None:
+    """Stored sentences may differ from today's, because another version can word the same result differently."""
+    with open_test_history(tmp_path / "h") as history:
+        fill_history(history, tmp_path)
+        for table in (t.invocations, t.results, t.objectives):
+            tamper_with_index(history, sa.update(table).values(sentence="as an older version put it"))
+        assert (verify_history(history).problems, verify_history(history).changed) == ((), ())
+
+
+@pytest.mark.parametrize("with_verdict_file", [False, True])
+def test_changed_verdict_is_damage_only_if_its_file_disagrees(tmp_path, with_verdict_file) -> None:
+    """A consistent result that evaluates differently now is reported as changed, and `rebuild` updates it."""
+    with open_test_history(tmp_path / "h") as history:
+        out = write_results_dir(evidence_of(), tmp_path / "out")
+        history.add(out, documents=render_reports if with_verdict_file else fake_reports)
+        for table in (t.invocations, t.results, t.runs, t.objectives):
+            tamper_with_index(history, sa.update(table).values(verdict="inconclusive"))
+        checked = verify_history(history)
+        assert (len(checked.problems), len(checked.changed)) == ((1, 0) if with_verdict_file else (0, 1))
+        rebuild_index(history)
+        assert (verify_history(history).problems, verify_history(history).changed) == ((), ())
+
+
+def test_verdict_of_an_older_version_is_reported_as_changed(tmp_path: Path) -> None:
+    """If the index and verdict.json agree and only today's evaluation differs, the result is changed, not damaged."""
+
+    def older_documents(results: Results) -> dict[str, bytes]:
+        return {"verdict.json": re.sub(rb'"verdict": "\w+"', b'"verdict": "inconclusive"', encode_verdict(results.verdict))}
+
+    with open_test_history(tmp_path / "h") as history:
+        history.add(write_results_dir(evidence_of(), tmp_path / "out"), documents=older_documents)
+        for table in (t.invocations, t.results, t.runs, t.objectives):
+            tamper_with_index(history, sa.update(table).values(verdict="inconclusive"))
+        checked = verify_history(history)
+        assert (checked.problems, len(checked.changed)) == ((), 1)
+
+
+def test_lost_and_altered_files_are_found(tmp_path: Path) -> None:
+    """Verification reports a missing bundle, and an altered bundle, mark and report."""
+    with open_test_history(tmp_path / "h") as history:
+        fill_history(history, tmp_path)
+        files = {name: tmp_path / "h" / "artifacts" / name for name in history.store.names()}
+        bundles = sorted(history.bundles().values())
+        files[bundles[0]].unlink()
+        files[bundles[1]].write_bytes(b"x")
+        mark = next(name for name in files if is_mark(name))
+        files[mark].write_bytes(files[mark].read_bytes().replace(b"bad", b"odd"))
+        document = next(name for name in files if name.startswith("sha256/"))
+        files[document].write_bytes(b"{}")
+        problems = dict(verify_history(history).problems)
+        assert {bundles[0], bundles[1], mark} <= problems.keys()
+        assert any("file was altered" in why for why in problems.values())
+
+
+def test_index_is_rebuilt_from_the_artifacts_alone(tmp_path: Path) -> None:
+    """After the index is deleted, a rebuild restores the same results and marks from the stored files."""
+    with open_test_history(tmp_path / "h") as history:
+        fill_history(history, tmp_path)
+        before = all_results(history)
+    for path in (tmp_path / "h").glob("index.sqlite*"):
+        path.unlink()
+    with open_test_history(tmp_path / "h") as history:
+        assert all_results(history) == ()
+        assert len(verify_history(history).problems) == 4 + 1, "every bundle and the mark"
+        assert rebuild_index(history).problems == ()
+        assert all_results(history) == before
+
+
+def test_rebuild_drops_no_evidence(tmp_path: Path, golden) -> None:
+    """An invocation whose bundle is missing stays in the index unchanged, and the rebuild reports it."""
+    with open_test_history(tmp_path / "h") as history:
+        fill_history(history, tmp_path)
+        before = all_results(history)
+        history.store.remove(max(history.bundles().values()))
+        rebuilt = rebuild_index(history)
+        assert all_results(history) == before
+        assert [why for _, why in rebuilt.problems] == golden
+
+
+class _Killed(Exception):
+    """The simulated death of the process."""
+
+
+class _StoreKilledOnRemove(FolderStore):
+    """A store that simulates a kill before it removes the first file."""
+
+    def remove(self, name: str) -> None:
+        raise _Killed(name)
+
+
+def test_killed_prune_is_completed_by_the_next_one(tmp_path: Path) -> None:
+    """Files left by a killed prune pass verification, are not revived by a rebuild, and are removed by the next prune."""
+    clock = ManualClock(wall_ns=START + 400 * 86_400 * 10**9)
+    rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)
+    with open_test_history(tmp_path / "h", clock=clock) as history:
+        fill_history(history, tmp_path)
+        expired = [fate for fate in plan_prune(history, rules) if not fate.kept]
+        with pytest.raises(_Killed):
+            prune_invocations(History(history.database, _StoreKilledOnRemove(tmp_path / "h" / "artifacts"), clock), expired)
+        assert verify_history(history).problems == ()
+        assert rebuild_index(history, documents=fake_reports).problems == ()
+        assert len(history.invocations()) == 2
+        assert prune_invocations(history, []) == 3
+        assert verify_history(history).problems == ()
+        assert history.add(tmp_path / "out-1").status == "new"
+        assert prune_invocations(history, []) == 0, "what was brought by hand is not among what was pruned"
+        assert verify_history(history).problems == ()
+
+
+class _StoreWithConcurrentPrune(FolderStore):
+    """A store that runs another process's prune between a writer's upload and its transaction."""
+
+    def __init__(self, folder: Path, sweep: Callable[[], object]) -> None:
+        super().__init__(folder)
+        self._sweep: Callable[[], object] | None = sweep
+
+    def add(self, files: Mapping[str, bytes]) -> int:
+        added = super().add(files)
+        sweep, self._sweep = self._sweep, None
+        if sweep is not None:
+            sweep()
+        return added
+
+
+def test_concurrent_prune_does_not_delete_a_writers_files(tmp_path: Path) -> None:
+    """A pruned invocation that is imported again while another prune runs has all its files afterwards."""
+    clock = ManualClock(wall_ns=START + 400 * 86_400 * 10**9)
+    rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)
+    with open_test_history(tmp_path / "h", clock=clock) as history, open_test_history(tmp_path / "h", clock=clock) as other:
+        fill_history(history, tmp_path)
+        prune_invocations(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
+        store = _StoreWithConcurrentPrune(tmp_path / "h" / "artifacts", lambda: prune_invocations(other, []))
+        assert History(history.database, store, clock).add(tmp_path / "out-1", documents=fake_reports).status == "new"
+        assert verify_history(history).problems == ()
+
+
+def test_pruned_invocations_are_not_pulled_again(tmp_path: Path) -> None:
+    """Pruning removes the rows and files of old invocations, keeps the last pass, and a pull does not bring the others back."""
+    clock = ManualClock(wall_ns=START + 400 * 86_400 * 10**9)
+    share = FolderStore(tmp_path / "share")
+    rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)
+    with open_test_history(tmp_path / "h", clock=clock) as history:
+        fill_history(history, tmp_path)
+        push(history, share)
+        decisions = plan_prune(history, rules)
+        kept = {fate.kept for fate in decisions}
+        assert kept == {"one of the last 1 results of leader-killed", "the last passing result of leader-killed", ""}
+        files = prune_invocations(history, [fate for fate in decisions if not fate.kept])
+        assert files == 3, "its bundle, an earlier state of it, and its document"
+        assert len(history.invocations()) == 2
+        assert verify_history(history).problems == ()
+        assert pull(history, share) == TransferReport()
+        assert len(history.invocations()) == 2
+        assert history.add(tmp_path / "out-1").status == "new", "brought by hand it is wanted again"

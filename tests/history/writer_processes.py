@@ -1,0 +1,72 @@
+"""Concurrent history writers for any database: real processes whose threads each have their own connection.
+
+``python writer_processes.py LOCATION ARTIFACTS THREADS OUT...`` imports each OUT directory and prints its import status.
+``write_distinct_results`` creates such directories, and ``start_writer`` starts such a process.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from importlib import import_module
+from operator import attrgetter
+from pathlib import Path
+
+from meshkit_chaos.campaign.result_loader import read_results
+from meshkit_chaos.clock import SystemClock
+
+
+def write_distinct_results(folder: Path, count: int) -> list[Path]:
+    """Write the results directories of ``count`` distinct invocations."""
+    from history_builder import evidence_of, make_variant, write_results_dir  # noqa: PLC0415  # not needed in writer processes
+
+    whole = evidence_of()
+    return [write_results_dir(make_variant(whole, number), folder / f"{number:04d}") for number in range(count)]
+
+
+def start_writer(
+    location: str, artifacts: Path, outs: Sequence[Path], *, threads: int, source: Path | None = None
+) -> subprocess.Popen[bytes]:
+    """Start a process that imports ``outs``, optionally with the version whose code is in ``source``.
+
+    Its temporary directory is inside the test's own, so whatever a killed process leaves behind is cleaned up.
+    """
+    arguments = [location, str(artifacts), str(threads), *map(str, outs)]
+    return subprocess.Popen(
+        [sys.executable, __file__, *arguments],
+        env={**os.environ, "TMPDIR": str(outs[0].parent), **({"PYTHONPATH": str(source)} if source else {})},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        start_new_session=True,
+    )
+
+
+def kill(process: subprocess.Popen[bytes]) -> None:
+    os.kill(process.pid, signal.SIGKILL)
+    process.communicate()
+
+
+def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
+    try:
+        open_history = partial(import_module("meshkit_chaos.history.location_parser").open_history_at, create=True)
+        status = attrgetter("status")
+    except ModuleNotFoundError:  # the first release has different internal names
+        open_history, status = partial(import_module("meshkit_chaos.history.places").open_place, make=True), attrgetter("how")
+
+    def import_results(out: str) -> None:
+        with open_history(location, SystemClock(), artifacts=artifacts) as history:
+            sys.stdout.write(status(history.add(Path(out))) + "\n")
+            sys.stdout.flush()
+
+    read_results(Path(outs[0]))  # warm up msgspec, which crashes if two threads build its types at once
+    with ThreadPoolExecutor(int(threads)) as pool:
+        list(pool.map(import_results, outs))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,49 @@
+"""Tests that a failed objective reports the values seen, because no leader and two leaders are different defects."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec import structs
+from synthetic_run import CONVERGE, MS, S, SyntheticRun
+
+from meshkit_chaos.judge.run_evaluation import judge
+from meshkit_chaos.slo import Duration, Objective
+
+STAY = Objective(id="stays", form="stay", indicator="one-leader", during="hold")
+
+
+def make_leader_count_run(*turns: tuple[int, int]) -> SyntheticRun:
+    """Return a run in which each ``(since, number)`` sets the number of leaders from ``since`` ns on. m1 is killed."""
+
+    def value(member: str, at: int) -> float:
+        number = next(number for since, number in reversed(turns) if at >= since)
+        return float(int(member[1:]) > 3 - number)
+
+    late = structs.replace(CONVERGE, within=Duration(500 * MS))
+    return SyntheticRun(objectives=(late, STAY), series={"is_leader": value})
+
+
+@pytest.mark.parametrize(
+    ("staged", "said"),
+    [
+        (make_leader_count_run((0, 1), (3 * S, 0), (5 * S, 1)), "one-leader was 0 (expected == 1)"),
+        (make_leader_count_run((0, 1), (3 * S, 0), (4 * S, 2), (6 * S, 1)), "one-leader was 0, then 2 (expected == 1)"),
+        (
+            make_leader_count_run((0, 1), (3 * S, 0), (3500 * MS, 2), (4 * S, 0), (5 * S, 2), (6 * S, 1)),
+            "one-leader was 0, then 2, then 0, … 2 (expected == 1)",
+        ),
+    ],
+)
+def test_bad_values_are_listed_in_order(staged: SyntheticRun, said: str) -> None:
+    """The hints of both ``converge`` and ``stay`` list the bad values, shortened to the first three and the last."""
+    found = {finding.id: finding for finding in judge(staged.record()).findings}
+    for name in ("converges", "stays"):
+        assert (found[name].verdict, found[name].hint.partition("; ")[0]) == ("fail", said)
+
+
+def test_lasting_relapse_does_not_suggest_allowing_flaps(golden) -> None:
+    """Counting only the first recovery would hide the second leader that appeared later and stayed."""
+    turns = make_leader_count_run((0, 1), (3 * S, 0), (3400 * MS, 1), (6 * S, 2))
+    (found,) = [finding for finding in judge(turns.record()).findings if finding.id == "converges"]
+    assert found.sentence == golden
+    assert "flaps: allowed" not in found.sentence

@@ -1,0 +1,19 @@
+"""Tests that a counter's increases are plotted at the time when they happened."""
+
+from __future__ import annotations
+
+from synthetic_run import CONVERGE, ERRORS, ONE_LEADER, T0, S, SyntheticRun, leader_killed
+
+from meshkit_chaos.judge.run_evaluation import judge
+from meshkit_chaos.report.plot_downsampling import find_state_periods
+from meshkit_chaos.report.report_data import build_run_report
+
+
+def test_a_span_is_drawn_from_its_begin_to_its_end() -> None:
+    """Errors between the rounds at 8.9 s and 9.1 s are plotted there, not after the round that reported them."""
+    series = {"is_leader": leader_killed(), "errors_total": lambda member, at: 5.0 * (at >= 9 * S)}
+    run = SyntheticRun(indicators=(ONE_LEADER, ERRORS), objectives=(CONVERGE,), series=series)
+    report = build_run_report(run.record(), judge(run.record()))
+    plot = next(plot for plot in report.plots if plot.indicator == "errors")
+    bad = [stretch for stretch in find_state_periods(plot.points) if stretch.state == "bad"]
+    assert [(round((one.start - T0) / S, 2), round((one.end - T0) / S, 2)) for one in bad] == [(8.9, 9.1)]

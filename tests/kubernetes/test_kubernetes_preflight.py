@@ -1,0 +1,263 @@
+"""Tests for what is rejected before anything changes: by lint, by the plan, and after querying the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from kube_test_cluster import (
+    ACCOUNT,
+    DEPLOYED,
+    EXAMPLE,
+    MINUTE,
+    PACK,
+    STEPS,
+    ClusterHarness,
+    async_test,
+    example_manifests,
+    fake_cluster_in,
+    plan_of,
+    write_environment_file,
+    write_json,
+    write_scenario_file,
+)
+
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    KubeObject,
+)
+from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
+from meshkit_chaos.environments.kinds.kubernetes.environment_state import resolve_settings
+from meshkit_chaos.environments.kinds.kubernetes.fake.admission import check_schema
+from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
+from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentProblem
+from meshkit_chaos.faults import (
+    CATALOGUE,
+    Aim,
+)
+from meshkit_chaos.input_files import load_environment_file
+
+
+@pytest.mark.parametrize(
+    ("keys", "said"),
+    [
+        ({"namespace": None}, "needs the key 'namespace' or 'deploy'"),
+        ({"deploy": {"manifests": ["k8s"]}}, "gets its own"),
+        ({"namespace": "mesh/../other"}, "not a valid namespace name"),
+        ({"namespace": "${var.where}"}, "unknown template"),
+        ({"members": {"statefulset": "etcd"}}, "count"),
+        ({"members": {"count": 3}}, "statefulset"),
+        ({"members": {"deployment": "web", "count": 2}, "stop_by": "scaling"}, "chooses"),
+        ({"host": "etcd.mesh.svc"}, "all members would have the host"),
+        ({"ports": ["client"]}, "need numbers"),
+        ({"metrics": {"url": "http://${member.pod}/metrics"}}, "available only in checks and commands"),
+    ],
+)
+def test_lint_reports_invalid_kubernetes_environments(tmp_path: Path, keys: KubeObject, said: str) -> None:
+    """Each mistake in the environment file is reported with its line."""
+    with pytest.raises(DocumentError, match=rf"staging.yaml:\d+.*{said}"):
+        load_environment_file(write_environment_file(tmp_path, **keys))
+
+
+@pytest.mark.parametrize(
+    ("keys", "step", "said"),
+    [
+        ({"pause_helper": None}, {"fault": "pause"}, "add `pause_helper: {image:"),
+        ({}, {"fault": "udp-blocked"}, "by protocol or port"),
+        ({}, {"fault": "packet-loss", "with": {"loss": "10%", "burst": 3}}, "remove `burst`"),
+        ({}, {"fault": "disk-full"}, "fill-disk"),
+        ({}, {"fault": "kill", "target": {"count": 2}}, "blast radius"),
+        ({"stop_by": "scaling"}, {"fault": "stop"}, "stops only the last member"),
+    ],
+)
+def test_plan_rejects_unsupported_steps_without_a_cluster(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], keys: KubeObject, step: KubeObject, said: str
+) -> None:
+    """The plan names every problem that can be determined from the YAML files alone."""
+    write_environment_file(tmp_path, **keys)
+    assert run(
+        ["plan", "--file", str(write_scenario_file(tmp_path, trial=[{"target": {"count": 1}, "hold": "1s"} | step]))]
+    ) in {2, 4}
+    assert said in " ".join("".join(capsys.readouterr()).split())
+
+
+async def unsupported_reasons(world: ClusterHarness, *faults: str, **keys: Any) -> str:
+    """Return why the cluster cannot run the faults, and assert that the check changed nothing."""
+    plan, before = (
+        plan_of(load_environment_file(write_environment_file(world.folder, **keys)), *faults),
+        len(world.cluster.objects.changes),
+    )
+    reasons = await asyncio.to_thread(DRIVER.find_unsupported_faults, plan)
+    assert len(world.cluster.objects.changes) == before, "something was touched"
+    return "; ".join(reasons)
+
+
+@pytest.mark.slow
+@async_test
+async def test_missing_cluster_features_are_reported(tmp_path: Path) -> None:
+    """All missing features are reported together, and only for the faults that need them."""
+    async with fake_cluster_in(tmp_path, chaos_mesh="absent", metrics_server=False, resizes=False, baseline=True) as world:
+        reasons = await unsupported_reasons(world, "kill", "memory-pressure")
+        assert re.search(
+            "Chaos Mesh is not installed; it is needed for kill, network faults.*cannot resize.*metrics-server is not "
+            "installed",
+            reasons,
+        )
+        assert re.search("violates PodSecurity.*give `pause_helper` a `namespace`", await unsupported_reasons(world, "pause"))
+        assert await unsupported_reasons(world, "rolling-restart") == ""
+        world.cluster.behaviour.chaos_mesh = "webhook down"
+        assert re.search(
+            "admit a PodChaos: failed calling webhook.*a NetworkChaos", await unsupported_reasons(world, "kill", "latency")
+        )
+
+
+@pytest.mark.slow
+@async_test
+async def test_workload_that_differs_from_the_file_is_rejected(tmp_path: Path) -> None:
+    """A mismatched workload is rejected, as is a fault that would affect the node or could not be reverted."""
+    service, workload = example_manifests()
+    workload["spec"]["template"]["spec"]["hostNetwork"] = True
+    del workload["spec"]["template"]["spec"]["containers"][0]["resources"]
+    async with fake_cluster_in(tmp_path, [service, workload]) as world:
+        reasons = await unsupported_reasons(
+            world, "partition", members={"statefulset": "etcd", "count": 5, "container": "main"}
+        )
+        assert re.search(
+            "3 replicas, but the blast radius was planned for 5.*no container main.*would affect the whole node", reasons
+        )
+        assert "has no cpu limit" in await unsupported_reasons(world, "cpu-pressure")
+        assert "no statefulset etcd in namespace other" in await unsupported_reasons(world, "kill", namespace="other")
+        with pytest.raises(EnvironmentProblem, match="no statefulset etcd in namespace other"):
+            await world.open(namespace="other").observe()
+
+
+@async_test
+async def test_manifests_outside_the_namespace_are_rejected(tmp_path: Path) -> None:
+    """Each offending manifest is named, both when planning and when deploying."""
+    items = [
+        {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "reader"}},
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "dns", "namespace": "kube-system"}},
+        {"apiVersion": "example.org/v1", "kind": "Widget", "metadata": {"name": "one"}},
+    ]
+    write_json(tmp_path / "all.json", {"kind": "List", "items": items})
+    keys = DEPLOYED | {"deploy": {"manifests": ["all.json"]}}
+    pattern = (
+        "ConfigMap dns .* kube-system.*ClusterRole reader .*cluster-scoped.*does not support Widget.*have no StatefulSet etcd"
+    )
+    async with fake_cluster_in(tmp_path, []) as world:
+        assert re.search(pattern, await unsupported_reasons(world, "kill", **keys))
+        with pytest.raises(CannotRun, match=pattern):
+            await world.open(**keys).deploy()
+        assert not world.cluster.objects.changes
+
+
+HELM_OUTPUT = """---
+# Source: nothing
+---
+{apiVersion: v1, kind: Pod, metadata: {name: test, annotations: {helm.sh/hook: test}}}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: peers, namespace: meshkit-chaos-namespace}
+data: {peer: etcd.meshkit-chaos-namespace.svc, since: 2026-01-02}
+"""
+
+
+def load_manifest_bodies(folder: Path, path: str) -> list[KubeObject]:
+    description = load_environment_file(write_environment_file(folder, namespace=None, deploy={"manifests": [path]}))
+    return [one.body for one in asyncio.run(read_manifests(resolve_settings(description, "X")))]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_helm_output_is_read_in_any_encoding(tmp_path: Path, encoding: str) -> None:
+    """The run's namespace is substituted, the chart's tests are dropped, and dates stay strings."""
+    (tmp_path / "my chart.yaml").write_text(HELM_OUTPUT, encoding=encoding, newline="\r\n")
+    assert [one["data"] for one in load_manifest_bodies(tmp_path, "my chart.yaml")] == [
+        {"peer": "etcd.meshkit-chaos-run-x.svc", "since": "2026-01-02"}
+    ]
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "said"),
+    [
+        ("a.yaml", "password: hunter2: x", r"a.yaml:1 is not valid YAML$"),
+        ("a.yaml", "- replicas: 3", "document 1 of .* is not a Kubernetes manifest"),
+        ("Chart.yaml", "name: etcd", "is a Helm chart"),
+        ("kustomization.yaml", "resources: []", "`kubectl kustomize` for .* cannot be run"),
+    ],
+)
+def test_invalid_manifest_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, text: str, said: str) -> None:
+    """The error gives the location of the invalid manifest but not its content."""
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (tmp_path / "k8s").mkdir()
+    (tmp_path / "k8s" / name).write_text(text)
+    with pytest.raises((CannotRun, EnvironmentProblem), match=said):
+        load_manifest_bodies(tmp_path, "k8s")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("fault", "keys"),
+    [
+        *(
+            (fault, {})
+            for fault in ("kill", "stop", "rolling-restart", "pause", "partition", "cpu-pressure", "memory-pressure")
+        ),
+        *((fault, {"stop_by": by}) for fault in ("stop", "rolling-restart") for by in ("eviction", "scaling")),
+        ("pause", {"pause_helper": {"image": "busybox", "namespace": "tools"}}),
+    ],
+    ids=str,
+)
+@async_test
+async def test_printed_roles_are_sufficient_and_minimal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, keys: KubeObject
+) -> None:
+    """A run is rejected without the roles. With them, it uses every write permission except the one for a hung fault."""
+    async with fake_cluster_in(tmp_path) as world:
+        monkeypatch.setenv("KUBECONFIG", str(world.cluster.write_kubeconfig(ACCOUNT)))
+        mesh = world.open(**keys)
+        plan = plan_of(mesh.state.description, fault)
+        with pytest.raises(CannotRun, match=r"this user may not get/list/watch.* pods in mesh.*env rbac"):
+            await mesh.claim(plan)
+        documents = await asyncio.to_thread(
+            DRIVER.build_permission_manifests, plan.environment, [plan.scenario], account="meshkit-chaos"
+        )
+        await world.cluster.apply(documents, "mesh")
+        await mesh.claim(plan)
+        kind = CATALOGUE[fault]
+        aim = Aim(
+            node="a",
+            targets=("etcd-2",),
+            members=plan.capabilities.members,
+            parameters=kind.completed(STEPS[fault].get("with", {})),
+            lasting=MINUTE,
+        )
+        before = await mesh.observe()
+        await mesh.pull_together(kind.inject(aim), lasting=MINUTE)
+        assert kind.effect(aim, "etcd-2", before, await mesh.observe()) is None
+        await mesh.pull_together(kind.revert(aim), lasting=MINUTE)
+        await mesh.close()
+        await world.until_only()
+        granted = {(rule["resources"][0], verb) for one in documents for rule in one.get("rules", ()) for verb in rule["verbs"]}
+        unused = granted - {(right.resource, right.verb) for right in world.cluster.server.asked}
+        assert {right for right in unused if right[1] not in {"get", "watch"}} <= {("pods", "delete")}
+
+
+def test_env_rbac_prints_policies_before_roles(capsys: pytest.CaptureFixture[str]) -> None:
+    """The YAML and JSON outputs agree and match the schemas. Other kinds of environment give an error."""
+    pack = ["env", "rbac", "--file", str(PACK / "chaos-scenarios.yaml")]
+    argv = [*pack, "--env", str(EXAMPLE / "deployed.yaml"), "--account", "ci:chaos"]
+    assert run(argv) == 0
+    documents = list(yaml.safe_load_all(capsys.readouterr().out))
+    assert run([*argv, "--format", "json"]) == 0
+    assert json.loads(capsys.readouterr().out)["items"] == documents
+    policy = ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"]
+    assert [one["kind"] for one in documents] == [*policy * 3, "ServiceAccount", "ClusterRole", "ClusterRoleBinding"]
+    for one in documents:
+        check_schema(one)
+    assert run(pack) == run([*argv, "--account", "it's"]) == 4

@@ -1,0 +1,176 @@
+"""Tests of flushing the outbox with real threads, real time and a real database."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+import sqlalchemy as sa
+from history_builder import open_test_history
+from scripted_channel import Scripted, ScriptedSender, Service, VirtualTime, make_action
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.dashboard.deliveries.page import build_deliveries_page
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.history_store import History
+from meshkit_chaos.history.index_tables import outbox as outbox_table
+from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, SendOutcome
+from meshkit_chaos.notify.outbox import Outbox, enqueue
+from meshkit_chaos.notify.outbox_workers import RecordingObserver, WorkerOptions, flush, worker_name
+from meshkit_chaos.notify.retry_policy import RetryPolicy
+from meshkit_chaos.slo import Duration
+
+FAST_RETRIES = WorkerOptions(
+    retry_policy=RetryPolicy(first=Duration.parse("20ms"), most=Duration.parse("40ms")), rng=lambda: 1.0
+)
+TEN_SECONDS = Duration.parse("10s")
+
+
+def enqueue_actions(history: History, *actions: NotifyAction) -> Outbox:
+    with history.database.writing() as connection:
+        enqueue(connection, actions)
+    return Outbox(history.database)
+
+
+def test_newest_deliveries_include_older_dead_messages(tmp_path: Path) -> None:
+    """The list of newest messages also includes older dead ones, unless a person dropped them."""
+    with open_test_history(tmp_path / "h") as history:
+        outbox = enqueue_actions(
+            history,
+            make_action("died"),
+            make_action("dropped", thread="u"),
+            *(make_action(f"n{one}", thread=f"{one}") for one in range(5)),
+        )
+        outbox.resolve("dropped", "drop", by="ann")
+        with history.database.writing() as connection:
+            connection.execute(sa.update(outbox_table).values(state="dead").where(outbox_table.c.key == "died"))
+            connection.execute(sa.update(outbox_table).values(state="delivered").where(outbox_table.c.key.like("n%")))
+        listed = outbox.newest(3)
+        assert [one.action.key for one in listed[:3]] == ["n4", "n3", "n2"]
+        assert [(one.action.key, one.state) for one in listed[3:]] == [("died", "dead")]
+        assert build_deliveries_page(listed).tone == "fail"
+
+
+class BlockingSender(ScriptedSender):
+    """A sender that blocks until its ``let`` event is set."""
+
+    let = threading.Event()
+
+    def send(self, action: NotifyAction, thread: Sequence[Delivery]) -> SendOutcome:
+        assert self.let.wait(30)
+        return super().send(action, thread)
+
+
+def test_slow_channel_does_not_block_others(tmp_path: Path) -> None:
+    """While one channel hangs in a request, another channel delivers all its messages."""
+    service = Service(VirtualTime())
+    slow, fast = BlockingSender(service), ScriptedSender(service)
+    slow.let = threading.Event()
+    with open_test_history(tmp_path / "h") as history:
+        outbox = enqueue_actions(
+            history, make_action("s", channel="slow"), *(make_action(f"f{number}", thread=str(number)) for number in range(3))
+        )
+        heard = RecordingObserver()
+
+        class LettingGo(RecordingObserver):
+            def on_attempt(self, told: Delivery) -> None:
+                heard.on_attempt(told)
+                if len(heard.attempts) == 3:
+                    slow.let.set()
+
+        flush(
+            outbox,
+            {"slow": slow, "chat": fast},
+            wait=TEN_SECONDS,
+            clock=SystemClock(),
+            observer=LettingGo(),
+            options=FAST_RETRIES,
+        )
+        assert [one.action.channel for one in heard.attempts] == ["chat"] * 3 + ["slow"]
+        assert {one.delivery.state for one in outbox.entries()} == {"delivered"}
+
+
+def test_flush_waits_only_for_retries_within_its_deadline(tmp_path: Path) -> None:
+    """A flush retries within the given time, and leaves messages that are due later as pending."""
+    service = Service(VirtualTime())
+    with open_test_history(tmp_path / "h") as history:
+        outbox = enqueue_actions(history, make_action("a"), make_action("b", channel="late"))
+        senders = {
+            "chat": ScriptedSender(service, Scripted("again", "again")),
+            "late": ScriptedSender(service, Scripted("again after")),
+        }
+        observer = RecordingObserver()
+        flush(outbox, senders, wait=TEN_SECONDS, clock=SystemClock(), observer=observer, options=FAST_RETRIES)
+        states = {one.delivery.action.key: (one.delivery.state, one.delivery.attempts) for one in outbox.entries()}
+        assert states == {"a": ("delivered", 3), "b": ("pending", 1)}
+
+
+def test_flush_sends_nothing_once_stopped(tmp_path: Path) -> None:
+    """Once the stop event is set, a flush sends nothing and the remaining messages stay pending."""
+    stop = threading.Event()
+    stop.set()
+    with open_test_history(tmp_path / "h") as history:
+        outbox = enqueue_actions(history, make_action("a"))
+        sender = ScriptedSender(Service(VirtualTime()))
+        flush(outbox, {"chat": sender}, wait=TEN_SECONDS, clock=SystemClock(), observer=RecordingObserver(), stop=stop)
+        assert [one.delivery.state for one in outbox.entries()] == ["pending"]
+
+
+def test_full_database_raises_and_sends_nothing(tmp_path: Path) -> None:
+    """A full disk, simulated by a file that may not grow, raises a clear error before anything is sent."""
+    service = Service(VirtualTime())
+    with open_test_history(tmp_path / "h") as history:
+        outbox = enqueue_actions(history, make_action("a"))
+        with history.database._engine.connect() as connection:
+            pages = connection.connection.cursor().execute("PRAGMA page_count").fetchone()[0]
+            connection.connection.cursor().execute(f"PRAGMA max_page_count = {pages}")
+            connection.connection.cursor().execute("PRAGMA cache_size = 1")
+        with history.database._engine.connect() as connection:
+            filler = connection.connection.cursor()
+            filler.execute("BEGIN")
+            rows = [(f"{number:0500d}",) for number in range(10_000)]
+            with pytest.raises(Exception, match="full"):
+                filler.executemany("INSERT INTO pruned (invocation, at) VALUES (?, 1)", rows)
+            filler.execute("COMMIT") if connection.connection.driver_connection.in_transaction else None
+        long = make_action("b", thread="x" * 10_000)
+        with pytest.raises(HistoryProblem, match="full") as raised:
+            enqueue_actions(history, long)
+        assert "space" in raised.value.hint
+        del outbox
+    assert service.requests == []
+
+
+def test_locked_database_raises_and_sends_nothing(tmp_path: Path) -> None:
+    """A lock timeout raises a clear error, and no message is sent before its attempt is recorded on disk."""
+    service = Service(VirtualTime())
+    with open_test_history(tmp_path / "h") as history, open_test_history(tmp_path / "h") as other:
+        outbox = enqueue_actions(history, make_action("a"))
+        with history.database._engine.connect() as connection:
+            connection.connection.cursor().execute("PRAGMA busy_timeout = 1")
+        with other.database.writing(), pytest.raises(HistoryProblem, match="locked") as raised:
+            flush(
+                outbox,
+                {"chat": ScriptedSender(service)},
+                wait=TEN_SECONDS,
+                clock=SystemClock(),
+                observer=RecordingObserver(),
+                options=FAST_RETRIES,
+            )
+        assert "another process" in raised.value.hint
+        assert service.requests == []
+        flush(
+            outbox,
+            {"chat": ScriptedSender(service)},
+            wait=TEN_SECONDS,
+            clock=SystemClock(),
+            observer=RecordingObserver(),
+            options=FAST_RETRIES,
+        )
+        assert service.count("a") == 1
+
+
+def test_worker_name_ends_with_its_process_id() -> None:
+    """The worker name lets an operator see which process has claimed a row."""
+    assert worker_name().rpartition(":")[2].isdigit()

@@ -1,0 +1,82 @@
+"""Runs actionlint, zizmor and the platforms' schemas on our own pipeline files and on those generated for users."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from shipped_pipelines import CLUSTER_SETTINGS, read_own_pipelines, render_user_pipelines
+
+from meshkit_chaos.pipelines.action_pins import PINS
+
+pytestmark = pytest.mark.slow
+_ZIZMOR = ("--offline", "--no-progress", "--quiet", f"--config={Path(__file__).parent / 'zizmor.yml'}")
+CHECKERS: dict[str, tuple[str, tuple[str, ...], str]] = {
+    "actionlint": ("actionlint", (), ".github/workflows"),
+    "zizmor": ("zizmor", (*_ZIZMOR, "--persona=regular"), ".github/workflows"),
+    "GitHub schema": ("check-jsonschema", ("--builtin-schema", "vendor.github-workflows"), ".github/workflows"),
+    "zizmor of actions": ("zizmor", _ZIZMOR, "action.yml"),
+    "GitHub schema of actions": ("check-jsonschema", ("--builtin-schema", "vendor.github-actions"), "action.yml"),
+    "Azure schema": (
+        "check-jsonschema",
+        ("--builtin-schema", "vendor.azure-pipelines", "--data-transform", "azure-pipelines", "--regex-variant", "nonunicode"),
+        "azure-pipelines",
+    ),
+}
+
+
+def run_linter(name: str, files: dict[str, str], folder: Path) -> subprocess.CompletedProcess[str]:
+    """Run a linter on the files that it applies to."""
+    program, words, place = CHECKERS[name]
+    path = Path(sys.executable).parent / program
+    if not path.is_file():
+        pytest.skip(f"needs {program}: make .venv/.ci")
+    written = []
+    for file in sorted(file for file in files if file.startswith(place) or file.endswith(f"/{place}")):
+        (folder / file).parent.mkdir(parents=True, exist_ok=True)
+        (folder / file).write_text(files[file], encoding="utf-8")
+        written.append(file)
+    assert written
+    return subprocess.run([str(path), *words, *written], cwd=folder, capture_output=True, text=True, timeout=300, check=False)
+
+
+@pytest.mark.parametrize("name", CHECKERS)
+def test_our_own_definitions_pass(name: str, tmp_path: Path) -> None:
+    """This repository's pipeline files pass every linter, without inline suppressions."""
+    done = run_linter(name, read_own_pipelines(), tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("name", CHECKERS)
+def test_generated_pipelines_pass(name: str, tmp_path: Path) -> None:
+    """Pipelines with several environments, shards, tags and native builds pass every linter."""
+    done = run_linter(name, render_user_pipelines(), tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("name", [name for name in CHECKERS if not name.endswith("of actions")])
+def test_a_matrix_of_clusters_passes(name: str, tmp_path: Path) -> None:
+    """Pipelines for clusters with their own runners, secrets and secret files pass every linter."""
+    done = run_linter(name, render_user_pipelines(CLUSTER_SETTINGS), tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+BREAKING_EDITS = {
+    "actionlint": ("needs: chaos\n", "needs: nobody\n"),
+    "zizmor": (f"@{PINS['checkout'].commit} # {PINS['checkout'].version}", "@v7"),
+    "GitHub schema": ("runs-on: ubuntu-24.04", "runs-upon: ubuntu-24.04"),
+    "zizmor of actions": ('<<< "$SCENARIOS"', '<<< "${{ inputs.scenarios }}"'),
+    "GitHub schema of actions": ("using: composite", "using: composition"),
+    "Azure schema": ("testResultsFormat: JUnit", "testResultFormat: JUnit"),
+}
+
+
+@pytest.mark.parametrize("name", CHECKERS)
+def test_each_checker_sees_a_mistake(name: str, tmp_path: Path) -> None:
+    """Each linter fails on a broken file, because one that finds nothing would prove nothing."""
+    old, new = BREAKING_EDITS[name]
+    files = read_own_pipelines()
+    assert any(old in text for text in files.values())
+    assert run_linter(name, {file: text.replace(old, new) for file, text in files.items()}, tmp_path).returncode != 0

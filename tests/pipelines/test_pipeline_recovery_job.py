@@ -1,0 +1,47 @@
+"""Tests each platform's generated recovery job against an attached environment."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+from file_mesh import FileMesh
+from shipped_pipelines import parse_pipeline_yaml
+
+from meshkit_chaos.pipelines.generator import render_pipeline_files
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.pipelines.settings import PipelineSettings
+
+SETTINGS = PipelineSettings(file="scenarios.yaml", environments=("env.yaml",), command="", allow_commands=True)
+
+
+def render_recovery_script(platform: str) -> str:
+    """Return the script of the recovery job's last step."""
+    text = next(
+        text for place, text in render_pipeline_files(platform, SETTINGS).items() if place.endswith("chaos-recover.yml")
+    )
+    jobs: Any = parse_pipeline_yaml(text)["jobs"]
+    (job,) = jobs.values() if isinstance(jobs, dict) else jobs
+    return str(job["steps"][-1]["run" if platform == "github" else "bash"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("platform", PLATFORMS)
+def test_recovery_job_succeeds_with_and_without_leftovers(
+    platform: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The job succeeds on a machine with no state, and after a crashed run it restarts the member."""
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
+    monkeypatch.setenv("ENVIRONMENT", "env.yaml")
+    mesh = FileMesh(tmp_path / "mesh")
+    words = ["bash", "-c", render_recovery_script(platform)]
+    assert subprocess.run(words, cwd=mesh.folder, check=False).returncode == 0
+    assert mesh.pulled == []
+    mesh.crash()
+    assert subprocess.run(words, cwd=mesh.folder, check=False).returncode == 0
+    assert mesh.pulled == ["start a"]

@@ -1,0 +1,11 @@
+"""Tests that the planner's list of command actions matches the keys of the environment file's schema."""
+
+from __future__ import annotations
+
+from meshkit_chaos.scenario.kinds.attached.grammar import LeversText
+from meshkit_chaos.scenario.kinds.attached.kind import COMMAND_LEVERS
+
+
+def test_command_actions_match_the_schema_keys() -> None:
+    """The planner does not import the schema, which is slow to build, so its own list of the keys must match."""
+    assert set(LeversText.model_fields) == COMMAND_LEVERS

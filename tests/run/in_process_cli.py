@@ -1,0 +1,41 @@
+"""Runs CLI commands in the test process, and captures the exit code, stdout and stderr."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from virtual_runs import ENVIRONMENT, capture_output, scenario_file_text
+
+from meshkit_chaos.cli import app
+
+
+@dataclass(frozen=True)
+class CommandOutcome:
+    """The exit code, stdout and stderr of a command."""
+
+    code: int
+    out: str
+    err: str
+
+    @property
+    def data(self) -> Any:
+        return json.loads(self.out)
+
+
+def command(*arguments: object) -> CommandOutcome:
+    """Run one command line."""
+    with capture_output() as (out, err):
+        code = app.run([str(argument) for argument in arguments])
+    return CommandOutcome(code, out(), err())
+
+
+def write_scenario_files(folder: Path, text: str | None = None, *, environment: str = ENVIRONMENT) -> Path:
+    """Write a scenario file and its environment file to ``folder``, and return the path of the scenario file."""
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "lab.yaml").write_text(environment, encoding="utf-8")
+    file = folder / "chaos-scenarios.yaml"
+    file.write_text(scenario_file_text() if text is None else text, encoding="utf-8")
+    return file

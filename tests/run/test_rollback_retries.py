@@ -1,0 +1,48 @@
+"""Tests that an unattended rollback retries with increasing pauses, and reports its status."""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.run.retry_backoff import RETRY_DURATION, RetryStatus, retry_until_done
+from meshkit_chaos.slo import Duration
+
+SECOND = 10**9
+
+
+def run_retries(works_at: int | None, *, lasting: Duration = RETRY_DURATION) -> tuple[bool, list[float], list[RetryStatus]]:
+    """Return whether the retries succeeded, the time of each attempt in seconds, and the status after each failure."""
+    loop = VirtualTimeLoop()
+    clock = VirtualClock(loop)
+    began = clock.monotonic_ns()
+    at: list[float] = []
+    statuses: list[RetryStatus] = []
+
+    async def attempt() -> bool:
+        at.append((clock.monotonic_ns() - began) / SECOND)
+        return len(at) == works_at
+
+    done = run_in_virtual_time(loop, retry_until_done(attempt, clock, on_failure=statuses.append, limit=lasting))
+    return done, at, statuses
+
+
+def test_pauses_grow_until_it_works() -> None:
+    """Retries are frequent at first, because most failures are brief, and slow down to once a minute."""
+    done, at, statuses = run_retries(10)
+    assert done
+    pauses = [later - earlier for earlier, later in itertools.pairwise(at)]
+    assert pauses == pytest.approx([1, 2, 4, 8, 16, 32, 60, 60, 60])
+    assert [tries.count for tries in statuses] == list(range(1, 10))
+
+
+def test_retries_stop_at_the_time_limit() -> None:
+    """Each status gives the time of the next attempt, except the last one, which announces none."""
+    done, at, statuses = run_retries(None, lasting=Duration.parse("10m"))
+    assert not done
+    assert at[-1] <= 600
+    assert statuses[-1].next_at == 0
+    assert all(tries.next_at > 0 for tries in statuses[:-1])
+    assert len({tries.until for tries in statuses}) == 1

@@ -1,0 +1,27 @@
+"""Tests that a run ends with the first round after its objectives' window, unless further rounds could add evidence."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from virtual_runs import SECOND, run_virtual, scenario_file_text, scenario_text
+
+from meshkit_chaos.journal import events as ev
+
+
+@pytest.mark.parametrize(
+    ("steps", "within", "verdict", "beyond"),
+    [
+        ("[{fault: kill, target: {role: leader}, hold: 3s}]", 5.0, "pass", (0, 0.25)),
+        ("[{fault: pause, target: {role: leader}, hold: 2s}]", 1.0, "fail", (0.5, 0.7)),
+    ],
+)
+def test_extra_rounds_are_skipped_only_if_the_system_settled(tmp_path: Path, steps, within, verdict, beyond) -> None:
+    """A passing run ends within one 0.2 s round of its deadline, and a failing one samples about three more rounds."""
+    objectives = f"[{{converge: one-leader, within: {within}s, settle: 2s}}]"
+    run = run_virtual(tmp_path, scenario_file_text(scenario_text(steps=steps, objectives=objectives)))
+    due = run.record.first(ev.FaultIntended)[0].t + (within + 2) * SECOND
+    (ended,) = [entry.t for entry, event in run.record.of(ev.PhaseEntered) if event.phase == "verify"]
+    assert run.verdict.verdict == verdict
+    assert beyond[0] <= (ended - due) / SECOND <= beyond[1]
