@@ -282,7 +282,7 @@ def test_undeclared_program_with_equal_settings_is_the_same_build(
         ),
     )
     decision = decide(make_policy(), found, subject=SUBJECT, now=NOW)
-    assert (decision.exit_code, "the same binaries failed as 002471e" in decision.items[0].sentence) == (
+    assert (decision.exit_code, "the same binaries failed in the build 002471e" in decision.items[0].sentence) == (
         (1, True) if same else (0, False)
     )
 
@@ -331,7 +331,7 @@ RENAMED_POLICY = COMMIT_POLICY.replace(b"leader-killed", b"leader-lost")
         ),
         (
             result_with_binary("002471e", "fail", "aaa", hours=30),
-            "under the id leader-killed, the same binaries failed as 002471e at ",
+            "under the id leader-killed, the same binaries failed in the build 002471e at ",
         ),
     ],
 )

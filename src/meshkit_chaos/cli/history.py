@@ -258,7 +258,8 @@ def compare_command(before: str, after: str, history: str, artifacts: str | None
     """Compare the verdicts and recovery times of A and B. Each is an invocation id, a run id, `latest`, or a subject label
     KEY=VALUE.
 
-    For a subject label, the command uses the newest result of each scenario, or a failure of the same build in another cluster.
+    For a subject label, the command uses the newest result of each scenario. If the same build failed that scenario in another
+    cluster, it uses that failure instead.
     """
     with open_history(history, artifacts=artifacts) as opened:
         results = compare_results(_find_results(opened, before), _find_results(opened, after))

@@ -18,9 +18,11 @@ from meshkit_chaos.gate.overrides import Override, Overrides, SignatureCheck, ha
 from meshkit_chaos.gate.policy import FailureLimit
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.release_comparison import find_objective
+from meshkit_chaos.gate.required_scenario import completed_cleanly
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.results_by_cluster import cluster_of
+from meshkit_chaos.text_formatting import format_duration
 
 REVOKED_PREFIX = "it was revoked by "
 _ACCEPTABLE_VERDICTS = ("fail", "inconclusive")
@@ -135,7 +137,7 @@ def check_results_accepted(
     for run, outcome in bad:
         if (
             outcome is None
-            or not (_completed_cleanly(run) or run.invalidated or run.run in repeated)
+            or not (completed_cleanly(run) or run.invalidated or run.run in repeated)
             or outcome.verdict not in _ACCEPTABLE_VERDICTS
         ):
             return OverrideRejection("not-run", f"run {run.run} has no pass or fail verdict that an override could accept")
@@ -167,7 +169,7 @@ def has_late_measurement(run: PastRun, objective: PastObjective | None) -> bool:
         objective is not None
         and objective.verdict in _ACCEPTABLE_VERDICTS
         and objective.hi is not None
-        and _completed_cleanly(run)
+        and completed_cleanly(run)
     )
 
 
@@ -180,6 +182,8 @@ def check_raised_limit(
     """
     if entry.accept.within is None or relaxed is None or all(one.objective != entry.objective for one in relaxed.easings):
         return None
+    if (took := max(one.took for one in relaxed.easings if one.objective == entry.objective)) > entry.accept.within.ns:
+        return OverrideRejection("beyond", f"it accepts {entry.accept.within}, but a run took up to {format_duration(took)}")
     seen = (find_objective(run, entry.objective) for result in results for run in result.runs)
     return _check_accepted_time(entry, (one for one in seen if one is not None and one.hi is not None))
 
@@ -189,10 +193,11 @@ def covers_all_times(entry: Override, results: Iterable[PastScenario]) -> bool:
 
     If so, the override also excuses a slowdown relative to earlier releases.
     """
-    seen = [(run, find_objective(run, entry.objective)) for result in results for run in result.runs]
+    with_objective = (result for result in results if entry.objective in result.objectives)  # others had another id for it
+    seen = [(run, find_objective(run, entry.objective)) for result in with_objective for run in result.runs]
     limit = entry.accept.within
     return limit is not None and all(
-        one is not None and one.hi is not None and one.hi <= limit.ns and _completed_cleanly(run) for run, one in seen
+        one is not None and one.hi is not None and one.hi <= limit.ns and completed_cleanly(run) for run, one in seen
     )
 
 
@@ -202,11 +207,6 @@ def accepts_failed_nights(entry: Override, failed: Sequence[PastScenario], limit
     if limit is None or most is None or not limit.at_most < len(failed) <= most:
         return False
     return any(one.objectives.get(entry.objective) == "fail" for one in failed)
-
-
-def _completed_cleanly(run: PastRun) -> bool:
-    """Return whether a run ran to its end and left the environment restored."""
-    return run.outcome == "completed" and run.environment == "clean"
 
 
 def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> OverrideRejection | None:

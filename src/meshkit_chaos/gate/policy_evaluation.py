@@ -155,6 +155,8 @@ class _OverrideTracker:
                 waivers[entry.objective] = entry
                 self.used.add(entry.id)
                 continue
+            if why.code == "unused":
+                why = check_raised_limit(entry, case.own, case.relaxed) or why
             if why.code == "unused" and covers_all_times(entry, case.own):
                 standby.setdefault(entry.objective, entry)
             self.refused.setdefault(entry.id, why)
@@ -236,8 +238,7 @@ def _evaluate_requirement(
         if (
             evidence.files is not None
             and item.code not in (*PASSING_CODES, *FAILURE_CODES)
-            and required.defined
-            and required.defined.stricter
+            and (item.eased or (required.defined and required.defined.stricter))
         ):
             item = structs.replace(
                 item, remedy=item.remedy + evidence.files.unlisted_branch_advice(policy.own_branch or "main")

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, product
 
 from msgspec import Struct, structs
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS, Evidence
+from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS, Evidence, SelectedScenarios
 from meshkit_chaos.gate.intermittent_failure_fixes import results_with_offsets
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.release_candidate import Subject
@@ -27,6 +27,7 @@ from meshkit_chaos.history.injection_windows import FIXED_OFFSET, distinct_windo
 from meshkit_chaos.history.results_by_cluster import cluster_of, prefix_with_cluster
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Duration, Objective
 from meshkit_chaos.text_formatting import format_duration
 
 
@@ -193,7 +194,8 @@ def _relaxations_in_other_results(
     for selection in evidence.selections:
         for name in selection.scenarios:
             counting = [one for one in evidence.tested.get(name, ()) if in_required_class(selection.requirement, one)]
-            yield from ((name, checker.find_missed_limits(result)) for result in _late_passes(counting))
+            late = _late_passes(evidence, selection, name)
+            yield from ((name, checker.find_missed_limits(result, name)) for result in late)
             with_runs = tuple(one for one in counting if one.runs)
             if with_runs and with_runs[0] is not evidence.tested[name][0] and _may_count(with_runs[0]):
                 yield name, checker.find_relaxed_in_cluster(with_runs)  # the newest result is of another environment class
@@ -207,19 +209,35 @@ def _merge_relaxations(first: RelaxedScenario, second: RelaxedScenario) -> Relax
     """Merge two lists of the ways in which a scenario was less strict than required.
 
     From ``second``, only those are added that concern an objective that ``first`` lacks. Each objective keeps an example, so
-    that an override for one objective does not hide the others.
+    that an override for one objective does not hide the others. That example is the one with the longest time.
     """
     covered = {one.objective for one in first.easings}
-    return structs.replace(first, easings=(*first.easings, *(one for one in second.easings if one.objective not in covered)))
+    missed = {one.objective: one for one in second.easings if one.took}
+    kept = (max(one, missed.get(one.objective, one), key=lambda relaxation: relaxation.took) for one in first.easings)
+    return structs.replace(first, easings=(*kept, *(one for one in second.easings if one.objective not in covered)))
 
 
-def _late_passes(results: list[PastScenario]) -> Iterator[PastScenario]:
-    """Return the results in which an objective passed, but took longer than its limit in another run of the same build.
+def _late_passes(evidence: Evidence, selection: SelectedScenarios, scenario: str) -> Iterator[PastScenario]:
+    """Yield the build's results in which an objective passed, but perhaps only because its time limit was raised.
 
-    Only these may have needed a raised limit, so only their records must be read.
+    As with failures, that includes invalidated results and those under another id of the scenario. Only their records must be
+    read: a time in them exceeds a limit in git or in another run. A renamed objective is compared with every limit.
     """
-    limits = {(one.name, one.limit) for result in results for run in result.runs for one in run.objectives}
-    return (one for one in results if any(_passed_late(one, name, limit) for name, limit in limits))
+    files, defined_id = evidence.files, evidence.stands_for.get(scenario, scenario)
+    other_ids = (name for name in evidence.names.get(defined_id, ()) if files is not None and files.find(name) is None)
+    results = [
+        result
+        for name in dict.fromkeys((scenario, *other_ids))
+        for result in (*evidence.tested.get(name, ()), *evidence.set_aside.get(name, ()))
+        if in_required_class(selection.requirement, result)
+    ]
+    in_git = (objective for one in (files.variants(defined_id) if files else ()) for objective in one.scenario.objectives)
+    required = {(objective.id, objective.within.ns) for objective in in_git if objective.within is not None}
+    limits = required | {(one.name, one.limit) for result in results for run in result.runs for one in run.objectives}
+    for result in results:
+        renamed = product(result.objectives.keys() - dict(required), (limit for _, limit in required))
+        if any(_passed_late(result, name, limit) for name, limit in chain(limits, renamed)):
+            yield result
 
 
 def _passed_late(result: PastScenario, objective: str, limit: int | None) -> bool:
@@ -279,12 +297,7 @@ class _StrictnessChecker:
         actual = ran.scenarios.get(scenario) if ran is not None else None
         if ran is None or actual is None:
             return None
-        name = self.stands_for.get(scenario, scenario)
-        environments = {name: environment} if (environment := ran.environments.get(scenario)) else {}
-        required = self.sources.committed(
-            structs.replace(ran, scenarios={name: actual}, environments=environments), name, self._protected_branch(newest)
-        )
-        if required is not None:
+        if (required := self._find_required(ran, newest, scenario)) is not None:
             where = _same_file_relaxations(required.environment, ran.environments.get(scenario))
             return _relaxed_or_none(
                 required.where,
@@ -347,19 +360,34 @@ class _StrictnessChecker:
             tuple(structs.replace(one, sentence=prefix_with_cluster(newest, one.sentence)) for one in remaining.easings),
         )
 
-    def find_missed_limits(self, result: PastScenario) -> RelaxedScenario | None:
+    def find_missed_limits(self, result: PastScenario, scenario: str) -> RelaxedScenario | None:
         """Return the protected branch's time limits that a result exceeded, although it passed its own raised limits.
 
-        Like failures, these keep counting against the build.
+        Like failures, these keep counting against the build. ``scenario`` is the id under which the gate evaluates the result.
         """
-        relaxed = self.find_relaxed(result.scenario, result, git_only=True)
-        if relaxed is None:
+        ran = self.sources.recorded(result.invocation)
+        actual = ran.scenarios.get(result.scenario) if ran is not None else None
+        if ran is None or actual is None or (required := self._find_required(ran, result, scenario)) is None:
             return None
-        late = (one for one in relaxed.easings if _passed_late(result, one.objective, one.limit))
-        return _relaxed_or_none(
-            relaxed.than,
-            tuple(structs.replace(one, sentence=prefix_with_cluster(result, one.sentence), missed=True) for one in late),
+        missed = (
+            Relaxation(
+                sentence=prefix_with_cluster(result, f"{wanted.id}, within: {_describe_limits(wanted.within, used.within)}"),
+                objective=wanted.id,
+                limit=wanted.within.ns,
+                missed=True,
+                took=max((one.hi or 0 for run in result.runs if (one := find_objective(run, used.id))), default=0),
+            )
+            for wanted, used in _pair_objectives(required.scenario, actual)
+            if wanted.within is not None and used.within is not None and _passed_late(result, used.id, wanted.within.ns)
         )
+        return _relaxed_or_none(required.where, tuple(missed))
+
+    def _find_required(self, ran: RecordedScenarios, result: PastScenario, scenario: str) -> CommittedScenario | None:
+        """Return the definition in git that a result must be as strict as, if the gate evaluates it as ``scenario``."""
+        name = self.stands_for.get(scenario, scenario)
+        environments = {name: environment} if (environment := ran.environments.get(result.scenario)) else {}
+        recorded = structs.replace(ran, scenarios={name: ran.scenarios[result.scenario]}, environments=environments)
+        return self.sources.committed(recorded, name, self._protected_branch(result))
 
     def remaining_relaxations(self, relaxed: RelaxedScenario, results: tuple[PastScenario, ...]) -> RelaxedScenario | None:
         """Return the ways in which a scenario was less strict than required that still matter, or None if none does.
@@ -447,6 +475,20 @@ class _StrictnessChecker:
         for result in same_branch[:MAX_EARLIER_RESULTS]:
             named = result.subject.get("commit") or "an earlier build"
             yield result, f"in {named} (pass --policy-ref to compare with the protected branch instead)"
+
+
+def _pair_objectives(required: Scenario, actual: Scenario) -> Iterator[tuple[Objective, Objective]]:
+    """Pair each required objective with its version in ``actual``: by id, or by what it measures if it was renamed."""
+    ids = {objective.id for objective in required.objectives}
+    for wanted, used in product(required.objectives, actual.objectives):
+        same_measurement = (wanted.form, wanted.indicator, wanted.after) == (used.form, used.indicator, used.after)
+        is_missing = all(other.id != wanted.id for other in actual.objectives)
+        if wanted.id == used.id or (is_missing and used.id not in ids and same_measurement):
+            yield wanted, used
+
+
+def _describe_limits(required: Duration, used: Duration) -> str:
+    return f"{format_duration(required.ns)} → {format_duration(used.ns)}"
 
 
 def _same_settings(result: PastScenario, other: PastScenario) -> bool:

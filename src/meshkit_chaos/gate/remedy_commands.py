@@ -64,9 +64,9 @@ def time_override_command(case: RequiredScenario, objective: str) -> str:
     It is for runs that met their own limit, and still block the release.
     """
     found = (find_objective(run, objective) for result in case.own for run in result.runs)
-    return _format_override_command(
-        case, (objective,), _within_option(max((one.hi or 0 for one in found if one is not None), default=0))
-    )
+    times = [one.hi or 0 for one in found if one is not None]
+    times += (one.took for one in (case.relaxed.easings if case.relaxed else ()) if one.objective == objective)
+    return _format_override_command(case, (objective,), _within_option(max(times, default=0)))
 
 
 def _within_option(ns: int) -> str:

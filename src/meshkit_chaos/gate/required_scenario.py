@@ -55,6 +55,8 @@ class RequiredScenario:
     branch: str = ""
     renewed: frozenset[str] = frozenset()
     branch_remedy: str = ""
+    keeps_fork_limits: bool = False
+    """Whether the build is on a release branch that the policy does not list."""
     merge_into: str = ""
     """The branch that overrides are read from."""
     variants: tuple[DefinedScenario, ...] = ()
@@ -168,6 +170,7 @@ def build_required_scenario(
         now=now,
         set_aside=evidence.set_aside.get(scenario, ()),
         relaxed=evidence.eased.get(scenario),
+        keeps_fork_limits=evidence.files is not None and bool(evidence.files.unlisted),
         branch_remedy=evidence.branch_remedies.get(scenario, ""),
         defined=evidence.files.find(evidence.stands_for.get(scenario, scenario), file=last_file) if evidence.files else None,
         variants=variants,

@@ -545,7 +545,9 @@ def _check_strictness(case: RequiredScenario) -> Item | None:
         [] if missed or case.defined is None else [restore_and_run_command(replace(case, scenario=case.defined.scenario.id))]
     )
     again = _FIX_REMEDY if missed else ": ".join(["test this build again with the scenario as it is defined there", *rerun])
-    remedy = f"{again}; or, if the less strict version is intended, merge it there first{accept}"
+    # A release branch keeps the limits of its fork point, whatever is merged later.
+    merge = "" if case.keeps_fork_limits else "; or, if the less strict version is intended, merge it there first"
+    remedy = f"{again}{merge}{accept}"
     item = make_item(case, "no-objective", sentence, remedy=remedy, verdict="pass")
     return _replace_item(item, eased=tuple(one.sentence for one in relaxations), commands=(*rerun, *commands))
 

@@ -28,13 +28,15 @@ class Relaxation(Struct, frozen=True, kw_only=True):
     """One way in which a build's version of a scenario is less strict than the required one, such as a raised limit.
 
     ``objective``: the objective whose time limit was raised; empty for any other change. ``limit``: the required limit in ns,
-    or None if the change is not about a time. ``missed``: a run certainly exceeded that limit.
+    or None if the change is not about a time. ``missed``: a run certainly exceeded that limit. ``took``: the longest time
+    of that run in ns, which an override must accept even if the run was invalidated or used other ids.
     """
 
     sentence: str
     objective: str = ""
     limit: int | None = None
     missed: bool = False
+    took: int = 0
 
 
 class RelaxedScenario(Struct, frozen=True, kw_only=True):

@@ -123,7 +123,7 @@ def _describe_coverage(coverage: Strikes, *, prefix: str, undecided: Sequence[St
     """
     if len(coverage.strikes) == 1 and not undecided:
         return (
-            f"injected only at one offset, {format_duration(coverage.strikes[0].moment)} into a window of "
+            f"injected only at one offset, {format_duration(coverage.strikes[0].moment)} into an injection window of "
             f"{format_duration(coverage.window)}"
         )
     summary = f"injected at {format_count(len(coverage.strikes), 'offset')} over {format_duration(coverage.window)}"

@@ -137,7 +137,7 @@ def find_approval_id(data: bytes, *, stage: str) -> str:
         )
     if len(approval_ids) > 1:
         raise CannotRun(
-            f"the stage {stage} waited for {len(approval_ids)} approvals, so the environment's approval cannot be identified",
+            f"the stage {stage} waited for {len(approval_ids)} approvals, but an override needs a stage with exactly one",
             hint="move the other resources that need an approval, such as your deployment environment, to a later stage",
         )
     try:
