@@ -95,16 +95,16 @@ async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
     """From the question to the interval, in this process."""
     from meshkit_chaos.cli import reduce_gc_frequency  # noqa: PLC0415  # what is imported counts as memory: only where it is used
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415
-    from meshkit_chaos.journal.run_record import Record  # noqa: PLC0415
-    from meshkit_chaos.journal.sample_recorder import Recorder  # noqa: PLC0415
     from meshkit_chaos.judge.indicator_series import series_of, to_readings  # noqa: PLC0415
     from meshkit_chaos.judge.recovery_time_estimator import RecoveryQuery, estimate_recovery  # noqa: PLC0415
-    from meshkit_chaos.measure.metrics_server_auth import SourceSecrets, open_server_client  # noqa: PLC0415
-    from meshkit_chaos.measure.metrics_server_interface import RawSeries, RequestFailure, SourceWindow  # noqa: PLC0415
-    from meshkit_chaos.measure.metrics_server_requests import ServerSession  # noqa: PLC0415
-    from meshkit_chaos.measure.prometheus_api import PrometheusApi  # noqa: PLC0415
-    from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule  # noqa: PLC0415
-    from meshkit_chaos.scenario.metric_sources import ServerAccess  # noqa: PLC0415
+    from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets, open_server_client  # noqa: PLC0415
+    from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries, RequestFailure, SourceWindow  # noqa: PLC0415
+    from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession  # noqa: PLC0415
+    from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi  # noqa: PLC0415
+    from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule  # noqa: PLC0415
+    from meshkit_chaos.run_journal.completed_run_data import Record  # noqa: PLC0415
+    from meshkit_chaos.run_journal.in_memory_sample_store import Recorder  # noqa: PLC0415
+    from meshkit_chaos.scenario.metrics_server_settings import ServerAccess  # noqa: PLC0415
     from meshkit_chaos.slo import Band, Duration, Indicator  # noqa: PLC0415
 
     reduce_gc_frequency()  # as the command does it
@@ -215,7 +215,7 @@ async def way(name: str, command: Sequence[str]) -> float:
 
 async def table(series: int, samples: int, *, limit: float, python: str) -> None:
     """Serve the answer, and send each way through it."""
-    from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback  # noqa: PLC0415
+    from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback  # noqa: PLC0415
 
     body = made(series, samples)
     print(f"{series:,} series × {samples:,} samples, {len(body) / 1e6:.0f} MB; aim: {AIM_S:g} s, {AIM_MB} MB")

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from meshkit_chaos.judge.recovery_time_estimator import MeasuredInterval, Reading, RecoveryQuery, estimate_recovery
 from meshkit_chaos.promql import Evaluator, parse, to_single_number
-from meshkit_chaos.promql.series import Series, make_labels
+from meshkit_chaos.promql.series_and_storage_types import Series, make_labels
 from meshkit_chaos.slo import Band
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"

@@ -21,16 +21,16 @@ import httpx2
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.execution.environment_per_run import build_sampler
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.machine_metrics import MACHINE
-from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.runner import RunRequest, run_once
-from meshkit_chaos.scenario.load import load_environment, load_scenarios
+from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.host_metric_names import MACHINE
+from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 sys.path += [str(DOCS), str(DOCS.parent / "tests")]

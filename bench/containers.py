@@ -19,11 +19,11 @@ from msgspec import structs
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS
-from meshkit_chaos.environments.external_tools import capture_output
-from meshkit_chaos.environments.kinds.compose.docker_cli import find_compose
+from meshkit_chaos.environments.external_tool_runner import capture_output
+from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import find_compose
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 ROOT = Path(__file__).resolve().parents[1]
 PACK, EXAMPLE = ROOT / "src/meshkit_chaos/packs/etcd", ROOT / "examples/etcd"

@@ -34,20 +34,20 @@ sys.path[:0] = [str(TESTS / room) for room in ("history",)]
 from postgres_server import run_postgres  # noqa: E402  # the tests' folders come first
 
 from meshkit_chaos.clock import ManualClock, SystemClock  # noqa: E402  # as above
-from meshkit_chaos.dashboard.cache.background_gate import BackgroundGate  # noqa: E402  # as above
+from meshkit_chaos.dashboard.cache.background_gate_evaluation import BackgroundGate  # noqa: E402  # as above
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader  # noqa: E402  # as above
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources  # noqa: E402  # as above
-from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: E402  # as above
+from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: E402  # as above
 from meshkit_chaos.dashboard.page_router import Site  # noqa: E402  # as above
-from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint  # noqa: E402  # as above
+from meshkit_chaos.dashboard.server.json_api_endpoints import ENDPOINTS, Api, call_endpoint  # noqa: E402  # as above
 from meshkit_chaos.dashboard.server.startup import GC_THRESHOLDS  # noqa: E402  # the tests' folders come first
-from meshkit_chaos.dashboard.server.thread_safety import preload_msgspec_types  # noqa: E402  # as above
-from meshkit_chaos.dashboard.shared import paths  # noqa: E402  # as above
+from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import preload_msgspec_types  # noqa: E402  # as above
+from meshkit_chaos.dashboard.shared import page_url_paths  # noqa: E402  # as above
 from meshkit_chaos.dashboard.static_export import export_site  # noqa: E402  # as above
 from meshkit_chaos.gate.policy_loader import load_policy  # noqa: E402  # as above
-from meshkit_chaos.history.change_tracking import changed_since  # noqa: E402  # as above
+from meshkit_chaos.history.changed_invocation_tracking import changed_since  # noqa: E402  # as above
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite  # noqa: E402  # as above
-from meshkit_chaos.history.summary_reader import DatabaseOverview  # noqa: E402  # as above
+from meshkit_chaos.history.result_overview_queries import DatabaseOverview  # noqa: E402  # as above
 from meshkit_chaos.json_codec import encode  # noqa: E402  # as above
 
 POLICY = b"""version: 1
@@ -174,13 +174,23 @@ def questions(sources: DataSources, many: ManyNights, *, count: int) -> dict[str
     def endpoint(number: int, **asked: str) -> Made:
         return lambda: encode(call_endpoint(api, ENDPOINTS[number], asked))
 
-    overviews = (paths.READINESS, paths.GRID, paths.COVERAGE, paths.COMPARE, paths.GATE, paths.BINARIES, paths.DELIVERIES)
+    overviews = (
+        page_url_paths.READINESS,
+        page_url_paths.GRID,
+        page_url_paths.COVERAGE,
+        page_url_paths.COMPARE,
+        page_url_paths.GATE,
+        page_url_paths.BINARIES,
+        page_url_paths.DELIVERIES,
+    )
     return {
         **{path: [page(path)] * count for path in overviews},
-        "scenario/…": [page(paths.scenario_page(one)) for one in scenarios],
-        "invocation/…": [page(paths.invocation_page(one)) for one in invocations],
-        "run/… (from the index)": [page(paths.run_page(one)) for one in runs],
-        "compare.html?before=&after=": [page(paths.COMPARE, before=one, after=other) for one, other in pairwise(invocations)],
+        "scenario/…": [page(page_url_paths.scenario_page(one)) for one in scenarios],
+        "invocation/…": [page(page_url_paths.invocation_page(one)) for one in invocations],
+        "run/… (from the index)": [page(page_url_paths.run_page(one)) for one in runs],
+        "compare.html?before=&after=": [
+            page(page_url_paths.COMPARE, before=one, after=other) for one, other in pairwise(invocations)
+        ],
         "/metrics": [lambda: feeds.metrics().encode()] * count,
         "/badge/release.svg": [lambda: _bytes(feeds.render_badge_at("release.svg"))] * count,
         "/badge/module/….svg": [lambda: _bytes(feeds.render_badge_at("module/gossip-core.svg"))] * count,
@@ -257,7 +267,7 @@ def tell_anew(sources: DataSources, many: ManyNights) -> dict[str, float]:
     """How long the first page of each kind takes, in ms; without those that would wait for the gate."""
     first = {}
     for kind, several in questions(sources, many, count=2).items():
-        if kind not in (paths.GATE, "/metrics"):
+        if kind not in (page_url_paths.GATE, "/metrics"):
             began = time.perf_counter()
             several[-1]()
             first[kind] = (time.perf_counter() - began) * 1000
@@ -272,7 +282,7 @@ def tell_export(many: ManyNights, scratch: Path) -> None:
         pages = export_site(Site(made_of(database, many)), scratch / "site", progress=lambda _: None)
         took, used = time.perf_counter() - began, time.process_time() - began_cpu
     files = [file.stat().st_size for file in (scratch / "site").rglob("*.html")]
-    first = (scratch / "site" / paths.READINESS).stat().st_size
+    first = (scratch / "site" / page_url_paths.READINESS).stat().st_size
     print(
         f"export of {many.nights * 3 * len(many.names)} runs: {took:.1f} s, {used:.1f} s of a processor, "
         f"{pages} pages, {sum(files) / 1e6:.0f} MB; "

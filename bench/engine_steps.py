@@ -16,12 +16,12 @@ from meshkit_chaos.campaign.scenario_loop import RunRequest
 from meshkit_chaos.cli.demo import as_simulated
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.execution.environment_per_run import RunObservers, SimulatedRunTarget
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.journal.store import Journal
 from meshkit_chaos.plan import make_plan
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.load import load_environment, load_scenarios
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import Journal
+from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 DEMO = files("meshkit_chaos") / "demo"
 MEMORY = Path("/dev/shm")

@@ -16,7 +16,7 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.gate.exact_statistics import TimeInterval
-from meshkit_chaos.gate.policy import Alternative, Baseline, Regression
+from meshkit_chaos.gate.policy_data_model import Alternative, Baseline, Regression
 from meshkit_chaos.gate.release_comparison import ObjectiveSample, compare_samples
 from meshkit_chaos.slo import Duration, Ratio
 

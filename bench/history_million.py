@@ -20,8 +20,8 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.database import open_sqlite
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.index_tables import runs
+from meshkit_chaos.history.result_import_and_storage import History
 
 SCENARIOS = [f"scenario-{number:02d}" for number in range(20)]
 SECOND = 10**9

@@ -13,15 +13,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.dashboard.change_detection.lasting_changes import find_lasting_changes, runs_oldest_first
-from meshkit_chaos.gate.decision_steps import evaluate_gate
-from meshkit_chaos.gate.intermittent_failure_fixes import REQUIRED_PASSES
-from meshkit_chaos.gate.overrides import Overrides
+from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import find_lasting_changes, runs_oldest_first
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.intermittent_fix_confirmation import REQUIRED_PASSES
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.slo import Duration
 

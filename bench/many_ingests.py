@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from msgspec import structs
 
-from meshkit_chaos.history import index_writes
+from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.summary_reader import DatabaseOverview
+from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 
 _MINUTE = 60 * 10**9
 
@@ -33,7 +33,7 @@ class ManyIngests:
         invocation = structs.replace(self._invocation, invocation=name, at=at, subject=subject)
         results = [self._later(one, invocation) for one in self._results]
         with self._database.writing() as connection:
-            index_writes.put_invocation(connection, invocation, results, bundle=name)
+            index_locks_and_writes.put_invocation(connection, invocation, results, bundle=name)
 
     def _later(self, one: PastScenario, of: PastInvocation) -> PastScenario:
         runs = tuple(structs.replace(run, run=f"{of.invocation[-6:]}{run.run[6:]}") for run in one.runs)
@@ -43,5 +43,5 @@ class ManyIngests:
         """Take out whatever was taken in."""
         with self._database.writing() as connection:
             for name in self._names:
-                index_writes.delete_invocation(connection, name)
+                index_locks_and_writes.delete_invocation(connection, name)
         self._names.clear()

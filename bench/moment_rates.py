@@ -14,7 +14,7 @@ from math import ceil
 from pathlib import Path
 
 from meshkit_chaos.gate.exact_statistics import TimeInterval
-from meshkit_chaos.gate.policy import Alternative, Baseline, Regression
+from meshkit_chaos.gate.policy_data_model import Alternative, Baseline, Regression
 from meshkit_chaos.gate.release_comparison import ObjectiveSample, compare_samples
 from meshkit_chaos.judge.repeated_run_verdicts import failure_probability
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset

@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshkit_chaos.faults import LinkPolicy, Shape, Unshape
-from meshkit_chaos.network.addresses import assign_addresses
-from meshkit_chaos.network.isolated_network import IsolatedNetwork
-from meshkit_chaos.scenario.environment import NetworkSettings
+from meshkit_chaos.network.isolated_subnet_addresses import assign_addresses
+from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
+from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 from meshkit_chaos.slo import Duration, Ratio
 
 PORT: Final = 7000

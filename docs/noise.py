@@ -15,22 +15,22 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evidence_collection import gather_evidence
-from meshkit_chaos.gate.file_grammar import parse_instant_ns
-from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_evaluation import decide as gate_decide
 from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
-from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict import EnvironmentName, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Receipt
-from meshkit_chaos.notify.gate_decisions import decide_gate, decide_overrides
-from meshkit_chaos.notify.invocation_decisions import decide_notifications
-from meshkit_chaos.notify.missing_nightly_decisions import decide_nightly
+from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides
+from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly
+from meshkit_chaos.notify.result_notification_decisions import decide_notifications
 from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.notify.settings import Routing
+from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.notify.ticket_lifecycle import TrackerTicket, choose_ticket_step
 
 NIGHTS: Final = 60

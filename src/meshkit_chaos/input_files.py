@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 
 if TYPE_CHECKING:
-    from meshkit_chaos.scenario.environment import EnvironmentDescription
+    from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
     from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
     from meshkit_chaos.scenario.model import ScenarioFile
 
@@ -41,7 +41,7 @@ def read_document(path: Path) -> bytes:
 def load_sibling_labels(file: Path) -> ScenarioLabels | None:
     """Return the owners, modules and tags in the scenario file next to ``file``, or None if it is missing or invalid."""
     from meshkit_chaos.scenario.lint.similar_names import collect_scenario_labels  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
 
     scenario_file = file.parent / SCENARIOS
     value = load_scenarios(read_document(scenario_file), path=str(scenario_file)).value if scenario_file.is_file() else None
@@ -56,7 +56,7 @@ def load_scenarios_and_environment(
     ``environment`` replaces the environment file that the scenario file names. Raises UsageError if there is neither, and
     DocumentError with all problems of both files.
     """
-    from meshkit_chaos.scenario.load import load_environment, load_scenarios  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios  # noqa: PLC0415  # start-up time
 
     data = read_document(file)
     environment_file = environment or named_environment_file(file, data)
@@ -86,7 +86,7 @@ def load_scenarios_alone(file: Path) -> ScenarioFile:
 
 def load_environment_file(file: Path) -> EnvironmentDescription:
     """Load an environment file. Raises DocumentError with every problem."""
-    from meshkit_chaos.scenario.load import load_environment  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.yaml_file_loaders import load_environment  # noqa: PLC0415  # start-up time
 
     data = read_document(file)
     loaded = load_environment(data, path=str(file))
@@ -97,7 +97,7 @@ def load_environment_file(file: Path) -> EnvironmentDescription:
 
 def load_scenarios_for(file: Path, environment: EnvironmentDescription | None) -> ScenarioFile:
     """Load a scenario file for a known environment. Raises DocumentError with every problem."""
-    from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
 
     data = read_document(file)
     loaded = load_scenarios(data, path=str(file), environment=environment)
@@ -111,7 +111,7 @@ def named_environment_file(file: Path, data: bytes) -> Path | None:
 
     The name is relative to the scenario file. Raises DocumentError if the scenario file is invalid.
     """
-    from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
 
     loaded = load_scenarios(data, path=str(file))
     if loaded.value is None:
@@ -121,7 +121,7 @@ def named_environment_file(file: Path, data: bytes) -> Path | None:
 
 def build_document_error(problems: tuple[Problem, ...], sources: dict[str, bytes]) -> DocumentError:
     """Build an error whose message shows each problem with its source line. ``sources`` maps paths to contents."""
-    from meshkit_chaos.config.problem_formatting import render_problems  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.yaml_loading.problem_formatting import render_problems  # noqa: PLC0415  # start-up time
 
     error = DocumentError(problems)
     error.message = render_problems(problems, sources).rstrip("\n")

@@ -9,10 +9,10 @@ import pytest
 from made_up_histories import make_commit_range, make_objective_result, run_search
 from made_up_repository import MadeUpRepository, election_timeout_header
 
-from meshkit_chaos.bisect.commit_runs import CommitOptions, open_commit_runner
 from meshkit_chaos.bisect.search_report import collect_search_notes
+from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.history.project_store_opener import open_history
 
 Capture = pytest.CaptureFixture[str]
 OPTIONS = CommitOptions(

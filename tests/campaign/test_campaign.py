@@ -12,7 +12,13 @@ from in_process_cli import command
 from not_a_pass_checks import check_not_a_pass
 from virtual_runs import Staged, finish_invocation, invoke, parse_test_scenarios, scenario_file_text, scenario_text
 
-from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationStarted, RunAnnounced, read_invocation_log
+from meshkit_chaos.campaign.invocation_event_log import (
+    LOG,
+    InvocationEnded,
+    InvocationStarted,
+    RunAnnounced,
+    read_invocation_log,
+)
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.campaign.scenario_loop import RunRequest
 from meshkit_chaos.campaign.scenario_selection import select_scenarios

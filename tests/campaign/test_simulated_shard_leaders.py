@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.scenario_tests import run_scenario_test
-from meshkit_chaos.scenario.load import load_environment, load_scenarios
-from meshkit_chaos.scenario.test_file_loader import load_tests
+from meshkit_chaos.campaign.scenario_test_runner import run_scenario_test
+from meshkit_chaos.scenario.scenario_test_loader import load_tests
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 MESH = """version: 1
 name: shards

@@ -13,9 +13,9 @@ from meshkit_chaos.environments.state_directory import OpenRun, save_open_run
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment
 from meshkit_chaos.faults import CATALOGUE, Aim, Kill, LeverCall, MemberState, Start
 from meshkit_chaos.input_files import load_scenarios_and_environment
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.store import Journal
 from meshkit_chaos.plan import capabilities_of, make_plan
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import Journal
 from meshkit_chaos.slo import Duration
 
 MEMBERS = ("a", "b", "c")

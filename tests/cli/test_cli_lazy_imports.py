@@ -37,4 +37,4 @@ def test_the_gate_loads_no_grammar_of_scenarios() -> None:
     assert command("run", "--subject=commit=9fceb02d", "--out", "night").code == 0
     assert command("history", "import", "night").code == 0
     loaded = list_imported_modules("gate", "check", "--subject=commit=9fceb02d")
-    assert not loaded & {*_RUN_ONLY_MODULES, "sqlalchemy", "pydantic", "meshkit_chaos.scenario.grammar.scenarios"}
+    assert not loaded & {*_RUN_ONLY_MODULES, "sqlalchemy", "pydantic", "meshkit_chaos.scenario.yaml_schema.scenarios"}

@@ -19,7 +19,7 @@ import pytest
 from in_process_cli import CommandOutcome, command, write_scenario_files
 from listening_lab import LISTENERS, kill_one_scenario
 
-from meshkit_chaos.environments import marked_processes
+from meshkit_chaos.environments import process_lookup_by_marker
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.state_directory import (
     OPEN_RUN,
@@ -35,8 +35,8 @@ from meshkit_chaos.environments.state_directory import (
     take_lease,
 )
 from meshkit_chaos.errors import EnvironmentBusy
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.run.recovery import read_events, touched_nothing
+from meshkit_chaos.run.rollback_after_crash import read_events, touched_nothing
+from meshkit_chaos.run_journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]  # starts real processes that outlive their runs
 
@@ -54,7 +54,7 @@ def docs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     marker = read_process_marker(environment_folder(LAB))
     yield file
     command("env", "down", LAB)
-    assert marked_processes.kill_all(marker, within_s=2) == ()
+    assert process_lookup_by_marker.kill_all(marker, within_s=2) == ()
 
 
 def read_process_marker(folder: Path) -> str:
@@ -64,7 +64,7 @@ def read_process_marker(folder: Path) -> str:
 
 
 def find_member_pids() -> set[int]:
-    return {process.pid for process in marked_processes.find_marked(read_process_marker(environment_folder(LAB)))}
+    return {process.pid for process in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB)))}
 
 
 def run_on_lab(docs: Path, name: str, *more: object) -> CommandOutcome:
@@ -144,9 +144,9 @@ def test_recover_undoes_what_a_crashed_run_left(docs: Path) -> None:
     cut = next(number for number, line in enumerate(lines) if b'"fault.injected"' in line)
     (folder / "journal.jsonl").write_bytes(b"".join(lines[: cut + 1]) + b'{"seq":')
     (environment_folder(LAB) / OPEN_RUN).write_text(str(folder), encoding="utf-8")
-    for process in marked_processes.find_marked(read_process_marker(environment_folder(LAB))):
+    for process in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB))):
         if process.member == "node-2":
-            marked_processes.signal_process(process, 9)
+            process_lookup_by_marker.signal_process(process, 9)
     assert run_on_lab(docs, "next").code == 3
     undone = command("recover", LAB, "--format", "json")
     assert undone.code == 0, undone
@@ -192,9 +192,9 @@ def test_recover_says_what_is_still_wrong(docs: Path) -> None:
     cut = next(number for number, line in enumerate(lines) if b'"revert.done"' in line)
     (folder / "journal.jsonl").write_bytes(b"".join(lines[: cut + 1]))
     (environment_folder(LAB) / OPEN_RUN).write_text(str(folder), encoding="utf-8")
-    for process in marked_processes.find_marked(read_process_marker(environment_folder(LAB))):
+    for process in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB))):
         if process.member == "node-3":
-            marked_processes.signal_process(process, 9)
+            process_lookup_by_marker.signal_process(process, 9)
     with occupy_member_port("node-3"):
         undone = command("recover", LAB)
     assert (undone.code, "node-3 is down" in undone.out) == (3, True), undone
@@ -229,9 +229,9 @@ def simulate_crashed_run(docs: Path) -> Path:
     started = read_events(folder).started
     assert started is not None
     save_open_run(environment_folder(LAB), OpenRun(run=str(folder), id=started.run))
-    for process in marked_processes.find_marked(read_process_marker(environment_folder(LAB))):
+    for process in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB))):
         if process.member == "node-2":
-            marked_processes.signal_process(process, 9)
+            process_lookup_by_marker.signal_process(process, 9)
     return docs.parent / "crashed"
 
 
@@ -298,7 +298,7 @@ def test_down_leaves_nothing(docs: Path) -> None:
     state = load_state(environment_folder(LAB))
     assert state is not None
     assert command("env", "down", LAB).code == 0
-    assert marked_processes.find_marked(state.marker) == ()
+    assert process_lookup_by_marker.find_marked(state.marker) == ()
     assert not Path(state.data).exists()
     assert not environment_folder(LAB).exists()
     assert command("env", "down", LAB).code == 4
@@ -329,9 +329,11 @@ def test_a_damaged_record_is_no_evidence_that_nothing_was_injected(docs: Path) -
     corrupt_journal_line(folder / "journal.jsonl", "fingerprint.taken")
     (environment_folder(LAB) / OPEN_RUN).write_text(str(folder), encoding="utf-8")
     (lost,) = (
-        one for one in marked_processes.find_marked(read_process_marker(environment_folder(LAB))) if one.member == "node-2"
+        one
+        for one in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB)))
+        if one.member == "node-2"
     )
-    marked_processes.signal_process(lost, 9)
+    process_lookup_by_marker.signal_process(lost, 9)
     for _ in range(2):
         ended = command("recover", LAB)
         assert ended.code == 3, ended

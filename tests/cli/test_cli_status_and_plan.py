@@ -11,14 +11,14 @@ from in_process_cli import command, write_scenario_files
 from listening_lab import LISTENERS, kill_one_scenario
 
 from meshkit_chaos.clock import boot_id
-from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.state_directory import OPEN_RUN, EnvironmentState, save_state, take_lease
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.invocation import choose_results_directory
+from meshkit_chaos.execution.run_command_orchestration import choose_results_directory
 from meshkit_chaos.network.host_support import require_network_support
-from meshkit_chaos.scenario.environment import NetworkSettings
-from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.scenario.environment_file_model import NetworkSettings
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 LAB = "listeners"
 

@@ -12,7 +12,7 @@ from file_mesh import FileMesh
 from in_process_cli import command
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.run.recovery import read_events
+from meshkit_chaos.run.rollback_after_crash import read_events
 from meshkit_chaos.run.watchdog_rollback import WatchdogRollback
 
 

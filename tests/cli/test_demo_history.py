@@ -11,12 +11,12 @@ import pytest
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.source_factory import build_sources
+from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.demo_history.notifications import WebhookReceivers
 from meshkit_chaos.demo_history.simulated_nights import NIGHT_COUNT, OVERRIDE_NIGHT, RELEASE_NIGHTS, fake_commit_hash
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.audit_log import GateLog, verify_log
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.notify.outbox import Outbox
 
 NEWEST_NIGHT_COUNT = NIGHT_COUNT - OVERRIDE_NIGHT
@@ -96,6 +96,6 @@ def test_failure_to_listen_on_loopback_is_reported(monkeypatch: pytest.MonkeyPat
     def deny(*_: object, **__: object) -> None:
         raise PermissionError(1, "not permitted")
 
-    monkeypatch.setattr("meshkit_chaos.measure.loopback_http_server.serve_on_loopback", deny)
+    monkeypatch.setattr("meshkit_chaos.metric_collection.loopback_http_server.serve_on_loopback", deny)
     with pytest.raises(CannotRun, match="cannot listen on loopback"), WebhookReceivers(ManualClock()).run_in_background():
         raise AssertionError

@@ -330,7 +330,7 @@ def test_internal_error_exits_with_5(tmp_path: Path, monkeypatch: pytest.MonkeyP
     def broken(*_: object, **__: object) -> None:
         raise ZeroDivisionError("by design")
 
-    monkeypatch.setattr("meshkit_chaos.execution.invocation.run_campaign", broken)
+    monkeypatch.setattr("meshkit_chaos.execution.run_command_orchestration.run_campaign", broken)
     ended = command("run", "--file", write_passing_scenario(tmp_path), "--out", tmp_path / "results")
     assert ended.code == 5
     assert ended.err == golden
@@ -347,7 +347,7 @@ def test_traceback_contains_no_secret(tmp_path: Path, monkeypatch: pytest.Monkey
         raise ZeroDivisionError("Bearer hunter2-hunter2")
 
     monkeypatch.setenv("MESHKIT_CHAOS_TRACEBACK", "1")
-    monkeypatch.setattr("meshkit_chaos.execution.invocation.run_campaign", broken)
+    monkeypatch.setattr("meshkit_chaos.execution.run_command_orchestration.run_campaign", broken)
     ended = command("run", "--file", write_passing_scenario(tmp_path), "--out", tmp_path / "results")
     assert "Traceback" in ended.err
     assert "[secret TOKEN]" in ended.err
@@ -360,7 +360,7 @@ def test_ctrl_c_outside_a_run_exits_with_2(tmp_path: Path, monkeypatch: pytest.M
     def interrupted(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("meshkit_chaos.execution.invocation.run_campaign", interrupted)
+    monkeypatch.setattr("meshkit_chaos.execution.run_command_orchestration.run_campaign", interrupted)
     assert command("run", "--file", write_passing_scenario(tmp_path), "--out", tmp_path / "results").code == 2
 
 
@@ -426,18 +426,18 @@ class StuckMesh(SimulatedEnvironment):
 
 FAILURES_AFTER_RUNS = [
     ("report.html_report.render_html_report", raise_internal_error),
-    ("execution.reports.junit_xml", raise_internal_error),
-    ("execution.reports.encode_verdict", raise_internal_error),
-    ("execution.reports.render_summary", raise_internal_error),
-    ("execution.reports.build_run_report", raise_internal_error),
-    ("execution.reports.format_verdict_table", raise_internal_error),
-    ("execution.reports.read_results", raise_internal_error),
-    ("execution.reports.read_results", raise_keyboard_interrupt),
+    ("execution.report_file_writer.junit_xml", raise_internal_error),
+    ("execution.report_file_writer.encode_verdict", raise_internal_error),
+    ("execution.report_file_writer.render_summary", raise_internal_error),
+    ("execution.report_file_writer.build_run_report", raise_internal_error),
+    ("execution.report_file_writer.format_verdict_table", raise_internal_error),
+    ("execution.report_file_writer.read_results", raise_internal_error),
+    ("execution.report_file_writer.read_results", raise_keyboard_interrupt),
     ("cli.run.print_verdict", raise_internal_error),
     ("campaign.scenario_loop.judge", raise_internal_error),
     ("campaign.scenario_loop.judge", raise_keyboard_interrupt),
     ("campaign.scenario_loop.build_invocation_verdict", raise_internal_error),
-    ("execution.progress.ProgressReporter.on_verdict", raise_internal_error),
+    ("execution.run_progress_output.ProgressReporter.on_verdict", raise_internal_error),
 ]
 
 
@@ -473,7 +473,7 @@ def test_dirty_records_exit_with_3_despite_internal_error(tmp_path: Path, monkey
     broken, clean = make_dirty_results(tmp_path / "broken"), make_results(tmp_path / "clean")
     run_of_it = broken / "runs" / "leader-killed" / "001"
     monkeypatch.setattr("meshkit_chaos.cli.judge_and_report.read_results", raise_internal_error)
-    monkeypatch.setattr("meshkit_chaos.execution.reports.read_results", raise_internal_error)
+    monkeypatch.setattr("meshkit_chaos.execution.report_file_writer.read_results", raise_internal_error)
     monkeypatch.setattr("meshkit_chaos.cli.judge_and_report.judge", raise_internal_error)
     assert command(again, broken).code == 3
     assert command(again, clean).code == 5

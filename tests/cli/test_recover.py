@@ -13,7 +13,7 @@ from in_process_cli import command
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.state_directory import load_open_run, load_quarantine
-from meshkit_chaos.journal.store import Journal
+from meshkit_chaos.run_journal.append_only_file_io import Journal
 
 ALL_MEMBERS = ["a", "b", "c"]
 

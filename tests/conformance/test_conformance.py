@@ -17,8 +17,8 @@ from virtual_runs import parse_test_environment as described
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
-from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason as lacking
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason as lacking
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.protocol import Environment

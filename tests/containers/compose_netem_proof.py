@@ -12,7 +12,7 @@ from small_compose_project import MESH, deployed, send_datagrams, shape_link
 
 from meshkit_chaos.environments.kinds.compose.network_fault_requirements import find_missing_kernel_features
 from meshkit_chaos.faults import LinkPolicy, Unshape
-from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
+from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 from meshkit_chaos.slo import Duration, Ratio
 
 LATE, HALF = Duration.parse("400ms"), Ratio(0.5)

@@ -16,7 +16,7 @@ from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.faults import LinkPolicy, Shape
-from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 from meshkit_chaos.slo import Duration
 
 ROOT = Path(__file__).parents[2]

@@ -12,7 +12,7 @@ from small_compose_project import MESH, SCENARIOS, STAGING, write_project
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.docker_cli import find_compose
+from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import find_compose
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.network_fault_requirements import QDISCS_BY_FAULT
 from meshkit_chaos.environments.kinds.compose.project_isolation import (

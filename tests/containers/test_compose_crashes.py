@@ -17,7 +17,7 @@ from small_compose_project import SCENARIOS, running_project, write_project
 
 from command_stopping import stop_command
 from meshkit_chaos.clock import boot_id
-from meshkit_chaos.journal import events as ev
+from meshkit_chaos.run_journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1800)]
 KILL_COUNT = 30 if os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all" else 6

@@ -16,7 +16,7 @@ from private_docker_engine import PrivateEngine
 from small_compose_project import ROOT, deployed, write_project
 
 from meshkit_chaos.faults import Join, Leave
-from meshkit_chaos.run.undo_and_verification import diff_fingerprints
+from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 PACK, EXAMPLE = ROOT / "src/meshkit_chaos/packs/etcd", ROOT / "examples/etcd"

@@ -14,8 +14,8 @@ from private_docker_engine import PrivateEngine
 from small_compose_project import MESH, SCENARIOS, SERVER, deployed, write_project
 from test_compose_crashes import wait_for_event
 
-from meshkit_chaos.journal.events import FaultInjected
-from meshkit_chaos.network.request_timeout import MemberTimeout
+from meshkit_chaos.network.pausable_request_timeout import MemberTimeout
+from meshkit_chaos.run_journal.events import FaultInjected
 from meshkit_chaos.slo import Duration, TcpCheck
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]

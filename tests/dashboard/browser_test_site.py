@@ -24,19 +24,19 @@ from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources,
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress, RunWatcher
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
-from meshkit_chaos.gate.overrides import Accepted, Override, Overrides
+from meshkit_chaos.gate.override_data_model import Accepted, Override, Overrides
 from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
-from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.member_logs import read_logs
-from meshkit_chaos.journal.executable_info import BinaryFacts
+from meshkit_chaos.history.member_log_archives import read_logs
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
 from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Message
-from meshkit_chaos.report.wording import URGENCY
+from meshkit_chaos.report.shared_labels_and_formats import URGENCY
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.slo import Duration
 
 NIGHTS: Final = 14
@@ -89,10 +89,10 @@ class BrowserTestSite:
 
     def served(self) -> Any:
         """Return the server components for this site."""
-        from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # as above
-        from meshkit_chaos.dashboard.server.api import Api  # noqa: PLC0415  # needs the packages that dashboard_server checks for
+        from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # as above
         from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # as above
-        from meshkit_chaos.dashboard.shared.downloads import load_download  # noqa: PLC0415  # as above
+        from meshkit_chaos.dashboard.server.json_api_endpoints import Api  # noqa: PLC0415  # needs the packages that dashboard_server checks for
+        from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download  # noqa: PLC0415  # as above
 
         feeds = StatusFeeds(self.sources)
         return ServerComponents(

@@ -11,17 +11,17 @@ from gate_builders import HOUR, NOW, make_history, make_policy, make_result, mak
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.cache.background_gate import DecisionSnapshot, GateDecider
+from meshkit_chaos.dashboard.cache.background_gate_evaluation import DecisionSnapshot, GateDecider
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict import EnvironmentName, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, VerdictName
 
 
 def make_sources(*results: PastScenario, rules: Policy | None = None, now: int = NOW) -> DataSources:
@@ -53,7 +53,7 @@ def make_nightly_results(*verdicts: VerdictName, scenario: str = "leader-killed"
 def test_pass_from_the_future_is_stale() -> None:
     """A runner whose clock is ahead leaves a pass that never ages. Pages and badges treat it as stale, as the gate does."""
     made = make_sources(make_result("pass", hours=-48, modules=("m",)))
-    assert "is in the future; check the clocks" in render_page_text(made, paths.READINESS)
+    assert "is in the future; check the clocks" in render_page_text(made, page_url_paths.READINESS)
     assert render_badge_label(made, "module/m.svg") == "m: ? stale"
     assert "stale" in render_badge_label(made, "scenario/leader-killed.svg")
     assert "not passing" in render_badge_label(made, "release.svg")
@@ -69,12 +69,14 @@ def test_small_clock_skew_is_tolerated() -> None:
 def test_run_from_the_future_gives_no_coverage() -> None:
     """The coverage page ignores a run with a timestamp in the future."""
     ahead = make_result("pass", hours=-48, runs=(make_run("pass", faults=("kill",)),), modules=("m",))
-    assert f"0 of {len(CATALOGUE)} combinations tested so far" in render_page_text(make_sources(ahead), paths.COVERAGE)
+    assert f"0 of {len(CATALOGUE)} combinations tested so far" in render_page_text(make_sources(ahead), page_url_paths.COVERAGE)
 
 
 def test_pass_after_alternating_failures_is_flaky() -> None:
     """The first page shows the pass together with the number of recent failures."""
-    page = render_page_text(make_sources(*make_nightly_results("pass", "fail", "pass", "fail", "pass")), paths.READINESS)
+    page = render_page_text(
+        make_sources(*make_nightly_results("pass", "fail", "pass", "fail", "pass")), page_url_paths.READINESS
+    )
     assert "flaky: 2 of its last 5 results failed" in page
     assert "1.4.2 is flaky: it passed its last nightly run, but 2 of its last 5 nightly runs failed." in page
 
@@ -82,7 +84,7 @@ def test_pass_after_alternating_failures_is_flaky() -> None:
 def test_single_failure_is_not_called_flaky() -> None:
     """One failure is not called flaky, because a warning that appears on most pages gets ignored."""
     assert "unsteady" not in render_page_text(
-        make_sources(*make_nightly_results("pass", "fail", "pass", "pass")), paths.READINESS
+        make_sources(*make_nightly_results("pass", "fail", "pass", "pass")), page_url_paths.READINESS
     )
 
 
@@ -94,10 +96,10 @@ def test_failure_with_injection_window_needs_many_passes() -> None:
         runs = [tuple(structs.replace(run, moment=1, spread=10**10) for run in one.runs * strikes) for one in held]
         return make_sources(*(structs.replace(one, runs=some) for one, some in zip(held, runs, strict=True)))
 
-    page = render_page_text(spread(5), paths.READINESS)
+    page = render_page_text(spread(5), page_url_paths.READINESS)
     assert "flaky: 1 of its last 4 results failed" in page
     assert "1.4.2 is flaky: it passed its last nightly run, but 1 of its last 4 nightly runs failed." in page
-    assert "steady" not in render_page_text(spread(11), paths.READINESS)
+    assert "steady" not in render_page_text(spread(11), page_url_paths.READINESS)
 
 
 def test_flaky_scenarios_of_a_module_are_counted() -> None:
@@ -105,51 +107,53 @@ def test_flaky_scenarios_of_a_module_are_counted() -> None:
     made = make_sources(
         *make_nightly_results("pass", "fail", "fail"), *make_nightly_results("pass", "pass", "pass", scenario="steady")
     )
-    assert "1 flaky" in render_page_text(made, paths.READINESS)
-    assert "2 of its last 3 results failed" in render_page_text(made, paths.READINESS)
+    assert "1 flaky" in render_page_text(made, page_url_paths.READINESS)
+    assert "2 of its last 3 results failed" in render_page_text(made, page_url_paths.READINESS)
 
 
 def test_newer_release_does_not_make_old_one_flaky() -> None:
     """Results of a newer release do not count among the recent results of an old one."""
     old = [make_result("pass", hours=200, subject={"version": "1.0", "branch": "main"}, modules=("m",))]
     new = [make_result("fail", hours=2 + n, subject={"version": "1.1", "branch": "main"}, modules=("m",)) for n in range(5)]
-    assert "unsteady" not in render_page_text(make_sources(*new, *old), paths.READINESS)
+    assert "unsteady" not in render_page_text(make_sources(*new, *old), page_url_paths.READINESS)
 
 
 @pytest.mark.parametrize(("state", "said"), [("dirty", "lab-1 was left dirty"), ("unknown", "in an unknown state")])
-@pytest.mark.parametrize("path", [paths.READINESS, paths.GRID])
+@pytest.mark.parametrize("path", [page_url_paths.READINESS, page_url_paths.GRID])
 def test_unclean_environment_is_reported_first(state: EnvironmentName, said: str, path: str) -> None:
     """The warning is at the top of the page, with a link to the invocation and the command that fixes it."""
     left = make_run("inconclusive", environment=state)
     made = make_sources(make_result("inconclusive", runs=(left,), environment=state, invocation="I9", modules=("m",)))
     assert said in render_page_text(made, path)[:200]
     assert "meshkit-chaos recover" in render_page_text(made, path)
-    assert paths.relative(paths.invocation_page("I9"), page_path=path) in (Site(made).page(path) or "")
+    assert page_url_paths.relative(page_url_paths.invocation_page("I9"), page_path=path) in (Site(made).page(path) or "")
 
 
 def test_restored_environment_is_not_reported() -> None:
     """A newer run that left the environment clean removes the warning, but a rejected run that touched nothing does not."""
     dirty = make_result("inconclusive", hours=30, environment="dirty", invocation="I1")
     assert "left dirty" not in render_page_text(
-        make_sources(make_result("pass", hours=2, invocation="I2"), dirty), paths.READINESS
+        make_sources(make_result("pass", hours=2, invocation="I2"), dirty), page_url_paths.READINESS
     )
     refused = make_result("not-run", hours=2, environment="untouched", invocation="I2")
-    assert "left dirty" in render_page_text(make_sources(refused, dirty), paths.READINESS)
+    assert "left dirty" in render_page_text(make_sources(refused, dirty), page_url_paths.READINESS)
 
 
 def test_yesterday_is_not_called_today() -> None:
     """A run from the previous evening is one day old after midnight UTC, however few hours have passed."""
     proof = make_result("pass", hours=9, runs=(make_run("pass", faults=("kill",)),), modules=("m",))
-    assert "today" not in render_page_text(make_sources(proof), paths.COVERAGE)
-    assert "1 d ago" in render_page_text(make_sources(proof), paths.COVERAGE)
-    assert "today" in render_page_text(make_sources(proof, now=NOW - 8 * HOUR - 1), paths.COVERAGE)
+    assert "today" not in render_page_text(make_sources(proof), page_url_paths.COVERAGE)
+    assert "1 d ago" in render_page_text(make_sources(proof), page_url_paths.COVERAGE)
+    assert "today" in render_page_text(make_sources(proof, now=NOW - 8 * HOUR - 1), page_url_paths.COVERAGE)
 
 
 def test_comparison_marks_time_of_failed_run() -> None:
     """For a flaky pass, the time shown is that of the slowest run, with a note that this run did not pass."""
     runs = (make_run("fail", 1), make_run("pass", 2), make_run("pass", 3))
     flaky = make_result("pass", hours=26, runs=runs, flaky=True, commit="c1", invocation="I1")
-    page = render_page_text(make_sources(make_result("pass", hours=2, commit="c2", invocation="I2"), flaky), paths.COMPARE)
+    page = render_page_text(
+        make_sources(make_result("pass", hours=2, commit="c2", invocation="I2"), flaky), page_url_paths.COMPARE
+    )
     assert "Pass 7.8–8 s flaky: this run did not pass (fail)" in page
     assert page.count("did not pass") == 1
 
@@ -157,7 +161,9 @@ def test_comparison_marks_time_of_failed_run() -> None:
 def test_invalidated_result_is_not_compared() -> None:
     """The time of an invalidated result is hidden, and its verdict is labelled as ignored."""
     aside = make_result("pass", hours=26, runs=(make_run("pass", invalidated="wrong build"),), commit="c1", invocation="I1")
-    page = render_page_text(make_sources(make_result("fail", hours=2, commit="c2", invocation="I2"), aside), paths.COMPARE)
+    page = render_page_text(
+        make_sources(make_result("fail", hours=2, commit="c2", invocation="I2"), aside), page_url_paths.COMPARE
+    )
     first = page.partition("The newest build and the previous build")[2].partition("The newest")[0]
     assert "1–1.2 s" not in first
     assert first.count("ignored: a run was marked invalid") == 2
@@ -175,19 +181,19 @@ def test_invalidated_result_is_not_compared() -> None:
 )
 def test_missing_decision_has_one_accurate_reason(results: list[PastScenario], rules: bool, said: str) -> None:
     """The page gives the actual reason for having no decision, and does not request something that was already provided."""
-    assert said in render_page_text(make_sources(*results, rules=make_policy() if rules else None), paths.READINESS)
+    assert said in render_page_text(make_sources(*results, rules=make_policy() if rules else None), page_url_paths.READINESS)
 
 
 def test_median_is_labelled_as_median() -> None:
     """If most results failed, their median is labelled as such, so that the pass does not seem to exceed its limit."""
-    page = render_page_text(make_sources(*make_nightly_results("pass", "fail", "fail")), paths.READINESS)
+    page = render_page_text(make_sources(*make_nightly_results("pass", "fail", "fail")), page_url_paths.READINESS)
     assert "1 scenario passed; median 7.8–8 s" in page
 
 
 def test_invalidated_cell_has_a_text_label() -> None:
     """An invalidated pass is labelled in words, because colour alone must not convey anything."""
     aside = make_result("pass", runs=(make_run("pass", invalidated="wrong build"),), invocation="I2")
-    page = render_page_text(make_sources(aside, make_result("pass", hours=26, invocation="I1")), paths.GRID)
+    page = render_page_text(make_sources(aside, make_result("pass", hours=26, invocation="I1")), page_url_paths.GRID)
     assert page.count(" marked invalid") == 2  # its cell, and the legend
 
 
@@ -195,21 +201,23 @@ def test_an_invocation_leads_to_each_of_its_runs() -> None:
     """The invocation page, which a grid cell opens, links to the page of each run."""
     runs = tuple(make_run("fail", number) for number in (1, 2, 3))
     made = make_sources(make_result("fail", runs=runs, invocation="I2"), make_result("pass", scenario="other", invocation="I2"))
-    page = Site(made).page(paths.invocation_page("I2")) or ""
+    page = Site(made).page(page_url_paths.invocation_page("I2")) or ""
     for run in ("R1", "R2", "R3"):
-        assert f'href="../{paths.run_page(run)}"' in page
-    assert "run details" in render_page_text(made, paths.invocation_page("I2"))
+        assert f'href="../{page_url_paths.run_page(run)}"' in page
+    assert "run details" in render_page_text(made, page_url_paths.invocation_page("I2"))
 
 
 def test_invocation_page_shows_invalidated_results(golden) -> None:
     """The invalidation is shown next to the scenario's verdict, not only in the run's details."""
     made = make_sources(make_result("pass", runs=(make_run("pass", invalidated="wrong build"),), invocation="I2"))
-    assert render_page_text(made, paths.invocation_page("I2")) == golden
+    assert render_page_text(made, page_url_paths.invocation_page("I2")) == golden
 
 
 def test_old_passing_night_is_shown_with_its_date() -> None:
     """The date is shown, because "the newest nightly run" suggests last night but may be months old."""
-    page = render_page_text(make_sources(make_result("pass", hours=24 * 60), make_result("pass", hours=24 * 61)), paths.COMPARE)
+    page = render_page_text(
+        make_sources(make_result("pass", hours=24 * 60), make_result("pass", hours=24 * 61)), page_url_paths.COMPARE
+    )
     assert "the newest nightly run, 2026-09-26 08:00 UTC, passed" in page
 
 
@@ -224,7 +232,7 @@ def test_long_gap_collapses_into_one_column() -> None:
     """A long gap is one column with a count, so that results stay in view. A gap of three nights keeps its columns."""
     rules = make_policy(NIGHTLY_POLICY)
     old = [make_result("pass", hours=6 + 24 * night, invocation=f"I{night}") for night in (40, 44)]
-    page = render_page_text(make_sources(*old, rules=rules), paths.GRID)
+    page = render_page_text(make_sources(*old, rules=rules), page_url_paths.GRID)
     assert "40 nightly runs missed" in page
     assert page.count("did not run") == 3  # the days of the short gap
     assert "meshkit_chaos_nights_missed 43" in StatusFeeds(make_sources(*old, rules=rules)).metrics()
@@ -240,7 +248,7 @@ def make_branch_result(branch: str, verdict: VerdictName, hours: float) -> PastS
 def test_pass_on_one_branch_does_not_hide_another(verdict: VerdictName, said: str) -> None:
     """A later pass on a release branch does not hide main's result for the same version."""
     made = make_sources(make_branch_result("release/1.4", "pass", 1), make_branch_result("main", verdict, 6))
-    page = render_page_text(made, paths.READINESS)
+    page = render_page_text(made, page_url_paths.READINESS)
     assert "1.4 is not ready" in page
     assert f"{said}" in page
     assert ", on main" in page
@@ -250,14 +258,16 @@ def test_pass_on_one_branch_does_not_hide_another(verdict: VerdictName, said: st
 def test_abandoned_branch_does_not_block_release() -> None:
     """A failure on a branch that has been inactive for days no longer blocks the release."""
     assert "1.4 is ready" in render_page_text(
-        make_sources(make_branch_result("main", "pass", 6), make_branch_result("topic", "fail", 60)), paths.READINESS
+        make_sources(make_branch_result("main", "pass", 6), make_branch_result("topic", "fail", 60)), page_url_paths.READINESS
     )
 
 
 def test_partial_run_on_a_branch_does_not_block_release() -> None:
     """A scenario that a branch did not announce is not counted as missing."""
     part = make_result("pass", hours=1, scenario="other", invocation="It", subject={"version": "1.4", "branch": "topic"})
-    assert "1.4 is ready" in render_page_text(make_sources(make_branch_result("main", "pass", 6), part), paths.READINESS)
+    assert "1.4 is ready" in render_page_text(
+        make_sources(make_branch_result("main", "pass", 6), part), page_url_paths.READINESS
+    )
 
 
 def test_dirty_environment_is_reported_despite_other_runs() -> None:
@@ -267,7 +277,7 @@ def test_dirty_environment_is_reported_despite_other_runs() -> None:
     )
     busy = [make_result("pass", hours=2 + number, invocation=f"B{number}") for number in range(50)]
     made = make_sources(*busy, dirty)
-    assert "The environment lab-2 was left dirty" in render_page_text(made, paths.READINESS)
+    assert "The environment lab-2 was left dirty" in render_page_text(made, page_url_paths.READINESS)
     assert 'environment_state{environment_class="lab-2",state="dirty"} 1' in StatusFeeds(made).metrics()
 
 
@@ -283,14 +293,14 @@ def test_a_gate_that_has_not_decided_is_not_open() -> None:
     """With a policy, neither the first page nor the badge is green until the gate has decided that it is open."""
     fine = make_result("pass", modules=("m",))
     made = dataclasses.replace(make_sources(fine, rules=make_policy()), gate=PendingGate())
-    assert "but the gate is still being evaluated" in render_page_text(made, paths.READINESS)
+    assert "but the gate is still being evaluated" in render_page_text(made, page_url_paths.READINESS)
     assert render_badge_label(made, "release.svg") == "1.4.2: ? the gate is not open"
     unnamed = make_sources(make_result("pass", subject={"version": "1.4.2"}, modules=("m",)), rules=make_policy())
-    assert "but the gate has made no decision" in render_page_text(unnamed, paths.READINESS)
+    assert "but the gate has made no decision" in render_page_text(unnamed, page_url_paths.READINESS)
     assert render_badge_label(unnamed, "release.svg") == "1.4.2: ? the gate is not open"
     for one in (made, unnamed):
-        assert "#sign-pass" not in (Site(one).page(paths.READINESS) or "").partition("<h1>")[2].partition("</h1>")[0]
-    assert "is ready" in render_page_text(make_sources(fine, rules=make_policy()), paths.READINESS)
+        assert "#sign-pass" not in (Site(one).page(page_url_paths.READINESS) or "").partition("<h1>")[2].partition("</h1>")[0]
+    assert "is ready" in render_page_text(make_sources(fine, rules=make_policy()), page_url_paths.READINESS)
 
 
 class OutdatedGate(GateDecider):
@@ -304,15 +314,15 @@ class OutdatedGate(GateDecider):
 def test_outdated_decision_is_not_green() -> None:
     """An outdated open decision is not green, because it does not cover the newest results."""
     made = dataclasses.replace(make_sources(make_result("pass", modules=("m",)), rules=make_policy()), gate=OutdatedGate())
-    top = (Site(made).page(paths.GATE) or "").partition("<h1>")[2].partition("</h1>")[0]
+    top = (Site(made).page(page_url_paths.GATE) or "").partition("<h1>")[2].partition("</h1>")[0]
     assert "#sign-inconclusive" in top
     assert "#sign-pass" not in top
-    assert "The previous decision is shown below" in render_page_text(made, paths.GATE)
+    assert "The previous decision is shown below" in render_page_text(made, page_url_paths.GATE)
 
 
 def render_scenario_heading(made: DataSources, name: str) -> str:
     """Return the heading and the opening text of a scenario's page."""
-    return render_page_text(made, paths.scenario_page(name)).partition(" converge-one-leader")[0]
+    return render_page_text(made, page_url_paths.scenario_page(name)).partition(" converge-one-leader")[0]
 
 
 def test_scenario_heading_ignores_invalidated_results(golden) -> None:
@@ -341,7 +351,7 @@ def test_dirty_environment_outlasts_many_newer_runs() -> None:
     )
     often = [make_result("pass", hours=2 + n, invocation=f"I9{n}") for n in range(70)]
     made = make_sources(dirty, *often)
-    assert "staging was left dirty" in render_page_text(made, paths.READINESS)
+    assert "staging was left dirty" in render_page_text(made, page_url_paths.READINESS)
     assert 'environment_state{environment_class="staging",state="dirty"} 1' in StatusFeeds(made).metrics()
 
 
@@ -353,7 +363,7 @@ def test_only_its_own_clean_run_clears_a_dirty_cluster(last: str) -> None:
     held = make_history(*(make_result("pass", invocation=name, subject={"cluster": name}) for name in names))
     held.add(structs.replace(make_history(dirty).invocations()[0], environment="dirty"), [dirty])
     made = dataclasses.replace(make_sources(), reader=held)
-    assert ("The environment lab-1 in eu was left dirty" in render_page_text(made, paths.READINESS)) == (last == "us")
+    assert ("The environment lab-1 in eu was left dirty" in render_page_text(made, page_url_paths.READINESS)) == (last == "us")
     assert f'environment_state{{environment_class="lab-1",state="dirty"}} {int(last == "us")}' in StatusFeeds(made).metrics()
 
 

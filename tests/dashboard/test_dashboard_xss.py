@@ -23,18 +23,18 @@ from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources,
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared.runs_in_progress import JournalFollower, RunWatcher, format_server_sent_events
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
-from meshkit_chaos.gate.overrides import Accepted, Override
+from meshkit_chaos.gate.override_data_model import Accepted, Override
 from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.summary_reader import DatabaseOverview
-from meshkit_chaos.journal.executable_info import BinaryClass, BinaryFacts
+from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
 from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.run_journal.executable_info import BinaryClass, BinaryFacts
 from thoroughness import sample_cases
 
 XSS_PAYLOADS: list[str] = json.loads(Path(__file__).with_name("attacks.json").read_text(encoding="utf-8"))

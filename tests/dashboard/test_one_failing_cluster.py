@@ -10,13 +10,13 @@ from gate_builders import NOW, SECOND, make_decision, make_history, make_policy,
 from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.latest_results import load_latest_results
+from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import load_latest_results
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.gate.intermittent_failure_fixes import REQUIRED_PASSES
+from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.gate.intermittent_fix_confirmation import REQUIRED_PASSES
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 COMMITS = ("900d", "bad", "c0ffee")
 POLICY = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [leader-killed], clusters: [eu-0, eu-1]}]"
@@ -80,7 +80,7 @@ def test_the_pages_name_the_cluster_and_its_last_good_build(clusters: int) -> No
     assert [one.verdict for one in load_latest_results(reader, ())] == ["fail"]
     assert re.search(
         r"Fail About.*cluster eu-0: .*ast good 900d .{12}, first bad bad",
-        render_page_text(paths.scenario_page("leader-killed"), reader),
+        render_page_text(page_url_paths.scenario_page("leader-killed"), reader),
     )
-    assert re.search(r"failed in eu-0 on .* 900d \S+ → bad ", render_page_text(paths.READINESS, reader))
-    assert f"c0ffee eu-{clusters - 1}" in render_page_text(paths.GRID, reader)
+    assert re.search(r"failed in eu-0 on .* 900d \S+ → bad ", render_page_text(page_url_paths.READINESS, reader))
+    assert f"c0ffee eu-{clusters - 1}" in render_page_text(page_url_paths.GRID, reader)

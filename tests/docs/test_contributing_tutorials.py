@@ -35,7 +35,7 @@ from pathlib import Path
 from chat_harness import make_action, open_test_sender
 from threaded_server import FaultyHandler, serve_in_thread
 from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.measure.loopback_http_server import HttpResponse
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
 
 async def taken(request):
     return HttpResponse()

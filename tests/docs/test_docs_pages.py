@@ -19,15 +19,15 @@ from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
 from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.pipelines.cluster_matrix import load_matrix
-from meshkit_chaos.pipelines.parser import read_definition
+from meshkit_chaos.pipelines.cluster_matrix_loader import load_matrix
+from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from meshkit_chaos.promql.supported_subset import AGGREGATIONS, FUNCTIONS
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
-from meshkit_chaos.scenario.test_file_loader import load_tests
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.scenario_test_loader import load_tests
+from meshkit_chaos.scenario.yaml_file_loaders import LoadResult, load_environment, load_scenarios
 
 PAGES = {page.name: page for page in list_doc_pages()}
 REGISTRY_OR_MACHINE = re.compile(r"localhost|files\.pythonhosted|pypi\.org|simple/|index-url|artifactory", re.IGNORECASE)

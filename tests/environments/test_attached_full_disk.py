@@ -17,7 +17,7 @@ from command_stopping import stop_command
 from meshkit_chaos.cli import app
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Resume, Start
-from meshkit_chaos.journal import events as ev
+from meshkit_chaos.run_journal import events as ev
 
 
 @pytest.fixture

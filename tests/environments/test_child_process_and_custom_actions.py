@@ -14,7 +14,7 @@ from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.marked_processes import MarkedProcess, read_argv
+from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, read_argv
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, ParameterValue

@@ -14,11 +14,17 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.environments.secret_leaks import build_event_redactor, find_leaks
-from meshkit_chaos.environments.secrets import MIN_SECRET_LENGTH, Redactor, Secrets, read_secret, with_absolute_paths
+from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
+from meshkit_chaos.environments.secret_resolution_and_redaction import (
+    MIN_SECRET_LENGTH,
+    Redactor,
+    Secrets,
+    read_secret,
+    with_absolute_paths,
+)
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.scenario.environment import EnvironmentDescription, MemberDescription, SecretSource
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription, SecretSource
 from thoroughness import examples
 
 VALUES = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=MIN_SECRET_LENGTH, max_size=40).filter(

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.environments.member_checks import run_check
-from meshkit_chaos.network.http_clients import member_client
+from meshkit_chaos.environments.http_tcp_command_checks import run_check
+from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 from meshkit_chaos.slo.json_path import value_at
 

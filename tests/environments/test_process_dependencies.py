@@ -12,11 +12,11 @@ import pytest
 from virtual_runs import parse_test_environment
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import marked_processes
+from meshkit_chaos.environments import process_lookup_by_marker
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.member_logs import collect_logs
+from meshkit_chaos.environments.member_log_collection import collect_logs
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
-from meshkit_chaos.journal.events import LogCollected
+from meshkit_chaos.run_journal.events import LogCollected
 
 STORE = """import pathlib, socket, sys, time
 time.sleep(0.2)
@@ -89,6 +89,6 @@ def test_dependency_starts_first_and_is_managed_like_a_member(
             left = await environment.teardown()
             await environment.close()
             assert left == ()
-            assert marked_processes.find_marked(environment.marker) == ()
+            assert process_lookup_by_marker.find_marked(environment.marker) == ()
 
     asyncio.run(whole())

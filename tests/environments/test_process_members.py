@@ -17,9 +17,9 @@ import pytest
 from virtual_runs import parse_test_environment
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import marked_processes
+from meshkit_chaos.environments import process_lookup_by_marker
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_specs import find_binary
+from meshkit_chaos.environments.kinds.process.member_spec_resolution import find_binary
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
 
@@ -59,7 +59,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., object
                 left = await environment.teardown()
                 await environment.close()
                 assert left == ()
-                assert marked_processes.find_marked(environment.marker) == ()
+                assert process_lookup_by_marker.find_marked(environment.marker) == ()
 
         return asyncio.run(whole())
 
@@ -113,7 +113,7 @@ def test_starting_a_running_member_adds_no_process(run: Run) -> None:
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Start("node-1"))
-        members = [one.member for one in marked_processes.find_marked(environment.marker)]
+        members = [one.member for one in process_lookup_by_marker.find_marked(environment.marker)]
         assert sorted(members) == ["node-1", "node-2"]
 
     run(work)
@@ -125,13 +125,13 @@ def test_child_processes_are_paused_and_killed_with_member(run: Run) -> None:
 
     async def work(environment: ProcessEnvironment) -> None:
         async with asyncio.timeout(5):
-            while len([one for one in marked_processes.find_marked(environment.marker) if one.member == "node-1"]) < 3:  # noqa: ASYNC110  # no event to await
+            while len([one for one in process_lookup_by_marker.find_marked(environment.marker) if one.member == "node-1"]) < 3:  # noqa: ASYNC110  # no event to await
                 await asyncio.sleep(0.005)
         await environment.pull(Pause("node-1"))
-        assert all(one.stopped for one in marked_processes.find_marked(environment.marker) if one.member == "node-1")
+        assert all(one.stopped for one in process_lookup_by_marker.find_marked(environment.marker) if one.member == "node-1")
         await environment.pull(Kill("node-1"))
-        assert not [one for one in marked_processes.find_marked(environment.marker) if one.member == "node-1"]
-        assert [one for one in marked_processes.find_marked(environment.marker) if one.member == "node-2"]
+        assert not [one for one in process_lookup_by_marker.find_marked(environment.marker) if one.member == "node-1"]
+        assert [one for one in process_lookup_by_marker.find_marked(environment.marker) if one.member == "node-2"]
 
     run(work, text)
 
@@ -154,10 +154,10 @@ def test_loaded_environment_controls_the_same_members(run: Run, tmp_path: Path) 
 def test_reused_pid_is_never_signalled() -> None:
     """A process with the expected pid but a different start time gets no signal."""
     with subprocess.Popen(["sleep", "60"]) as bystander:
-        stat = marked_processes.read_process_stat(bystander.pid)
+        stat = process_lookup_by_marker.read_process_stat(bystander.pid)
         assert stat is not None
-        meant = marked_processes.MarkedProcess(pid=bystander.pid, started=stat[1] - 1, state="S", member="node-1")
-        assert marked_processes.signal_process(meant, signal.SIGKILL) is False
+        meant = process_lookup_by_marker.MarkedProcess(pid=bystander.pid, started=stat[1] - 1, state="S", member="node-1")
+        assert process_lookup_by_marker.signal_process(meant, signal.SIGKILL) is False
         assert bystander.poll() is None
         bystander.kill()
 
@@ -166,23 +166,23 @@ def test_signalling_an_exited_process_is_not_an_error() -> None:
     """Signalling a process that has exited does nothing and returns False."""
     with subprocess.Popen(["true"]) as ended:
         ended.wait()
-    gone = marked_processes.MarkedProcess(pid=ended.pid, started=1, state="S", member="node-1")
-    assert marked_processes.signal_process(gone, signal.SIGKILL) is False
+    gone = process_lookup_by_marker.MarkedProcess(pid=ended.pid, started=1, state="S", member="node-1")
+    assert process_lookup_by_marker.signal_process(gone, signal.SIGKILL) is False
 
 
 def test_similar_markers_do_not_match() -> None:
     """A process is not matched if its marker is longer or shorter than ours, or appears in another variable."""
     marker = ulid(SystemClock())
     environments = (
-        {marked_processes.MARKER_VARIABLE: marker + "0"},
-        {marked_processes.MARKER_VARIABLE: marker[:-1]},
-        {"NOTE": f"{marked_processes.MARKER_VARIABLE}={marker}"},
-        {f"X{marked_processes.MARKER_VARIABLE}": marker},
+        {process_lookup_by_marker.MARKER_VARIABLE: marker + "0"},
+        {process_lookup_by_marker.MARKER_VARIABLE: marker[:-1]},
+        {"NOTE": f"{process_lookup_by_marker.MARKER_VARIABLE}={marker}"},
+        {f"X{process_lookup_by_marker.MARKER_VARIABLE}": marker},
     )
     others = [subprocess.Popen(["/bin/sleep", "60"], env=variables) for variables in environments]
     try:
-        assert marked_processes.find_marked(marker) == ()
-        assert marked_processes.kill_all(marker, within_s=0.2) == ()
+        assert process_lookup_by_marker.find_marked(marker) == ()
+        assert process_lookup_by_marker.kill_all(marker, within_s=0.2) == ()
         assert all(other.poll() is None for other in others)
     finally:
         for other in others:
@@ -192,11 +192,11 @@ def test_similar_markers_do_not_match() -> None:
 
 def test_process_stat_gives_state_and_start_time() -> None:
     """The state and start time of a running process are read from /proc, and a missing pid gives None."""
-    stat = marked_processes.read_process_stat(os.getpid())
+    stat = process_lookup_by_marker.read_process_stat(os.getpid())
     assert stat is not None
     assert stat[0] in "RS"
     assert stat[1] > 0
-    assert marked_processes.read_process_stat(2**22 + 1) is None
+    assert process_lookup_by_marker.read_process_stat(2**22 + 1) is None
 
 
 def test_binary_in_sbin_is_found_without_path(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -276,7 +276,7 @@ def test_members_inherit_only_essential_variables(run: Run, monkeypatch: pytest.
     monkeypatch.setenv("SOMEBODYS_TOKEN", "s3cret")
 
     async def work(environment: ProcessEnvironment) -> None:
-        member = marked_processes.find_marked(environment.marker)[0]
+        member = process_lookup_by_marker.find_marked(environment.marker)[0]
         variables = read_environ(member.pid)
         assert b"SOMEBODYS_TOKEN" not in variables
         assert b"PATH=" in variables
@@ -290,11 +290,11 @@ def test_shared_binary_is_hashed_once(tmp_path: Path) -> None:
     shutil.copy2("/bin/sleep", copied)
     running = [subprocess.Popen([copied, "30"]) for _ in range(2)]
     try:
-        first = marked_processes.binary_digest(running[0].pid)
-        known = dict(marked_processes._DIGESTS)
+        first = process_lookup_by_marker.binary_digest(running[0].pid)
+        known = dict(process_lookup_by_marker._DIGESTS)
         assert first == hashlib.sha256(copied.read_bytes()).hexdigest()
-        assert marked_processes.binary_digest(running[1].pid) == first
-        assert known == marked_processes._DIGESTS
+        assert process_lookup_by_marker.binary_digest(running[1].pid) == first
+        assert known == process_lookup_by_marker._DIGESTS
     finally:
         for process in running:
             process.kill()
@@ -326,7 +326,7 @@ def wait_until_erased(environment: ProcessEnvironment) -> int:
     for _ in range(400):
         if log.exists() and "erased" in log.read_text(encoding="utf-8"):
             (child,) = environment._processes.spawned.values()
-            assert marked_processes.MARKER_VARIABLE.encode() not in Path(f"/proc/{child.pid}/environ").read_bytes()
+            assert process_lookup_by_marker.MARKER_VARIABLE.encode() not in Path(f"/proc/{child.pid}/environ").read_bytes()
             return child.pid
         time.sleep(0.01)
     raise AssertionError(log.read_text(encoding="utf-8"))
@@ -351,11 +351,13 @@ def test_member_without_environ_is_found_by_its_log(run: Callable[..., object]) 
 
     async def work(environment: ProcessEnvironment) -> None:
         pid = wait_until_erased(environment)
-        (found,) = marked_processes.find_marked(environment.marker)
+        (found,) = process_lookup_by_marker.find_marked(environment.marker)
         assert (found.pid, found.member) == (pid, "node-1")
-        assert marked_processes.find_marked(ulid(SystemClock())) == ()
-        assert marked_processes.kill_all(environment.marker, within_s=2) == ()
-        assert marked_processes.read_process_stat(pid) is None or marked_processes.read_process_stat(pid)[0] == "Z"  # type: ignore[index]  # checked for None on this line
+        assert process_lookup_by_marker.find_marked(ulid(SystemClock())) == ()
+        assert process_lookup_by_marker.kill_all(environment.marker, within_s=2) == ()
+        assert (
+            process_lookup_by_marker.read_process_stat(pid) is None or process_lookup_by_marker.read_process_stat(pid)[0] == "Z"
+        )  # type: ignore[index]  # checked for None on this line
 
     run(work, erasing_environment_yaml())
 
@@ -464,7 +466,7 @@ def test_sigterm_goes_only_to_the_main_process(run: Run, how: str) -> None:
         kept.hardlink_to(log)
         await (environment.pull(Stop("node-1")) if how == "stop" else environment.teardown())
         assert kept.read_text().splitlines() == ["main: ready", "main: asked to end"]
-        assert marked_processes.find_marked(environment.marker) == ()
+        assert process_lookup_by_marker.find_marked(environment.marker) == ()
 
     run(work, MAIN_AND_WORKER)
 

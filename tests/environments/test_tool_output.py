@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from meshkit_chaos.environments.external_tools import capture_output
+from meshkit_chaos.environments.external_tool_runner import capture_output
 from meshkit_chaos.errors import EnvironmentProblem
 
 

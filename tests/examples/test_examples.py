@@ -10,7 +10,7 @@ import pytest
 
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.journal import events as ev
+from meshkit_chaos.run_journal import events as ev
 
 pytestmark = pytest.mark.slow  # runs whole examples
 

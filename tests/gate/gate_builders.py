@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evidence_collection import gather_evidence
-from meshkit_chaos.gate.file_grammar import parse_instant_ns
-from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
-from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
 
 NOW = parse_instant_ns("2026-11-25T08:00:00Z")
 HOUR = 3600 * 10**9

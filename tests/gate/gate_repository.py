@@ -15,10 +15,10 @@ from in_process_cli import CommandOutcome, command, write_scenario_files
 from virtual_runs import scenario_file_text, scenario_text
 
 from meshkit_chaos.cli.dashboard import metrics_command
-from meshkit_chaos.dashboard.source_factory import build_sources
+from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.report.gate_wording import format_headline
 
 TOO_STRICT: Final = scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))

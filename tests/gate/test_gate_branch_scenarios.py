@@ -12,17 +12,17 @@ from msgspec import structs
 from virtual_runs import SCENARIO, scenario_text
 from virtual_runs import scenario_file_text as document
 
-from meshkit_chaos.dashboard.readiness.page import load_readiness
-from meshkit_chaos.dashboard.source_factory import build_sources
+from meshkit_chaos.dashboard.data_source_assembly import build_sources
+from meshkit_chaos.dashboard.release_readiness.page import load_readiness
 from meshkit_chaos.gate.backtest import run_backtest
-from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.decision_steps import evaluate_gate
-from meshkit_chaos.gate.overrides import Overrides
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
-from meshkit_chaos.history.project_history import open_history
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 POLICY_TEMPLATE = "version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: [%s]}\n"
 

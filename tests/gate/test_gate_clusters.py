@@ -7,14 +7,20 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evidence_collection import MAX_DIGEST_RESULTS, gather_evidence
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.policy_selftest import run_self_test
-from meshkit_chaos.gate.selftest_history import SECOND, SYNTHETIC_SUBJECT, SyntheticHistory, build_passing_history, with_verdict
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.gate.synthetic_passing_history import (
+    SECOND,
+    SYNTHETIC_SUBJECT,
+    SyntheticHistory,
+    build_passing_history,
+    with_verdict,
+)
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 NOW = 1_800_000_000 * SECOND
 CLUSTERS = [f"eu-{number}" for number in range(MAX_DIGEST_RESULTS + 5)]

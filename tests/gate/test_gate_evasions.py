@@ -17,18 +17,18 @@ from gate_builders import (
 )
 from msgspec import structs
 
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
 from meshkit_chaos.gate.override_renewals import with_renewals
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_loader import parse_overrides
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.journal.executable_info import BinaryFacts
-from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 COMMIT = "c0ffee" + "0" * 34
 ENTRY = """

@@ -22,8 +22,8 @@ from real_repository import (
 
 from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.non_code_changes import describe_other_changes
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
 from meshkit_chaos.notify.outbox import Outbox
 
 GITHUB = {"GITHUB_SERVER_URL": "https://forge.invalid", "GITHUB_REPOSITORY": "team/alpha", "GITHUB_RUN_ID": "7"}

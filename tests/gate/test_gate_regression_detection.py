@@ -9,8 +9,8 @@ from gate_builders import NOW, SECOND, make_decision, make_history, make_overrid
 from msgspec import structs
 from test_gate_properties import OVERRIDE_TEMPLATE
 
-from meshkit_chaos.gate.decision import Decision, Item
-from meshkit_chaos.gate.overrides import Overrides
+from meshkit_chaos.gate.decision_data_model import Decision, Item
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 
 POLICY = """version: 1

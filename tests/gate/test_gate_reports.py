@@ -14,8 +14,8 @@ from jsonschema import Draft202012Validator
 from msgspec import structs
 from test_gate_properties import OVERRIDE_TEMPLATE
 
-from meshkit_chaos.gate.decision import Decision, Item, ItemCode, OverrideUse, Sighting
-from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import Decision, Item, ItemCode, OverrideUse, Sighting
 from meshkit_chaos.report.gate_json import decision_json, decision_schema
 from meshkit_chaos.report.gate_junit import decision_junit
 from meshkit_chaos.report.gate_markdown import MIN_BUDGET, decision_markdown

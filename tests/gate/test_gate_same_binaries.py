@@ -12,9 +12,9 @@ from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
 from meshkit_chaos.history.data_model import RecordedScenarios
-from meshkit_chaos.scenario.load import load_environment, load_scenarios
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 ENVIRONMENT = "version: 1\nname: lab\nkind: process\nmembers: {count: 1, name: node}\ncommand: ['%s']\n"
 STORE = "dependencies: [{name: store, command: [/opt/store, '--ttl=%d']}]\n"

@@ -10,10 +10,10 @@ import pytest
 from gate_builders import HOUR, NOW, make_decision, make_history, make_policy, make_result, make_run
 from msgspec import structs
 
-from meshkit_chaos.gate.file_grammar import parse_instant_ns
-from meshkit_chaos.gate.nightly_schedule import last_due_time
-from meshkit_chaos.gate.policy import Nightly
+from meshkit_chaos.gate.nightly_due_times import last_due_time
+from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.slo import Duration
 

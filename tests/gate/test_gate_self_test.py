@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from gate_builders import NOW, make_policy
 
-from meshkit_chaos.gate import decision, override_validation, scenario_evaluation
+from meshkit_chaos.gate import decision_data_model, override_validation, scenario_evaluation
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.policy_selftest import run_self_test
-from meshkit_chaos.gate.selftest_history import name_matching_glob
+from meshkit_chaos.gate.synthetic_passing_history import name_matching_glob
 
 FULL_POLICY = """version: 1
 environment_class: etcd-lab-*
@@ -104,7 +104,9 @@ def test_self_test_detects_unchecked_overrides(monkeypatch: pytest.MonkeyPatch) 
 
 def test_self_test_detects_a_gate_that_accepts_everything(monkeypatch: pytest.MonkeyPatch) -> None:
     """If every item code counted as passing, the self-test would report an open gate for every scenario."""
-    monkeypatch.setattr("meshkit_chaos.gate.decision.PASSING_CODES", frozenset(decision.ItemCode.__args__))
+    monkeypatch.setattr(
+        "meshkit_chaos.gate.decision_data_model.PASSING_CODES", frozenset(decision_data_model.ItemCode.__args__)
+    )
     test = run_self_test(make_policy(), now=NOW)
     assert {one.scenario for one in test.planted} - {""} == {one.scenario for one in test.opened} - {""}
 

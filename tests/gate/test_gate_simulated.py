@@ -7,7 +7,7 @@ from gate_builders import COMMIT_POLICY, make_decision, make_history, make_invoc
 
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 ACCEPTING_POLICY = COMMIT_POLICY + b"simulated: accepted\n"
 CLASS_POLICY = COMMIT_POLICY.replace(b"]}", b"], environment_class: lab-1}")

@@ -20,7 +20,7 @@ from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.database import open_sqlite
 from meshkit_chaos.history.evidence_archives import collect_evidence, write_evidence
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.history_store import History
+from meshkit_chaos.history.result_import_and_storage import History
 
 Evidence = dict[str, bytes]
 JOURNAL = "runs/leader-killed/001/journal.jsonl"

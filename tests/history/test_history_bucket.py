@@ -12,10 +12,10 @@ from history_builder import START, all_results, evidence_of, make_variant, open_
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.integrity_check import verify_history
-from meshkit_chaos.history.location_parser import open_history_at, open_remote_store
 from meshkit_chaos.history.remote_sync import TransferReport, pull, push
 from meshkit_chaos.history.s3_store import BucketStore
+from meshkit_chaos.history.storage_url_opener import open_history_at, open_remote_store
+from meshkit_chaos.history.verification_and_index_rebuild import verify_history
 
 pytestmark = pytest.mark.slow
 

@@ -18,8 +18,8 @@ from hypothesis import strategies as st
 from meshkit_chaos.errors import ChaosError, HistoryProblem
 from meshkit_chaos.history import evidence_archives
 from meshkit_chaos.history.evidence_archives import collect_evidence, pack_bundle, unpack_bundle, write_evidence
-from meshkit_chaos.history.evidence_files import digest, is_continuation, is_evidence
-from meshkit_chaos.history.history_store import evaluate_evidence
+from meshkit_chaos.history.evidence_file_classification import digest, is_continuation, is_evidence
+from meshkit_chaos.history.result_import_and_storage import evaluate_evidence
 from thoroughness import examples
 
 ULID = "01KDVDNA006AZDBMR4JV1NWV0A"

@@ -10,8 +10,8 @@ from concurrency_checks import check_concurrent_imports, check_killed_writers, c
 from history_builder import all_results, evidence_of, open_test_history
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import index_writes
-from meshkit_chaos.history.history_store import EvaluatedBundle, History, evaluate_evidence
+from meshkit_chaos.history import index_locks_and_writes
+from meshkit_chaos.history.result_import_and_storage import EvaluatedBundle, History, evaluate_evidence
 
 
 @pytest.mark.slow
@@ -34,7 +34,7 @@ def test_a_lease_has_one_holder(tmp_path: Path) -> None:
 def write_then_fail(history: History, state: EvaluatedBundle) -> NoReturn:
     """Write an invocation and raise an error before the transaction commits."""
     with history.database.writing() as connection:
-        index_writes.put_invocation(connection, state.invocation, state.scenarios, bundle=state.bundle)
+        index_locks_and_writes.put_invocation(connection, state.invocation, state.scenarios, bundle=state.bundle)
         raise HistoryProblem("power cut")
 
 

@@ -20,17 +20,17 @@ from sqlalchemy import select
 import meshkit_chaos.history
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.change_tracking import changed_since
+from meshkit_chaos.history.changed_invocation_tracking import changed_since
 from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
-from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.index_tables import metadata, rates
-from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
-from meshkit_chaos.history.location_parser import open_history_at
-from meshkit_chaos.history.optional_tables import OPTIONAL_TABLES, UNRELEASED_SCHEMAS
+from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES, UNRELEASED_SCHEMAS
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import prune_invocations
 from meshkit_chaos.history.retention_rules import RetentionRules, decide_retention
-from meshkit_chaos.history.schema_info import SCHEMA_VERSION
+from meshkit_chaos.history.schema_compatibility_checks import SCHEMA_VERSION
+from meshkit_chaos.history.storage_url_opener import open_history_at
+from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.slo import Duration
 
 

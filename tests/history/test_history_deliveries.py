@@ -14,9 +14,7 @@ from msgspec import structs
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.history_store import History
-from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
-from meshkit_chaos.history.notification_records import (
+from meshkit_chaos.history.notification_delivery_files import (
     DeliveryRecord,
     encode_delivery,
     is_delivery,
@@ -24,8 +22,10 @@ from meshkit_chaos.history.notification_records import (
     read_delivery,
 )
 from meshkit_chaos.history.remote_sync import pull, push
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import find_expired_deliveries, remove_deliveries
 from meshkit_chaos.history.retention_rules import RetentionRules
+from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Duration
 

@@ -11,7 +11,7 @@ from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
 from meshkit_chaos.errors import EnvironmentBusy
-from meshkit_chaos.execution.leases import acquire_lease
+from meshkit_chaos.execution.environment_lease_holder import acquire_lease
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.database import database_ns
 from meshkit_chaos.history.environment_leases import Leases
@@ -130,7 +130,7 @@ def test_waiting_acquires_the_lease_or_names_its_holder(tmp_path: Path, monkeypa
             if len(slept) == 4:
                 leases.release("lab", token=1)
 
-        monkeypatch.setattr("meshkit_chaos.execution.leases.time.sleep", sleep)
+        monkeypatch.setattr("meshkit_chaos.execution.environment_lease_holder.time.sleep", sleep)
         with pytest.raises(EnvironmentBusy) as raised:
             acquire_lease(leases, "lab", holder="b", duration=MINUTE, wait=Duration.parse("1s"))
         assert str(raised.value) == golden

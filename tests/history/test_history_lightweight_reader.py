@@ -13,8 +13,8 @@ from history_builder import RENAMED, evidence_of, make_variant, open_test_histor
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.project_history import read_history
-from meshkit_chaos.history.schema_info import OPTIONAL_TABLE_NAMES
+from meshkit_chaos.history.project_store_opener import read_history
+from meshkit_chaos.history.schema_compatibility_checks import OPTIONAL_TABLE_NAMES
 from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 

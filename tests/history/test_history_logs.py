@@ -17,12 +17,10 @@ from test_history_bundles import HOSTILE_TARS, tar_of
 from meshkit_chaos.cli.history_transfer import export_command
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import member_logs as kept_logs
+from meshkit_chaos.history import member_log_archives as kept_logs
 from meshkit_chaos.history.evidence_archives import collect_evidence
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.history_store import History
-from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
-from meshkit_chaos.history.member_logs import (
+from meshkit_chaos.history.member_log_archives import (
     LogArchive,
     LogFileInfo,
     bundle_of_logs,
@@ -33,8 +31,10 @@ from meshkit_chaos.history.member_logs import (
     unpack_logs,
 )
 from meshkit_chaos.history.remote_sync import pull, push
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import find_expired_logs, plan_prune, prune_invocations, remove_files
 from meshkit_chaos.history.retention_rules import RetentionRules
+from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
 

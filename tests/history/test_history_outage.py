@@ -19,7 +19,7 @@ from meshkit_chaos.history.database import open_postgres
 from meshkit_chaos.history.environment_leases import Leases
 from meshkit_chaos.history.outage_retry import WAIT_VARIABLE, HistoryAway, Retry
 from meshkit_chaos.history.s3_store import BucketStore
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.slo import Duration
 
 FAIL_ON_RETRY = Retry(wait_s=60, warn=pytest.fail)

@@ -27,17 +27,17 @@ from test_history_reading import SCENARIOS
 
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history import index_writes
-from meshkit_chaos.history.change_tracking import changed_since
+from meshkit_chaos.history import index_locks_and_writes
+from meshkit_chaos.history.changed_invocation_tracking import changed_since
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.database import open_postgres
-from meshkit_chaos.history.history_store import evaluate_evidence
 from meshkit_chaos.history.index_reader import load_invocation
-from meshkit_chaos.history.location_parser import open_history_at
-from meshkit_chaos.history.optional_tables import OPTIONAL_TABLES
+from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES
+from meshkit_chaos.history.result_import_and_storage import evaluate_evidence
 from meshkit_chaos.history.retention_cleanup import prune_invocations
 from meshkit_chaos.history.retention_rules import RetentionDecision
 from meshkit_chaos.history.run_invalidations import Mark
+from meshkit_chaos.history.storage_url_opener import open_history_at
 
 pytestmark = pytest.mark.slow
 
@@ -115,9 +115,9 @@ def test_unusual_values_round_trip_and_roll_back(location: str) -> None:
     odd = [structs.replace(one, title="\"\\u0000' %s :name\n\x01😀", owner="null", at=2**63 - 1) for one in state.scenarios]
     with open_history_at(location, SystemClock()) as history:
         with history.database.reading(snapshot=False) as connection:
-            assert index_writes.bundle_of(connection, state.invocation.invocation) is None
+            assert index_locks_and_writes.bundle_of(connection, state.invocation.invocation) is None
         with history.database.writing() as connection:
-            index_writes.put_invocation(connection, state.invocation, odd, bundle="b")
+            index_locks_and_writes.put_invocation(connection, state.invocation, odd, bundle="b")
             assert load_invocation(connection, state.invocation.invocation) == (state.invocation, tuple(odd))
             connection.rollback()
         assert history.invocations() == ()
@@ -158,8 +158,8 @@ def test_invalidation_survives_a_concurrent_update_or_prune(location: str, tmp_p
             assert history.add(write_results_dir(whole, tmp_path / "after"), hook=mark_meanwhile).status == "grew"
         else:
             with history.database.writing() as connection:
-                index_writes.lock_marks_shared(connection)
-                index_writes.prune(connection, history.invocations()[0].invocation, at=START)
+                index_locks_and_writes.lock_marks_shared(connection)
+                index_locks_and_writes.prune(connection, history.invocations()[0].invocation, at=START)
                 mark_meanwhile()
         assert marks[0].result(timeout=300).run == run
         assert history.add(write_results_dir(whole, tmp_path / "again")).status == ("known" if act == "grows" else "new")

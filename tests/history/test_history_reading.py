@@ -11,9 +11,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
 
-from meshkit_chaos.dashboard.cache.background_gate import YieldingReader
+from meshkit_chaos.dashboard.cache.background_gate_evaluation import YieldingReader
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
-from meshkit_chaos.history import index_writes, result_queries
+from meshkit_chaos.history import index_locks_and_writes, result_queries
 from meshkit_chaos.history.data_model import (
     HistoryReader,
     OverviewReader,
@@ -23,12 +23,12 @@ from meshkit_chaos.history.data_model import (
     PastScenario,
     ResultQuery,
 )
-from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.in_memory import HistoryAsOf, MemoryHistory
 from meshkit_chaos.history.index_reader import IndexReader
-from meshkit_chaos.history.lazy_reader import LazyReader
+from meshkit_chaos.history.lazy_run_loader import LazyReader
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.scenario_renames import RenamingReader
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from thoroughness import examples
 
 SCENARIOS = ("a", "b-1", "b-10", "c")
@@ -106,13 +106,13 @@ QUERIES = st.builds(
 def fill_index(history: History, pasts: Sequence[tuple[PastInvocation, tuple[PastScenario, ...]]]) -> None:
     with history.database.writing() as connection:
         for invocation, scenarios in pasts:
-            index_writes.put_invocation(connection, invocation, scenarios, bundle="b")
+            index_locks_and_writes.put_invocation(connection, invocation, scenarios, bundle="b")
 
 
 def clear_index(history: History) -> None:
     with history.database.writing() as connection:
         for invocation in history.bundles():
-            index_writes.delete_invocation(connection, invocation)
+            index_locks_and_writes.delete_invocation(connection, invocation)
 
 
 @pytest.mark.parametrize("few", [1000, 1])

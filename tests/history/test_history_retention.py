@@ -8,7 +8,7 @@ from test_history_reading import past_invocations
 
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.retention_rules import BaselineRetention, RetentionRules, decide_retention
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.slo import Duration
 
 DAY = 86_400 * 10**9

@@ -11,8 +11,8 @@ from virtual_runs import invoke, scenario_file_text, scenario_text
 
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.result_conversion import plan_digest, to_history_values
-from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.history.result_to_stored_values import plan_digest, to_history_values
+from meshkit_chaos.run_journal.stored_run_reader import read_record
 
 TWO_SCENARIOS = scenario_file_text(
     scenario_text(more="tags: [smoke]\nmodules: [leadership]"),

@@ -12,15 +12,15 @@ from history_builder import START, all_results, evidence_of, make_variant, open_
 
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.execution.reports import render_reports
+from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.history_store import History
-from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
 from meshkit_chaos.history.remote_sync import TransferReport, pull, push
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import plan_prune, prune_invocations
 from meshkit_chaos.history.retention_rules import RetentionRules
 from meshkit_chaos.history.run_invalidations import is_mark
+from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.report.verdict_json import encode_verdict
 from meshkit_chaos.slo import Duration
 from unpacking import untar

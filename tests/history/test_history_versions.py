@@ -19,9 +19,9 @@ from threaded_server import serve_in_thread
 from writer_processes import start_writer
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.injection_windows import distinct_windows
-from meshkit_chaos.history.integrity_check import verify_history
-from meshkit_chaos.history.location_parser import open_history_at
+from meshkit_chaos.history.injection_window_grouping import distinct_windows
+from meshkit_chaos.history.storage_url_opener import open_history_at
+from meshkit_chaos.history.verification_and_index_rebuild import verify_history
 from unpacking import untar
 
 pytestmark = pytest.mark.slow

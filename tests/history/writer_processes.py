@@ -53,7 +53,7 @@ def kill(process: subprocess.Popen[bytes]) -> None:
 
 def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
     try:
-        open_history = partial(import_module("meshkit_chaos.history.location_parser").open_history_at, create=True)
+        open_history = partial(import_module("meshkit_chaos.history.storage_url_opener").open_history_at, create=True)
         status = attrgetter("status")
     except ModuleNotFoundError:  # the first release has different internal names
         open_history, status = partial(import_module("meshkit_chaos.history.places").open_place, make=True), attrgetter("how")

@@ -10,10 +10,10 @@ from msgspec import structs
 from synthetic_run import T0, S, SyntheticRun, Value
 
 from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.promql import Series, is_stale
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.sample_data_types import Samples
 from meshkit_chaos.slo import Band, Indicator
 
 WALL_S = 1_767_274_620

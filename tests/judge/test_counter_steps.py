@@ -8,10 +8,10 @@ import pytest
 from synthetic_run import ERRORS, MS, S, SyntheticRun
 
 from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
-from meshkit_chaos.journal.sample_recorder import Recorder
-from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.promql import make_labels
+from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.run_journal.sample_data_types import Round
 from meshkit_chaos.slo import Band, Indicator
 
 EVERY_MS = 200

@@ -13,7 +13,7 @@ from meshkit_chaos.judge.recovery_time_estimator import (
     estimate_recovery,
     required_sampling_interval,
 )
-from meshkit_chaos.judge.verdict import Measurement
+from meshkit_chaos.judge.verdict_and_finding_types import Measurement
 from meshkit_chaos.slo import Goodness
 
 STATES: dict[str, Goodness] = {".": "good", "X": "bad", "?": "unknown"}

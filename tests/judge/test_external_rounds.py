@@ -8,13 +8,13 @@ import pytest
 from msgspec import structs
 from synthetic_run import CONVERGE, ONE_LEADER, SERVER_DESCRIBED, T0, S, SyntheticRun, to_entries, with_events
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.journal.sample_recorder import Recorder
-from meshkit_chaos.journal.samples import Round, Samples
 from meshkit_chaos.judge.indicator_series import evaluation_settings, missing_metrics_hint, series_of
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.promql import make_labels
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.run_journal.sample_data_types import Round, Samples
 from meshkit_chaos.slo import Band, Indicator
 
 WARNING = "the metrics source warns that its response may be incomplete: No StoreAPIs matched"

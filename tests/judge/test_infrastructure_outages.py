@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from synthetic_run import S, SyntheticRun, leader_killed, with_events
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.gateway_outages import GATEWAY
 from meshkit_chaos.judge.run_evaluation import judge
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.gateway_outage_finder import GATEWAY
 
 
 @pytest.mark.parametrize(

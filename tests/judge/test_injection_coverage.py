@@ -9,7 +9,7 @@ from synthetic_injections import SECOND, WINDOW, make_injection_verdict
 
 from meshkit_chaos.judge.injection_offset_coverage import longest_gap, summarize_injections
 from meshkit_chaos.judge.repeated_run_verdicts import combine_runs
-from meshkit_chaos.judge.verdict import Finding, Measurement, Verdict, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
 
 

@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 from msgspec import structs
 from synthetic_run import CONVERGE, ERRORS, MS, ONE_LEADER, S, SyntheticRun, leader_killed, with_events, without_events
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict import Finding, Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Verdict
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.sample_data_types import Samples
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
 

@@ -14,7 +14,7 @@ from synthetic_run import CONVERGE, ONE_LEADER, T0, S, SyntheticRun, Value, lead
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict import Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.slo import Band, Indicator, Missing
 
 BACK = 10 * S  # all faults are over, and their members are back

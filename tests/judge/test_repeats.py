@@ -24,7 +24,7 @@ from meshkit_chaos.judge.repeated_run_verdicts import (
     failure_probability,
 )
 from meshkit_chaos.judge.run_evaluation import judge, not_run_verdict
-from meshkit_chaos.judge.verdict import EnvironmentName, Finding, Verdict, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, Finding, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
 
 PLANS = [Repeats(up_to=n, fail_at=k) for n in range(1, 8) for k in range(1, n + 1)]

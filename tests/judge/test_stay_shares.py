@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 from msgspec import structs
 from synthetic_run import MS, S, SyntheticRun, Value, to_entries
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import PhaseSpan
-from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.stay_objectives import SampleSpan, Tolerance, measure_state_share, share_verdict
-from meshkit_chaos.judge.verdict import Finding
+from meshkit_chaos.judge.stay_within_threshold_objectives import SampleSpan, Tolerance, measure_state_share, share_verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import PhaseSpan
+from meshkit_chaos.run_journal.sample_data_types import Samples
 from meshkit_chaos.slo import Duration, Goodness, Objective, Ratio
 from thoroughness import examples
 

@@ -21,18 +21,18 @@ from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import FakeCluster, process_backed_cluster
 from meshkit_chaos.environments.kinds.kubernetes.fake.cluster_settings import ClusterBehaviour
-from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_DURATION_S
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.faults import LinkPolicy, Shape
 from meshkit_chaos.input_files import load_environment_file, load_scenarios_for
-from meshkit_chaos.journal import events as ev
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Duration
 
 ROOT = Path(__file__).parents[2]

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from kube_test_cluster import async_test, fake_cluster_in
 
-from meshkit_chaos.environments.gateway_outage_detector import watch_gateway
-from meshkit_chaos.journal.events import ProblemNoted
-from meshkit_chaos.journal.gateway_outages import GATEWAY
+from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
+from meshkit_chaos.run_journal.events import ProblemNoted
+from meshkit_chaos.run_journal.gateway_outage_finder import GATEWAY
 
 
 @async_test

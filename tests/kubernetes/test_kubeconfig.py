@@ -20,11 +20,8 @@ from kube_test_cluster import (
 
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, load_context
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    PODS,
-    KubeObject,
-)
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 
 PLUGIN = """#!/bin/sh

@@ -16,9 +16,7 @@ from kube_test_cluster import (
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.conformance import undo_subprocess_main
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    KubeObject,
-)
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import (
     CATALOGUE,

@@ -34,14 +34,12 @@ from kube_test_cluster import (
 )
 
 from command_stopping import stop_command
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    KubeObject,
-)
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import check_schema
-from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_DURATION_S
 from meshkit_chaos.errors import EnvironmentBusy
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.store import JOURNAL, parse_lines
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, parse_lines
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 WHOLE_PACK = os.environ.get("MESHKIT_CHAOS_PACKS") == "all"

@@ -28,13 +28,11 @@ from kube_test_cluster import (
 )
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    KubeObject,
-)
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.environments.kinds.kubernetes.environment_state import resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import check_schema
-from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
+from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import read_manifests
+from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import resolve_settings
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentProblem
 from meshkit_chaos.faults import (
     CATALOGUE,

@@ -25,16 +25,13 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects impo
 from meshkit_chaos.environments.kinds.kubernetes.actions.kill_and_stop import find_exit_code
 from meshkit_chaos.environments.kinds.kubernetes.actions.network_faults import find_active_layers
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, dig
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    LEASES,
-    dig,
-)
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.pod_connections import PodConnector, build_pod_client
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import describe_deletion_blockers
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 
 RECORDED = {path.stem: json.loads(path.read_bytes()) for path in sorted(Path(__file__).with_name("recorded").glob("*.json"))}
 MESH = KubernetesSettings(workload_kind="statefulset", workload="etcd", namespace="default")

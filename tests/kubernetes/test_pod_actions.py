@@ -18,10 +18,7 @@ from msgspec import structs
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.network_faults import to_network_chaos_action
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import lower_resources, parse_quantity
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    POD_CHAOS,
-    dig,
-)
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, dig
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.fake.chaos_mesh import parse_link_policy
 from meshkit_chaos.errors import EnvironmentProblem

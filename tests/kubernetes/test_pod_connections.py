@@ -27,8 +27,8 @@ from meshkit_chaos.environments.kinds.process.certificates.authority import Vali
 from meshkit_chaos.faults import (
     Kill,
 )
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.network.request_timeout import MemberTimeout
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.network.pausable_request_timeout import MemberTimeout
 from meshkit_chaos.slo import Duration, HttpCheck, TcpCheck
 
 URL = "http://${member.host}:2379"

@@ -14,16 +14,16 @@ from kube_test_cluster import ACCOUNT, MINUTE, STEPS, async_test, fake_cluster_i
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import build_meter_pod
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
-from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import ClusterNeed, find_cluster_needs
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.environment_state import resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.fake.kubelet_and_controllers import is_running
-from meshkit_chaos.environments.kinds.kubernetes.rbac import build_rbac_manifests
+from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import resolve_settings
+from meshkit_chaos.environments.kinds.kubernetes.rbac_manifest_generator import build_rbac_manifests
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed, find_cluster_needs
 from meshkit_chaos.faults import CATALOGUE, Aim, Pause, Resume
 from meshkit_chaos.faults.effect_evidence import InjectionProof
-from meshkit_chaos.faults.member_conditions import NOT_MEASURED
+from meshkit_chaos.faults.member_impairment_types import NOT_MEASURED
 
 MEMBER = "etcd-2"
 UID = "aebfc66c-bc9c-4703-bc78-1309b965d6c4"

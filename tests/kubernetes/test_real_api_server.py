@@ -38,7 +38,7 @@ from msgspec import structs
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import build_pod_selector
 from meshkit_chaos.environments.kinds.kubernetes.actions.pause import build_pause_pod
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     LEASES,
     NAMESPACES,
     NETWORK_CHAOS,
@@ -49,9 +49,9 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_DURATION_S
 from meshkit_chaos.environments.kinds.process.certificates.authority import Validity, issue_certificate, new_authority
-from meshkit_chaos.environments.kinds.process.member_specs import free_ports
+from meshkit_chaos.environments.kinds.process.member_spec_resolution import free_ports
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem
 from meshkit_chaos.faults import (
     CpuLimit,
@@ -62,7 +62,7 @@ from meshkit_chaos.faults import (
     Stop,
 )
 from meshkit_chaos.input_files import load_environment_file
-from meshkit_chaos.journal import events as ev
+from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Ratio
 
 pytestmark = pytest.mark.slow

@@ -29,9 +29,7 @@ from kube_test_cluster import (
     write_scenario_file,
 )
 
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    KubeObject,
-)
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.faults import (
     Stop,
 )

@@ -18,13 +18,13 @@ from typing import Final, Literal
 from lab_disk import SmallDisk
 from lab_runs import PROMISED_S, WAIT_TIMEOUT_S, LabRun, LiveProcess, Sandbox, let_pass, wait_for
 
-from meshkit_chaos.environments.marked_processes import find_marked, read_process_stat
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.journal.store import JOURNAL
-from meshkit_chaos.judge.verdict import Verdict
-from meshkit_chaos.run.recovery import UNDO_TIMEOUT_NS
+from meshkit_chaos.environments.process_lookup_by_marker import find_marked, read_process_stat
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict
+from meshkit_chaos.run.rollback_after_crash import UNDO_TIMEOUT_NS
 from meshkit_chaos.run.watchdog_main import earliest_deadline
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
+from meshkit_chaos.run_journal.completed_run_data import Record
 
 Kind = Literal[
     "kill -9 runner",

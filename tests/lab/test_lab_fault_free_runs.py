@@ -6,7 +6,7 @@ import pytest
 from lab_runs import Sandbox, assert_passed
 
 from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.journal import events as ev
+from meshkit_chaos.run_journal import events as ev
 
 pytestmark = pytest.mark.slow
 _FAULT_FREE_SCENARIO = """  - id: by-itself

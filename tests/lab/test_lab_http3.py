@@ -14,8 +14,8 @@ from test_lab_network import possible  # noqa: F401  # the fixture
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim
-from meshkit_chaos.run.undo_and_verification import diff_fingerprints, run_undo_calls
-from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints, run_undo_calls
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 from meshkit_chaos.slo import Duration
 
 CADDYFILE = """

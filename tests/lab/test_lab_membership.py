@@ -18,7 +18,7 @@ from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironm
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, LeverCall
 from meshkit_chaos.input_files import load_environment_file
-from meshkit_chaos.journal import events as ev
+from meshkit_chaos.run_journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 EXAMPLE = Path(__file__).parents[2] / "examples" / "etcd"

@@ -12,7 +12,7 @@ import pytest
 from lab_runs import Sandbox
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.authoring.packs import find_pack
+from meshkit_chaos.authoring.scenario_pack_lookup import find_pack
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 LOOPBACK, NETWORK = "chaos-scenarios.yaml", "chaos-scenarios-network.yaml"

@@ -22,7 +22,7 @@ from threaded_server import serve_in_thread
 
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.judge.verdict import Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 SOURCE = "src/MeshKit.Host/host.c"

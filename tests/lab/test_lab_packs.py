@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from lab_runs import Sandbox
 
-from meshkit_chaos.authoring.packs import find_pack, list_packs
+from meshkit_chaos.authoring.scenario_pack_lookup import find_pack, list_packs
 from meshkit_chaos.judge.exit_code import UNDECIDED
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]

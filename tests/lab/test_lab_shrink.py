@@ -9,7 +9,7 @@ import pytest
 from lab_runs import Sandbox
 
 from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.campaign.shrink_attempts import TRIES, read_shrink_log
+from meshkit_chaos.campaign.shrink_attempt_runner import TRIES, read_shrink_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SCENARIO = """

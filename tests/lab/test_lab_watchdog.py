@@ -17,9 +17,9 @@ from lab_runs import LabRun, Sandbox, assert_undone, let_pass, wait_for
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.faults import Resume
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.run.watchdog_main import HeartbeatMonitor, _watch_runner, earliest_deadline
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
 
 RUNNER_THAT_FORKS = """
 import os, sys
@@ -27,11 +27,11 @@ from pathlib import Path
 from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.clock import SystemClock, boot_id, ulid
 from meshkit_chaos.plan import capabilities_of
-from meshkit_chaos.environments.marked_processes import MARKER_VARIABLE
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.store import Journal
+from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import Journal
 from meshkit_chaos.plan import make_plan
-from meshkit_chaos.run.watchdog import Watchdog
+from meshkit_chaos.run.watchdog_heartbeat_client import Watchdog
 
 folder, file, gate = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]
 scenarios, described, _ = load_scenarios_and_environment(file, None)

@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.promql import Selector, parse
-from meshkit_chaos.promql.series import Labels, Series, is_stale, label
+from meshkit_chaos.promql.series_and_storage_types import Labels, Series, is_stale, label
 from meshkit_chaos.promql.series_selection import Selection
 
 _NS_PER_MS: Final = 10**6

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
 
 MEMBERS = ("n1", "n2", "n3")
 _ENVIRONMENT = """version: 1

@@ -13,16 +13,16 @@ from metric_servers import HOW_TO_INSTALL, is_installed, run_metric_server, wait
 
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
+from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.execution.environment_per_run import build_sampler, compute_environment_class
-from meshkit_chaos.execution.external_metrics import build_grafana_annotator
-from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.execution.prometheus_grafana_setup import build_grafana_annotator
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.runner import RunRequest, run_once
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.load import load_environment, load_scenarios
+from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 LAB: Final = "etcd-prometheus"
 

@@ -6,10 +6,10 @@ from metric_source_harness import SECOND, SourceOutput
 from synthetic_outages import MEMBERS, QUERIES, SyntheticOutage
 
 from meshkit_chaos.faults import Kill, Start
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.plan.plan_graph import Capabilities, InjectNode, Plan
-from meshkit_chaos.scenario.environment import EnvironmentDescription, MemberDescription
+from meshkit_chaos.plan.graph_node_types import Capabilities, InjectNode, Plan
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, Rollback, Scenario, SteadyState, Target
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 

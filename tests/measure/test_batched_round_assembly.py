@@ -7,12 +7,12 @@ from collections import defaultdict
 
 import pytest
 
-from meshkit_chaos.journal.sample_recorder import Recorder
-from meshkit_chaos.journal.sample_rows import Table
-from meshkit_chaos.measure import scrape_round_assembler
-from meshkit_chaos.measure.metrics_server_interface import RawSeries
-from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.promql.series import make_labels
+from meshkit_chaos.metric_collection import prometheus_sample_grouping
+from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
+from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.promql.series_and_storage_types import make_labels
+from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.run_journal.sample_rows import Table
 from thoroughness import examples
 
 MS = 10**6
@@ -68,10 +68,10 @@ def assemble_rounds(seed: int) -> tuple[tuple, int]:
 def test_batched_and_unbatched_assembly_give_the_same_record(monkeypatch: pytest.MonkeyPatch) -> None:
     """The records are identical bit for bit, whatever happens before, between and after stretches of regular scrapes."""
     seeds = range(examples(300))
-    monkeypatch.setattr(scrape_round_assembler, "_SLOTS_PER_BATCH", 100)
+    monkeypatch.setattr(prometheus_sample_grouping, "_SLOTS_PER_BATCH", 100)
     at_once = [assemble_rounds(seed) for seed in seeds]
-    monkeypatch.setattr(scrape_round_assembler, "_SLOTS_PER_BATCH", 10**9)
-    monkeypatch.setattr(scrape_round_assembler, "MIN_REGULAR_SCRAPES", 10**9)
+    monkeypatch.setattr(prometheus_sample_grouping, "_SLOTS_PER_BATCH", 10**9)
+    monkeypatch.setattr(prometheus_sample_grouping, "MIN_REGULAR_SCRAPES", 10**9)
     for seed, (record, _) in zip(seeds, at_once, strict=True):
         assert assemble_rounds(seed) == (record, 0), seed
     assert sum(tables for _, tables in at_once) > 3 * len(seeds)

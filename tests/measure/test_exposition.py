@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.measure import exposition_parser
-from meshkit_chaos.measure.exposition_parser import MetricFilter, ParsedPage, parse_page
-from meshkit_chaos.promql.series import make_labels
+from meshkit_chaos.metric_collection import exposition_parser
+from meshkit_chaos.metric_collection.exposition_parser import MetricFilter, ParsedPage, parse_page
+from meshkit_chaos.promql.series_and_storage_types import make_labels
 
 ALL = MetricFilter(None)
 

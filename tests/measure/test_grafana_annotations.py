@@ -15,12 +15,12 @@ from test_grafana_source import SOURCES, TOKEN, with_token
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.grafana_annotations import Annotator
-from meshkit_chaos.measure.loopback_http_server import HttpResponse
-from meshkit_chaos.measure.metrics_server_requests import ServerSession
+from meshkit_chaos.metric_collection.grafana_annotations import Annotator
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
+from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
 from meshkit_chaos.plan import Capabilities, make_plan
-from meshkit_chaos.scenario.load import load_environment, load_scenarios
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 DEMO = files("meshkit_chaos") / "demo"
 CLOCK = ManualClock(monotonic_ns=50 * SECOND)

@@ -21,13 +21,13 @@ from metric_source_harness import (
 from virtual_time import VirtualLoop
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.grafana_api import GrafanaProxy, GrafanaQuery, create_grafana_api
-from meshkit_chaos.measure.grafana_frames import UnusableResponse, parse_frames
-from meshkit_chaos.measure.loopback_http_server import Handler, HttpResponse, Request
-from meshkit_chaos.measure.metrics_server_interface import SourceWindow
-from meshkit_chaos.measure.metrics_server_requests import ServerSession
-from meshkit_chaos.scenario.metric_sources import GrafanaSettings
+from meshkit_chaos.metric_collection.grafana_api import GrafanaProxy, GrafanaQuery, create_grafana_api
+from meshkit_chaos.metric_collection.grafana_frames import UnusableResponse, parse_frames
+from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request
+from meshkit_chaos.metric_collection.metrics_server_interface import SourceWindow
+from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.metrics_server_settings import GrafanaSettings
 
 TOKEN = "glsa_a-service-account"
 PHASES = {"a": 100, "b": 350, "c": 600}

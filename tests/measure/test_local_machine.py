@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.journal.machine_metrics import (
+from meshkit_chaos.metric_collection.machine_load import LocalMachine
+from meshkit_chaos.promql.series_and_storage_types import label
+from meshkit_chaos.run_journal.host_metric_names import (
     CPU_SECONDS,
     DISK_BYTES,
     MEMBER_WAIT_SECONDS,
@@ -15,8 +17,6 @@ from meshkit_chaos.journal.machine_metrics import (
     PRESSURE_SECONDS,
     UNTHROTTLED,
 )
-from meshkit_chaos.measure.machine_load import LocalMachine
-from meshkit_chaos.promql.series import label
 
 STAT = "7 (a (b) c) S 1 1 1 0 -1 4194304 100 0 0 0 {user} {system} 0 0 20 0 1 0 {started} 1000000 2048 1 1\n"
 

@@ -11,8 +11,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from meshkit_chaos.measure.metrics_server_interface import DECODE_ERRORS, RawSeries, SourceWindow
-from meshkit_chaos.measure.prometheus_matrix import NotMatrixError, _decode_samples_fast, _decode_samples_slow, parse_matrix
+from meshkit_chaos.metric_collection.metrics_server_interface import DECODE_ERRORS, RawSeries, SourceWindow
+from meshkit_chaos.metric_collection.prometheus_matrix import (
+    NotMatrixError,
+    _decode_samples_fast,
+    _decode_samples_slow,
+    parse_matrix,
+)
 
 MS = 10**6
 ALL = SourceWindow(start=0, end=10**19)

@@ -12,10 +12,10 @@ from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttpClient
 from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
-from meshkit_chaos.journal.sample_recorder import Recorder
-from meshkit_chaos.measure.metrics_page_fetcher import ScrapeFailure, fetch_page
-from meshkit_chaos.measure.prober import Prober
-from meshkit_chaos.network.request_timeout import pause_stopwatch, register_relay, report_tool_failure
+from meshkit_chaos.metric_collection.metrics_page_fetcher import ScrapeFailure, fetch_page
+from meshkit_chaos.metric_collection.prober import Prober
+from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
+from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
 from meshkit_chaos.slo import Band, CheckResult, Duration, Indicator, Probe, TcpCheck
 
 MS = 10**6

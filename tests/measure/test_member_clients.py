@@ -10,13 +10,13 @@ import httpx2
 import pytest
 from certificates import create_certificates, server_tls_context
 
-from meshkit_chaos.environments.member_checks import run_check
+from meshkit_chaos.environments.http_tcp_command_checks import run_check
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.measure.metrics_page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
-from meshkit_chaos.network.http_clients import member_client, require_usable_certificates
-from meshkit_chaos.scenario.load import load_environment
-from meshkit_chaos.scenario.metric_sources import TlsFiles
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.metric_collection.metrics_page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
+from meshkit_chaos.network.member_http_clients import member_client, require_usable_certificates
+from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 from meshkit_chaos.slo import Duration, HttpCheck
 
 WITHIN = Duration(10 * 10**9)

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.measure.exposition_parser import MetricFilter, parse_page
-from meshkit_chaos.measure.metrics_page_cache import StableBlocks
+from meshkit_chaos.metric_collection.exposition_parser import MetricFilter, parse_page
+from meshkit_chaos.metric_collection.unchanged_scrape_block_filter import StableBlocks
 
 NAMES = frozenset({"wanted"})
 LINES = [f'other{{n="{number}"}} {number}' if number % 10 else f'wanted{{n="{number}"}} 1' for number in range(40)]

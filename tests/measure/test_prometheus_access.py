@@ -17,17 +17,17 @@ from misbehaving_targets import closed_address
 
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.loopback_http_server import Handler, HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.measure.metrics_server_auth import SourceSecrets, open_server_client
-from meshkit_chaos.measure.metrics_server_connection import ServerConnection
-from meshkit_chaos.measure.metrics_server_interface import FetchResult, RequestFailure, SourceWindow
-from meshkit_chaos.measure.metrics_server_requests import ServerSession
-from meshkit_chaos.measure.prometheus_api import PrometheusApi
-from meshkit_chaos.measure.sampler import Sampler
-from meshkit_chaos.network.http_clients import tls_context
+from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets, open_server_client
+from meshkit_chaos.metric_collection.metrics_server_connection import ServerConnection
+from meshkit_chaos.metric_collection.metrics_server_interface import FetchResult, RequestFailure, SourceWindow
+from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
+from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi
+from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
+from meshkit_chaos.network.member_http_clients import tls_context
 from meshkit_chaos.promql import make_labels
-from meshkit_chaos.scenario.metric_sources import BasicAuth, Flavour, SecretRef, ServerAccess, TlsFiles
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.metrics_server_settings import BasicAuth, Flavour, SecretRef, ServerAccess, TlsFiles
 from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator
 
 T = TypeVar("T")

@@ -19,14 +19,14 @@ from prometheus_lab import deploy_lab, run_in_lab, skip_unless_lab_available
 
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.indicator_series import sampling_interval, series_of, to_readings
 from meshkit_chaos.judge.recovery_time_estimator import unsampled_time
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.measure.sampler import Sampler
+from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
 from meshkit_chaos.plan import Plan
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.sample_data_types import Samples
 from meshkit_chaos.slo import Duration
 
 RUNS = int(os.environ.get("MESHKIT_CHAOS_CONVERGENCE_RUNS", "3"))

@@ -14,7 +14,7 @@ from synthetic_outage_record import record_of
 from synthetic_outages import SyntheticOutage, generate_outage
 
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict import Finding
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 OUTAGES = 300

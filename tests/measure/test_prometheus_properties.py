@@ -7,10 +7,10 @@ from itertools import pairwise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.measure.clock_offset import ClockOffset, ClockReading
-from meshkit_chaos.measure.metrics_server_interface import RawSeries, SourceWindow
-from meshkit_chaos.measure.metrics_server_selectors import build_selectors, health_selector, split_window
-from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries, SourceWindow
+from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.metric_collection.promql_selector_builder import build_selectors, health_selector, split_window
+from meshkit_chaos.metric_collection.remote_clock_offset import ClockOffset, ClockReading
 from meshkit_chaos.promql import make_labels, parse
 from thoroughness import examples
 

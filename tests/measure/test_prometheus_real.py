@@ -15,12 +15,12 @@ from metric_servers import HOW_TO_INSTALL, Kind, is_installed, run_metric_server
 from metric_source_harness import SourceOutput
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.sample_rows import TimedSamples
-from meshkit_chaos.measure.loopback_http_server import serve_on_loopback
-from meshkit_chaos.measure.metrics_server_connection import ServerConnection
+from meshkit_chaos.metric_collection.loopback_http_server import serve_on_loopback
+from meshkit_chaos.metric_collection.metrics_server_connection import ServerConnection
 from meshkit_chaos.promql import evaluate, parse, to_single_number
-from meshkit_chaos.scenario.metric_sources import ExternalMetrics, GrafanaSettings, SecretRef, ServerAccess
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.sample_rows import TimedSamples
+from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics, GrafanaSettings, SecretRef, ServerAccess
 from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]

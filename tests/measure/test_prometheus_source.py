@@ -10,9 +10,9 @@ from fake_prometheus import FakePrometheus
 from metric_source_harness import MS, SECOND, ScrapedMesh, make_external_metrics, run_source
 from virtual_time import VirtualLoop
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.promql import NoData, evaluate, make_labels, parse, to_single_number
+from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Duration
 
 PHASES = {"a": 100, "b": 350, "c": 600}

@@ -11,13 +11,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.journal.sample_recorder import Recorder
-from meshkit_chaos.journal.sample_rows import TimedSamples
-from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.metrics_server_interface import RawSeries
-from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
+from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.promql import NoData, evaluate, make_labels, parse, to_single_number
-from meshkit_chaos.promql.series import Labels
+from meshkit_chaos.promql.series_and_storage_types import Labels
+from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import TimedSamples
 from thoroughness import examples
 
 MS = 10**6

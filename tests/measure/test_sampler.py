@@ -13,12 +13,12 @@ from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.sample_blocks import decode_block, encode_block, join_blocks
-from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure import Sampler, build_metric_filter, unique_probes
-from meshkit_chaos.measure import parse_page as read_page
+from meshkit_chaos.metric_collection import Sampler, build_metric_filter, unique_probes
+from meshkit_chaos.metric_collection import parse_page as read_page
 from meshkit_chaos.promql import evaluate, is_stale, parse
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.sample_block_codec import decode_block, encode_block, join_blocks
+from meshkit_chaos.run_journal.sample_data_types import Round
 from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator, IndicatorKind, Probe, TcpCheck
 
 T = TypeVar("T")

@@ -11,12 +11,12 @@ from synthetic_outage_record import objectives_of, record_of
 from synthetic_outages import MEMBERS, MS, SECOND
 from test_staggered_scrape_handovers import HELD_FAULT, SERVER
 
-from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.judge.objectives import judge_objective
-from meshkit_chaos.measure.metrics_server_interface import RawSeries
-from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.judge.objective_evaluation_dispatch import judge_objective
+from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
+from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.promql import make_labels
+from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
 from meshkit_chaos.slo import Band, Duration, Indicator
 
 BROKEN = (11 * SECOND, 20 * SECOND + 500 * MS)

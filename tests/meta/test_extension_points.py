@@ -12,15 +12,15 @@ import yaml
 from project_sources import shipped
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.kinds.compose.limited_resources import RESOURCES
-from meshkit_chaos.environments.kinds.process.conditions.handler_registry import CONDITION_HANDLERS
+from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
+from meshkit_chaos.environments.kinds.process.member_impairments.handler_registry import CONDITION_HANDLERS
 from meshkit_chaos.input_files import load_environment_file
-from meshkit_chaos.pipelines.parser import read_definition
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.scenario.kinds.process.condition_requirements import _REQUIREMENTS
-from meshkit_chaos.scenario.kinds.registry import kind_of
-from meshkit_chaos.scenario.load import load_scenarios
+from meshkit_chaos.pipelines.workflow_file_parser import read_definition
+from meshkit_chaos.scenario.environment_kinds.process.settings_required_by_faults import _REQUIREMENTS
+from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 from meshkit_chaos.slo import Form
 from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
 

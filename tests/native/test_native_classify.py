@@ -7,11 +7,11 @@ import struct
 import pytest
 from synthetic_executables import elf, macho, pe, universal
 
-from meshkit_chaos.journal.executable_info import BinaryFacts
-from meshkit_chaos.native import toolchain_signatures
-from meshkit_chaos.native.binary_file_reader import CHUNK, MemorySource, scan_bytes
-from meshkit_chaos.native.classify import classify
-from meshkit_chaos.native.verify import find_violations
+from meshkit_chaos.native_binaries import toolchain_signatures
+from meshkit_chaos.native_binaries.binary_requirement_verification import find_violations
+from meshkit_chaos.native_binaries.bounds_checked_reader import CHUNK, MemorySource, scan_bytes
+from meshkit_chaos.native_binaries.native_code_detection import classify
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
 
 DOTNET = {"__managedcode": b"\xc3", "__modules": b"\0", ".hydrated": b"\0", ".dotnet_eh_table": b"\0"}
 GO_INFO = toolchain_signatures.GO + b"\x08\x02" + bytes(16) + b"\x08go1.27.3"

@@ -15,13 +15,13 @@ from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironm
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.execution.native_builds import pin_built_binaries
 from meshkit_chaos.faults import Kill, Start
-from meshkit_chaos.journal.events import DeployDone, MemberUp
 from meshkit_chaos.json_codec import decode, encode, encode_pretty
-from meshkit_chaos.native.build_report import BuildReport, BuiltBinary
-from meshkit_chaos.native.verified_copy import binary_copy_path
-from meshkit_chaos.native.verify import host_platform, verify
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform, verify
+from meshkit_chaos.native_binaries.build_report import BuildReport, BuiltBinary
+from meshkit_chaos.native_binaries.verified_copy import binary_copy_path
+from meshkit_chaos.run_journal.events import DeployDone, MemberUp
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 SLEEP = shutil.which("sleep") or ""
 pytestmark = pytest.mark.skipif(

@@ -11,8 +11,8 @@ import pytest
 from synthetic_executables import elf, pe
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.native import toolchain_signatures
-from meshkit_chaos.native.verify import NotReadable, host_platform, verify
+from meshkit_chaos.native_binaries import toolchain_signatures
+from meshkit_chaos.native_binaries.binary_requirement_verification import NotReadable, host_platform, verify
 
 pytestmark = pytest.mark.skipif(host_platform() != "linux-x64", reason="needs Linux on x86-64: the programs are made for it")
 

@@ -16,12 +16,12 @@ import pytest
 from test_isolated_network import counts, send_packets, shape
 
 from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
-from meshkit_chaos.environments.marked_processes import kill_all
+from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import SWITCH, Unshape
-from meshkit_chaos.network.addresses import assign_addresses
-from meshkit_chaos.network.isolated_network import IsolatedNetwork
-from meshkit_chaos.scenario.environment import NetworkSettings
+from meshkit_chaos.network.isolated_subnet_addresses import assign_addresses
+from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
+from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 from meshkit_chaos.slo import Duration, Ratio
 
 pytestmark = pytest.mark.timeout(900)
@@ -30,8 +30,8 @@ pytestmark = pytest.mark.timeout(900)
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Raise the timeouts: an emulated CPU that loads Python over 9p needs a minute to start and seconds to respond."""
-    monkeypatch.setattr("meshkit_chaos.network.isolated_network._START_TIMEOUT_S", 400)
-    monkeypatch.setattr("meshkit_chaos.network.isolated_network._REPLY_TIMEOUT_S", 30)
+    monkeypatch.setattr("meshkit_chaos.network.namespace_control_client._START_TIMEOUT_S", 400)
+    monkeypatch.setattr("meshkit_chaos.network.namespace_control_client._REPLY_TIMEOUT_S", 30)
 
 
 @asynccontextmanager

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.environments.marked_processes import find_marked, read_process_stat
+from meshkit_chaos.environments.process_lookup_by_marker import find_marked, read_process_stat
 from meshkit_chaos.network.namespaces import DEVICE
 
 WITHIN_S = 5.0

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 
 from meshkit_chaos.faults import LinkPolicy
-from meshkit_chaos.network.link_impairment import LinkImpairment, PacketCounter
+from meshkit_chaos.network.per_packet_impairment import LinkImpairment, PacketCounter
 
 MS = 10**6
 S = 10**9

@@ -9,7 +9,7 @@ import pytest
 from synthetic_packets import MS, S, impair_packets, loss_burst_lengths, packet, seeded_random
 
 from meshkit_chaos.faults import LinkPolicy
-from meshkit_chaos.network.link_impairment import LONGEST_QUEUE_NS, LinkImpairment, PacketCounter
+from meshkit_chaos.network.per_packet_impairment import LONGEST_QUEUE_NS, LinkImpairment, PacketCounter
 from meshkit_chaos.slo import Duration, Ratio
 
 SIGMAS = 5

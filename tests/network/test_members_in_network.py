@@ -17,9 +17,9 @@ from network_traces import NetworkTraces
 from virtual_runs import parse_test_environment
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import command_allowlist, marked_processes
+from meshkit_chaos.environments import command_allowlist, process_lookup_by_marker
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.users import user_switch_unavailable_reason
+from meshkit_chaos.environments.kinds.process.run_as_user_lookup import user_switch_unavailable_reason
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import SWITCH, Kill, LinkPolicy, MemberState, Shape, Start, Unshape
 from meshkit_chaos.plan import capabilities_of
@@ -153,7 +153,8 @@ def test_member_in_a_network_can_run_as_another_user(folder: Path, monkeypatch: 
     monkeypatch.setattr("tempfile.tempdir", None)  # other users cannot enter the test's directory
 
     async def work(environment: ProcessEnvironment) -> dict[str, str]:
-        return {one.member: Path(f"/proc/{one.pid}").owner() for one in marked_processes.find_marked(environment.marker)}  # noqa: ASYNC240  # a quick stat call
+        marked = process_lookup_by_marker.find_marked(environment.marker)
+        return {one.member: Path(f"/proc/{one.pid}").owner() for one in marked}  # noqa: ASYNC240  # a quick stat call
 
     users = run_deployed(folder, work, text)
     assert (users["load"], users["node-1"]) == ("daemon", "root")
@@ -205,7 +206,7 @@ def test_checks_reach_a_member_that_is_cut_off(in_network: InNetwork) -> None:
 IN_ANOTHER_PROCESS = """
 import asyncio, sys
 from pathlib import Path
-from meshkit_chaos.environments.loader import open_environment
+from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.faults import Unshape
 
 async def work():

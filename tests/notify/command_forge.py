@@ -14,16 +14,20 @@ import sys
 from pathlib import Path
 
 from meshkit_chaos.cli import app, notify_send
-from meshkit_chaos.history import location_parser
-from meshkit_chaos.measure.metrics_server_auth import tls_context
+from meshkit_chaos.history import storage_url_opener
+from meshkit_chaos.metric_collection.metrics_server_auth import tls_context
 from meshkit_chaos.notify import outbox_claims, outbox_workers
 from meshkit_chaos.notify.channels.github import issue_tracker
 
-PRELOADED_MODULES = (notify_send, outbox_claims, issue_tracker, outbox_workers, location_parser)
+PRELOADED_MODULES = (notify_send, outbox_claims, issue_tracker, outbox_workers, storage_url_opener)
 
 
 def main() -> None:
-    for name in ("meshkit_chaos.notify.routes_loader", "meshkit_chaos.notify.result_ingestion", "sqlalchemy.dialects.sqlite"):
+    for name in (
+        "meshkit_chaos.notify.routes_loader",
+        "meshkit_chaos.notify.result_import_and_enqueue",
+        "sqlalchemy.dialects.sqlite",
+    ):
         importlib.import_module(name)
     tls_context(None, Path(), of="all of them")
     gc.freeze()

@@ -28,7 +28,7 @@ from jsonschema import Draft4Validator
 from openapi_contract import ADF, Contract
 
 from meshkit_chaos.clock import format_iso
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.notify.channels.jira.atlassian_document import json_length, to_plain_text
 
 BOT = "5b10a2844c20165700ede21g"

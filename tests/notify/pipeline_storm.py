@@ -27,7 +27,7 @@ from meshkit_chaos.cli.app import cli
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.history.database import database_ns
 from meshkit_chaos.history.index_tables import outbox as table
-from meshkit_chaos.history.location_parser import open_history_at
+from meshkit_chaos.history.storage_url_opener import open_history_at
 from meshkit_chaos.notify.outbox import Outbox, OutboxRow
 
 CAUSES = ("election", "rebalance", "replication", "gossip", "shards")

@@ -29,7 +29,7 @@ from msgspec import structs
 from threaded_server import Fault, closed_address, create_certificates, serve_in_thread
 from webhook_receiver import Receiver
 
-from meshkit_chaos.measure.loopback_http_server import HttpResponse
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     Found,

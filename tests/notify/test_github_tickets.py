@@ -16,8 +16,8 @@ from threaded_server import Fault, closed_address, create_certificates, serve_in
 from tracker_harness import DAY, START, TOKEN, TrackerHarness, github, make_action
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
 from meshkit_chaos.notify.channels.github.issue_tracker import GitHubIssues
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.delivery_types import (
@@ -33,7 +33,7 @@ from meshkit_chaos.notify.delivery_types import (
     SendOutcome,
 )
 from meshkit_chaos.notify.sender_protocol import Sender
-from meshkit_chaos.scenario.metric_sources import SecretRef
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from thoroughness import sample_cases
 
 

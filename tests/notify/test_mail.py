@@ -16,7 +16,7 @@ from mail_server import PASSWORD, USER, Mailbox, mail_server, raw_server, reply_
 from threaded_server import closed_address, create_certificates
 
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.notify.channels.connection_settings import ServerReach
+from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     Delivery,
@@ -28,7 +28,7 @@ from meshkit_chaos.notify.delivery_types import (
 )
 from meshkit_chaos.notify.message_content import Fact, Message
 from meshkit_chaos.notify.sender_protocol import Sender
-from meshkit_chaos.scenario.metric_sources import SecretRef, TlsFiles
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef, TlsFiles
 from meshkit_chaos.slo import Duration
 
 TRUSTED_CONNECTION = ServerReach(timeout=Duration.parse("20s"), tls=TlsFiles(ca="ca.pem"))

@@ -33,15 +33,15 @@ from pipeline_storm import ROUTES, TOKENS
 from threaded_server import serve_in_thread
 from virtual_runs import ENVIRONMENT, scenario_file_text, scenario_text
 
-from meshkit_chaos.campaign.invocation_log import read_invocation_log
+from meshkit_chaos.campaign.invocation_event_log import read_invocation_log
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.environment_leases import Leases
-from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.index_tables import metadata
-from meshkit_chaos.history.integrity_check import verify_history
 from meshkit_chaos.history.outage_retry import WAIT_VARIABLE
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.verification_and_index_rebuild import verify_history
 
 CLUSTERS = int(os.environ.get("MESHKIT_CHAOS_CLUSTERS", "12"))
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(max(600, 9 * CLUSTERS))]

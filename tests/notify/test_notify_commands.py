@@ -17,9 +17,9 @@ from in_process_cli import CommandOutcome, command, write_scenario_files
 from threaded_server import FaultyHandler, serve_in_thread
 from virtual_runs import scenario_file_text, scenario_text
 
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.notify.route_matching import RoutedEvent, match_route
-from meshkit_chaos.notify.settings import Route
+from meshkit_chaos.notify.routing_config_model import Route
 
 TOKEN = "ghp_hunter2hunter2hunter2"
 FAILING = scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))

@@ -7,12 +7,12 @@ from gate_builders import HOUR, NOW, make_decision, make_history, make_overrides
 from msgspec import structs
 from notification_simulator import DAY, NotifySimulator, make_routing, occasions
 
-from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.policy import Nightly
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.notify.delivery_types import NotifyAction, Receipt
-from meshkit_chaos.notify.gate_decisions import decide_gate, decide_overrides
-from meshkit_chaos.notify.missing_nightly_decisions import decide_nightly, describe_nightly_status
+from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides
+from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status
 from meshkit_chaos.notify.outbox import DROPPED
 from meshkit_chaos.slo import Duration
 

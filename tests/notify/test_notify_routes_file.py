@@ -9,16 +9,16 @@ import pytest
 from jsonschema import Draft7Validator
 
 from golden_files import check_golden
-from meshkit_chaos.config.lint_rules import RULES
-from meshkit_chaos.config.problem_formatting import github_annotations, render_problems
-from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.notify.channels.mail.sender import Email
 from meshkit_chaos.notify.channels.slack.sender import SlackBot
-from meshkit_chaos.notify.grouping_and_reminder_rules import NotifyRules
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
 from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.notify.routes_schema import notify_reference, notify_schema
+from meshkit_chaos.notify.routes_schema_and_reference import notify_reference, notify_schema
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
+from meshkit_chaos.yaml_loading.lint_rule_catalogue import RULES
+from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems
+from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

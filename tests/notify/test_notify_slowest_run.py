@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from gate_builders import SECOND, make_decision, make_history, make_result, make_run
 
-from meshkit_chaos.notify.message_parts import describe_failure
+from meshkit_chaos.notify.message_part_builders import describe_failure
 from meshkit_chaos.notify.recurring_failure_history import causes_of
 
 

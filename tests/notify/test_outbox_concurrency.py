@@ -14,7 +14,7 @@ from scripted_channel import SECOND, make_action
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.history.database import database_ns
-from meshkit_chaos.history.location_parser import open_history_at
+from meshkit_chaos.history.storage_url_opener import open_history_at
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     Delivery,

@@ -12,10 +12,10 @@ from scripted_channel import make_action
 
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.evidence_archives import collect_evidence
-from meshkit_chaos.history.history_store import evaluate_evidence
+from meshkit_chaos.history.result_import_and_storage import evaluate_evidence
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.outbox import Outbox, load_deliveries
-from meshkit_chaos.notify.result_ingestion import (
+from meshkit_chaos.notify.result_import_and_enqueue import (
     Decider,
     enqueue_for_stored,
     enqueue_notifications,

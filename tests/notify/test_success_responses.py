@@ -12,7 +12,7 @@ from fake_github import FakeGitHub
 from threaded_server import Fault
 from tracker_harness import TOKEN, TrackerHarness, github, jira
 
-from meshkit_chaos.measure.loopback_http_server import HttpResponse
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     LookupFailed,

@@ -16,7 +16,7 @@ from history_builder import open_test_history as history
 from scripted_channel import MINUTE, VirtualTime
 from threaded_server import Fault, closed_address
 
-from meshkit_chaos.measure.loopback_http_server import HttpResponse
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.outbox import Outbox, enqueue
 from meshkit_chaos.notify.outbox_claims import Wait
 from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.notify.signing import HEADER, verified
 
 

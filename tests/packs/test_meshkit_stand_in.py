@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.authoring.packs import find_pack
-from meshkit_chaos.environments.kinds.process.member_specs import free_ports
+from meshkit_chaos.authoring.scenario_pack_lookup import find_pack
+from meshkit_chaos.environments.kinds.process.member_spec_resolution import free_ports
 
 RECORDED_RESPONSES = Path(__file__).parent / "meshkit_answers"
 NODES = 3

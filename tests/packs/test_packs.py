@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.authoring.packs import list_packs
+from meshkit_chaos.authoring.scenario_pack_lookup import list_packs
 
 README_ROW = re.compile(r"^\| `([a-z0-9-]+)` \| ", re.MULTILINE)
 SCENARIO_ID = re.compile(r"^  - id: (\S+)$", re.MULTILINE)

@@ -17,7 +17,7 @@ from typing import Any
 from shipped_pipelines import parse_pipeline_yaml
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.marked_processes import read_process_stat
+from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
 
 INTERRUPTED_S, TERMINATED_S = 7.5, 2.5
 SHELL = ("bash", "--noprofile", "--norc", "-eo", "pipefail")

@@ -10,7 +10,7 @@ from fake_approvals_api import APPROVAL_ID, STAGE_ID, azure_approval, make_azure
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.pipelines.approvals import azure_approver, find_approval_id, github_approver
+from meshkit_chaos.pipelines.deployment_approver_lookup import azure_approver, find_approval_id, github_approver
 
 
 def make_github_approval(login: str, state: str = "approved", environment: str = "chaos-override") -> dict[str, object]:

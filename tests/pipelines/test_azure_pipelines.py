@@ -16,7 +16,7 @@ from fake_github import FakeGitHub
 from threaded_server import serve_in_thread
 
 from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.dashboard.shared.paths import run_page
+from meshkit_chaos.dashboard.shared.page_url_paths import run_page
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 

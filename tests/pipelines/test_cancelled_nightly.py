@@ -15,8 +15,8 @@ from lab_runs import Sandbox, wait_for
 
 from command_stopping import stop_command
 from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.store import parse_lines
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import parse_lines
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 NIGHTLY = (ROOT / ".github/workflows/chaos-nightly.yml").read_text()

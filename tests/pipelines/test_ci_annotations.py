@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.judge.verdict import EnvironmentName, InvocationVerdict, Repetition, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, InvocationVerdict, Repetition, VerdictName
 from meshkit_chaos.pipelines.ci_annotations import format_annotations
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.errors import DocumentError
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos
-from meshkit_chaos.pipelines.parser import read_definition
+from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from thoroughness import examples
 
 KEYS = st.sampled_from(

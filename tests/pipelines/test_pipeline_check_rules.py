@@ -8,10 +8,10 @@ import pytest
 from shipped_pipelines import read_own_pipelines, render_user_pipelines
 
 from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.pipelines.action_pins import PINS
-from meshkit_chaos.pipelines.check_rules import RULES
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos
-from meshkit_chaos.pipelines.parser import read_definition
+from meshkit_chaos.pipelines.lint_rule_catalogue import RULES
+from meshkit_chaos.pipelines.pinned_github_actions import PINS
+from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
 NIGHTLY = ".github/workflows/chaos-nightly.yml"
 RELEASE = ".github/workflows/chaos-release-gate.yml"

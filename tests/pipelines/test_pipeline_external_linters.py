@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from shipped_pipelines import CLUSTER_SETTINGS, read_own_pipelines, render_user_pipelines
 
-from meshkit_chaos.pipelines.action_pins import PINS
+from meshkit_chaos.pipelines.pinned_github_actions import PINS
 
 pytestmark = pytest.mark.slow
 _ZIZMOR = ("--offline", "--no-progress", "--quiet", f"--config={Path(__file__).parent / 'zizmor.yml'}")

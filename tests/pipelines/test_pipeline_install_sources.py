@@ -8,8 +8,8 @@ import re
 import pytest
 from shipped_pipelines import ROOT
 
-from meshkit_chaos.pipelines.parser import read_definition
-from meshkit_chaos.pipelines.untrusted_code import find_untrusted_code
+from meshkit_chaos.pipelines.script_injection_checks import find_untrusted_code
+from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
 COMMIT, DIGEST = "5" * 40, "a" * 64
 MINE, PUBLIC = "https://index.example/simple", "https://pypi.org/simple"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from shipped_pipelines import FULL_SETTINGS, render_user_pipelines
 
-from meshkit_chaos.pipelines.definition import PipelineDefinition, scalar_text
-from meshkit_chaos.pipelines.parser import read_definition
+from meshkit_chaos.pipelines.parsed_workflow_model import PipelineDefinition, scalar_text
+from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
 NOTIFY_JOBS = {"tell", "chaos_tell", "chaos-tell"}
 DASHBOARD_JOBS = {"dashboard", "pages"}

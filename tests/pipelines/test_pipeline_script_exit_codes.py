@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.pipelines.script_exit_codes import find_swallowed_failures, find_tool_calls
+from meshkit_chaos.pipelines.swallowed_exit_codes import find_swallowed_failures, find_tool_calls
 
 SWALLOWING_SCRIPTS = {
     "or true": "meshkit-chaos run || true",

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.scenario.kinds.attached.grammar import LeversText
-from meshkit_chaos.scenario.kinds.attached.kind import COMMAND_LEVERS
+from meshkit_chaos.scenario.environment_kinds.attached.kind import COMMAND_LEVERS
+from meshkit_chaos.scenario.environment_kinds.attached.yaml_schema import LeversText
 
 
 def test_command_actions_match_the_schema_keys() -> None:

@@ -8,7 +8,7 @@ from msgspec import structs
 from synthetic_injections import make_injection_verdict
 
 from meshkit_chaos.judge.injection_offset_coverage import summarize_injections
-from meshkit_chaos.judge.verdict import Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
 
 

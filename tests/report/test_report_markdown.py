@@ -15,11 +15,11 @@ from msgspec import structs
 from report_strategies import HOSTILE, invocations, text
 
 from golden_files import check_golden
-from meshkit_chaos.config.problem_formatting import sanitise_for_terminal
-from meshkit_chaos.judge.verdict import InvocationVerdict
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.notify.text_sanitisation import sanitise_text
 from meshkit_chaos.report.markdown_summary import MIN_BUDGET, render_summary
 from meshkit_chaos.report.text_escaping import escape_markdown, escape_unprintable, markdown_code
+from meshkit_chaos.yaml_loading.problem_formatting import sanitise_for_terminal
 from thoroughness import examples
 
 MARKDOWN_PARSER = MarkdownIt("commonmark").enable(["table"])

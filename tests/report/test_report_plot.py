@@ -12,7 +12,6 @@ import report_builder as build
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.journal.run_record import fault_windows, phase_spans
 from meshkit_chaos.report.chart_axes import TimeAxis, fit_value_axis, nice_step, nice_ticks
 from meshkit_chaos.report.indicator_plot import PlotMark, describe_plot, draw_indicator
 from meshkit_chaos.report.plot_downsampling import (
@@ -23,7 +22,8 @@ from meshkit_chaos.report.plot_downsampling import (
     split_step_segments,
 )
 from meshkit_chaos.report.report_data import Plot
-from meshkit_chaos.report.run_timeline import draw_interval_bar, draw_timeline
+from meshkit_chaos.report.timeline_svg_charts import draw_interval_bar, draw_timeline
+from meshkit_chaos.run_journal.completed_run_data import fault_windows, phase_spans
 from meshkit_chaos.slo import Band
 from thoroughness import examples
 

@@ -7,9 +7,9 @@ import xml.etree.ElementTree as ET
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.scenario_tests import ScenarioTestResult, UntestedObjective
-from meshkit_chaos.judge.verdict import Verdict
-from meshkit_chaos.report.scenario_test_results import (
+from meshkit_chaos.campaign.scenario_test_runner import ScenarioTestResult, UntestedObjective
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict
+from meshkit_chaos.report.scenario_test_output_formats import (
     ScenarioTestReport,
     format_test_results,
     results_to_json,

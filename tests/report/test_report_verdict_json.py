@@ -12,7 +12,7 @@ from report_strategies import invocations
 
 from golden_files import check_golden
 from meshkit_chaos.json_codec import decode
-from meshkit_chaos.judge.verdict import InvocationVerdict, Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
 from meshkit_chaos.report.verdict_json import encode_verdict, verdict_schema, verdict_schema_json
 from thoroughness import examples
 

@@ -17,9 +17,9 @@ from virtual_runs import (
 
 from meshkit_chaos.environments.static_feasibility import find_static_rejections
 from meshkit_chaos.faults import Impose, Lift
-from meshkit_chaos.journal import events as ev
 from meshkit_chaos.report.event_descriptions import describe_event
-from meshkit_chaos.scenario.load import load_scenarios
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 
 LEVERS = """
 named_levers:

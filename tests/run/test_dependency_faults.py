@@ -20,8 +20,8 @@ from virtual_runs import (
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import CATALOGUE, Start
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.scenario.load import load_scenarios
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 
 MESH = f"{ENVIRONMENT}dependencies: [{{name: store, ports: [client]}}, {{name: bus}}]\n"
 STAYS = "[{stay: one-leader, during: hold}]"

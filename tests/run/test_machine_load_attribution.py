@@ -9,11 +9,11 @@ import pytest
 from virtual_runs import FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
 from fake_machine import IDLE, FakeMachine, Load
-from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.report.host_load_plots import machine_plots
 from meshkit_chaos.report.report_data import build_run_report
 from meshkit_chaos.report.run_charts import build_time_axis, draw_run_charts
+from meshkit_chaos.run_journal import events as ev
 
 BY_OTHERS = Load(others=0.9, members=0.1)
 BY_HOST = Load(stolen=0.3, others=0.1)

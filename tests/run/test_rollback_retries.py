@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.run.retry_backoff import RETRY_DURATION, RetryStatus, retry_until_done
+from meshkit_chaos.run.rollback_retry_backoff import RETRY_DURATION, RetryStatus, retry_until_done
 from meshkit_chaos.slo import Duration
 
 SECOND = 10**9

@@ -7,10 +7,10 @@ import threading
 from collections.abc import Callable
 from types import SimpleNamespace
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.sample_recorder import Recorder
-from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.run.sample_collection import SampleCollector, SampleSink
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.run_journal.sample_data_types import Round
 
 ROUNDS = 50
 

@@ -27,10 +27,10 @@ from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoo
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.execution.environment_per_run import build_sampler
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.store import Journal, read_journal
-from meshkit_chaos.run.engine import Engine
-from meshkit_chaos.scenario.load import load_scenarios
+from meshkit_chaos.run.state_machine_event_loop import Engine
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import Journal, read_journal
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 
 
 def test_a_killed_leader_is_replaced(tmp_path: Path) -> None:

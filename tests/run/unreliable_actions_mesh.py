@@ -19,10 +19,10 @@ from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoo
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.execution.environment_per_run import build_sampler
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, MemberState, Start, lever_name
-from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run.runner import RunRequest, run_once
+from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.slo import Duration
 
 REFUSED = "connection refused"

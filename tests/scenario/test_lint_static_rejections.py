@@ -12,8 +12,8 @@ from meshkit_chaos.environments.static_feasibility import find_static_rejections
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.plan import feasibility as of_plans
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.load import load_environment, load_scenarios
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 PROCESSES = """
 kind: process

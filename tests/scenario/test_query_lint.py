@@ -8,8 +8,8 @@ import pytest
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.promql import make_labels
-from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries
-from meshkit_chaos.scenario.load import load_environment, load_scenarios
+from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 ENVIRONMENT = """version: 1
 name: lab

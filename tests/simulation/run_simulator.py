@@ -17,16 +17,16 @@ from unreliable_fakes import Killed, TroubledMesh, Truth, WatchedJournal
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.execution.environment_per_run import build_sampler
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict import Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.engine import Engine
-from meshkit_chaos.run.runner import RunRequest, _build_started_event
+from meshkit_chaos.run.single_run_orchestration import RunRequest, _build_started_event
+from meshkit_chaos.run.state_machine_event_loop import Engine
 from meshkit_chaos.run.watchdog_main import earliest_deadline
-from meshkit_chaos.scenario.load import load_environment, load_scenarios
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 RUN = "01JZZZZZZZZZZZZZZZZZZZZZZZ"
 _IN_FORCE = (ev.DeployIntended, ev.FaultIntended, ev.RevertIntended, ev.RevertDone, ev.RevertFailed, ev.TeardownDone)

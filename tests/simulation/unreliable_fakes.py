@@ -20,9 +20,9 @@ from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvi
 from meshkit_chaos.environments.virtual_time import VirtualClock
 from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, Unshape, lever_name
-from meshkit_chaos.journal.events import MemberUp
-from meshkit_chaos.journal.store import Journal
 from meshkit_chaos.json_codec import encode
+from meshkit_chaos.run_journal.append_only_file_io import Journal
+from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.slo import Check, CheckResult, Duration
 
 State = dict[str, tuple[bool, bool, tuple[str, ...]]]

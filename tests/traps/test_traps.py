@@ -31,10 +31,10 @@ from virtual_runs import (
 )
 
 from meshkit_chaos.faults import Kill, LeverName, Start
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.run_evaluation import judge
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.stored_run_reader import read_record
 
 FAULT_EVENTS = (ev.FaultIntended, ev.FaultInjected, ev.RevertIntended, ev.RollbackStarted)
 METRICS = "/metrics"

@@ -8,21 +8,21 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from meshkit_chaos.api.jobs import hold_environment, run_job
 from meshkit_chaos.api.results import Environment, GateDecision, Result, ScenarioInfo, to_gate_decision, to_result
-from meshkit_chaos.api.worker import Worker
+from meshkit_chaos.api.worker_process_connection import Worker
+from meshkit_chaos.api.worker_process_tasks import hold_environment, run_job
 from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.invocation import MAX_REPEAT, MAX_SEED, RunOptions, TargetOptions, choose_seed
-from meshkit_chaos.execution.reports import ReportedResults
-from meshkit_chaos.gate.git_commits import pin_subject
-from meshkit_chaos.gate.input_files import read_policy
-from meshkit_chaos.gate.release_candidate import Subject
-from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
-from meshkit_chaos.history.project_history import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.execution.report_file_writer import ReportedResults
+from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, MAX_SEED, RunOptions, TargetOptions, choose_seed
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.commit_name_resolution import pin_subject
+from meshkit_chaos.gate.policy_and_override_reading import read_policy
+from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256
+from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import POLICY, SCENARIOS, load_checked_scenarios, load_scenarios_alone
-from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.plan import fault_steps
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
 from meshkit_chaos.slo import Duration
 
 StrPath = str | os.PathLike[str]

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 
-from meshkit_chaos.config.yaml_nodes import YamlNode, parse_yaml
 from meshkit_chaos.errors import DocumentError, Problem
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode, parse_yaml
 
 ModuleTable = Mapping[str, Sequence[str]]
 _EXAMPLE = 'for example, "src/election/": [leadership]'

@@ -23,11 +23,11 @@ from meshkit_chaos.durable_files import make_folders, sync_folder, write_durably
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.native.build import BuildContext, build
-from meshkit_chaos.native.verify import host_platform
+from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
+from meshkit_chaos.native_binaries.build import BuildContext, build
 from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.scenario.environment import BinaryDescription, EnvironmentDescription
-from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 
 class CommitBuild(Struct, frozen=True, kw_only=True):

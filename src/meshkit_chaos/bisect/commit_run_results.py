@@ -7,7 +7,7 @@ from typing import Final, Literal
 from msgspec import Struct, structs
 
 from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
-from meshkit_chaos.judge.verdict import Measurement, Verdict, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import Measurement, Verdict, VerdictName
 
 TrialPurpose = Literal["reproduce", "search", "confirm", "second step", "compare"]
 _MAX_INTERVAL_SHARE: Final = 1 / 3

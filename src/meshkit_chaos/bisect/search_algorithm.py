@@ -24,7 +24,7 @@ from meshkit_chaos.bisect.culprit_probabilities import (
     infer_culprit,
     infer_worsening_commit,
 )
-from meshkit_chaos.plan.injection_offset import seeded_injection_offset
+from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
 from meshkit_chaos.slo import Duration
 
 SearchOutcome = Literal["found", "one-of", "good-fails-too", "same-build", "not-reproduced", "unfinished"]

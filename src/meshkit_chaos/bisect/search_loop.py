@@ -8,17 +8,17 @@ from dataclasses import dataclass
 from statistics import fmean
 from typing import Final
 
-from meshkit_chaos.bisect.build_comparison import MAX_PAIRS
 from meshkit_chaos.bisect.commit_builds import CommitBuild
 from meshkit_chaos.bisect.commit_range import GOOD, CommitRange, iter_positions
 from meshkit_chaos.bisect.commit_run_results import CommitTrial, with_limit
 from meshkit_chaos.bisect.commit_run_store import TrialStore
-from meshkit_chaos.bisect.commit_runs import CommitRunner, describe_trial
-from meshkit_chaos.bisect.result_files import BisectResult
+from meshkit_chaos.bisect.paired_build_statistics import MAX_PAIRS
+from meshkit_chaos.bisect.result_json_types import BisectResult
 from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchSettings, SearchState
 from meshkit_chaos.bisect.search_report import collect_search_notes, collect_tried_commits, describe_outcome, format_certainty
+from meshkit_chaos.bisect.single_commit_runner import CommitRunner, describe_trial
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
 from meshkit_chaos.logs import logger
@@ -141,7 +141,7 @@ class Bisection:
     def _exchange_trials(self) -> None:
         """Upload this machine's bisect run results and download those of other machines, if a shared location is set."""
         if self.share is not None:
-            from meshkit_chaos.history.location_parser import open_remote_store  # noqa: PLC0415  # start-up time
+            from meshkit_chaos.history.storage_url_opener import open_remote_store  # noqa: PLC0415  # start-up time
 
             with open_remote_store(self.share) as shared:
                 self.log.sync_with(shared)

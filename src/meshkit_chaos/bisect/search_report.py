@@ -8,7 +8,7 @@ from typing import Final, assert_never
 
 from meshkit_chaos.bisect.commit_range import GOOD, CommitSet, iter_positions
 from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
-from meshkit_chaos.bisect.result_files import BisectResult, TriedCommit
+from meshkit_chaos.bisect.result_json_types import BisectResult, TriedCommit
 from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchState
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_measured_time
 

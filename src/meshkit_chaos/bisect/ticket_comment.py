@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import structs
 
-from meshkit_chaos.bisect.result_files import BisectResult
+from meshkit_chaos.bisect.result_json_types import BisectResult
 from meshkit_chaos.bisect.search_report import key_facts
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.failure_signature import short_hash

@@ -10,7 +10,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from meshkit_chaos.environments.marked_processes import kill_all
+from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 
 
 def remove_worktree(worktree: Path, metadata_dir: Path) -> None:

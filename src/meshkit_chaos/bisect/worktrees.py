@@ -24,7 +24,7 @@ from meshkit_chaos.bisect import worktree_cleanup_main
 from meshkit_chaos.bisect.commit_range import Commit
 from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.durable_files import make_folders
-from meshkit_chaos.environments.marked_processes import MARKER_VARIABLE
+from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.errors import EnvironmentBusy
 
 _LOCK_ATTEMPTS: Final = 100

@@ -8,18 +8,18 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.invocation_log import InvocationStarted, RunAnnounced, ScenarioRefused, read_invocation_log
+from meshkit_chaos.campaign.invocation_event_log import InvocationStarted, RunAnnounced, ScenarioRefused, read_invocation_log
 from meshkit_chaos.campaign.scenario_loop import RUNS, control_folder
 from meshkit_chaos.errors import JournalDamaged, PluginError
 from meshkit_chaos.faults.catalogue import CATALOGUE, plugin_error
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.journal.store import JOURNAL, read_journal
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence, determine_environment_state
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict, Verdict
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, read_journal
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 
 

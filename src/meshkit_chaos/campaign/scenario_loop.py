@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from meshkit_chaos import __version__
-from meshkit_chaos.campaign.invocation_log import (
+from meshkit_chaos.campaign.invocation_event_log import (
     AnnouncedScenario,
     InvocationEnded,
     InvocationLog,
@@ -26,17 +26,17 @@ from meshkit_chaos.campaign.invocation_log import (
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, JournalUnwritable
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
 from meshkit_chaos.judge.repeated_run_verdicts import decide_scenario
 from meshkit_chaos.judge.run_evaluation import judge, not_run_verdict
-from meshkit_chaos.judge.verdict import InvocationVerdict, Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
 from meshkit_chaos.plan import Capabilities, Plan, make_plan, without_faults
-from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 

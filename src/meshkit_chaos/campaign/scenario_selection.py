@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.name_comparison import have_common_name
+from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 
 
 def select_scenarios(scenarios: Sequence[Scenario], *, patterns: Sequence[str], tags: Sequence[str]) -> tuple[Scenario, ...]:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, Protocol
 
-from meshkit_chaos.campaign.failure_statistics import SequentialTest, design_sequential_test
+from meshkit_chaos.campaign.failure_rate_statistics import SequentialTest, design_sequential_test
 from meshkit_chaos.campaign.scenario_reductions import (
     TunableValue,
     find_tunable_values,

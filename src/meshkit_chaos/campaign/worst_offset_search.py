@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from meshkit_chaos.judge.verdict import Finding, Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Verdict
 from meshkit_chaos.plan import seeded_injection_offset
 from meshkit_chaos.slo import Duration
 

@@ -13,7 +13,7 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.ci_log_sanitizer import sanitized_output
+from meshkit_chaos.cli.ci_log_command_escaping import sanitized_output
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.verbosity import add_verbosity_options, logging_to_stderr
 from meshkit_chaos.errors import ChaosError, DocumentError
@@ -147,7 +147,7 @@ def _dispatch(arguments: Sequence[str]) -> tuple[int, bool]:
 
 def _report_os_error(error: OSError) -> int:
     """Log an operating system error and return the exit code. An error that the user cannot fix counts as internal."""
-    from meshkit_chaos.cli.os_errors import convert_os_error  # noqa: PLC0415  # only needed after an error
+    from meshkit_chaos.cli.os_error_messages import convert_os_error  # noqa: PLC0415  # only needed after an error
 
     user_error = convert_os_error(error)
     if user_error is None:

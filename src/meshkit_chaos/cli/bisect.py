@@ -7,9 +7,9 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.bisect.bisect_setup import PAGE, BisectOptions, find_failed_night, run_bisect
-from meshkit_chaos.bisect.commit_runs import CommitOptions
+from meshkit_chaos.bisect.search_orchestration import PAGE, BisectOptions, find_failed_night, run_bisect
 from meshkit_chaos.bisect.search_report import format_bisect_text
+from meshkit_chaos.bisect.single_commit_runner import CommitOptions
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
@@ -24,7 +24,7 @@ from meshkit_chaos.cli.options import (
     parse_nonnegative_duration,
 )
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.project_history import DEFAULT_HISTORY
+from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Ratio

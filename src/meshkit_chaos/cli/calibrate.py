@@ -7,8 +7,6 @@ from pathlib import Path
 import click
 import msgspec
 
-from meshkit_chaos.calibration.outage_scenarios import OUTAGES, Outage
-from meshkit_chaos.calibration.text_report import format_calibration
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
@@ -23,7 +21,9 @@ from meshkit_chaos.cli.options import (
 )
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.calibration_run import run_calibration
-from meshkit_chaos.execution.invocation import TargetOptions
+from meshkit_chaos.execution.run_command_orchestration import TargetOptions
+from meshkit_chaos.indicator_calibration.outage_scenarios import OUTAGES, Outage
+from meshkit_chaos.indicator_calibration.text_report import format_calibration
 from meshkit_chaos.logs import logger, redact
 from meshkit_chaos.slo import Duration
 

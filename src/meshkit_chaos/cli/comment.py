@@ -12,24 +12,24 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.bisect.comparison_report import format_comparison_markdown
+from meshkit_chaos.bisect.build_comparison_text import format_comparison_markdown
 from meshkit_chaos.bisect.pull_request_comment import PullRequestClient
-from meshkit_chaos.bisect.result_files import BisectResult, CompareResult, parse_result_file
+from meshkit_chaos.bisect.result_json_types import BisectResult, CompareResult, parse_result_file
 from meshkit_chaos.bisect.ticket_comment import comment_on_ticket, find_failure_reports
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.notify_options import ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import read_document
 from meshkit_chaos.logs import add_redactor, logger
-from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
-from meshkit_chaos.notify.channels.connection_settings import ServerReach
+from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
 from meshkit_chaos.notify.http_client import open_http_client
 from meshkit_chaos.notify.routes_file import open_channel, read_routes
 from meshkit_chaos.notify.ticket_sender import TicketSender, TrackerError
-from meshkit_chaos.scenario.metric_sources import SecretRef
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 
 
 @click.command("comment", epilog="Example: meshkit-chaos comment chaos-bisect/bisect.json --routes chaos-notify.yaml")

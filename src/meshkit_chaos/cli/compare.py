@@ -7,10 +7,10 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.bisect.build_comparison import MAX_PAIRS
-from meshkit_chaos.bisect.commit_runs import CommitOptions
-from meshkit_chaos.bisect.compare_run import CompareOptions, run_comparison
-from meshkit_chaos.bisect.comparison_report import format_comparison_text
+from meshkit_chaos.bisect.build_comparison_text import format_comparison_text
+from meshkit_chaos.bisect.paired_build_statistics import MAX_PAIRS
+from meshkit_chaos.bisect.single_commit_runner import CommitOptions
+from meshkit_chaos.bisect.two_commit_comparison_runner import CompareOptions, run_comparison
 from meshkit_chaos.cli.options import (
     ALLOW,
     ENVIRONMENT_FILE,
@@ -25,7 +25,7 @@ from meshkit_chaos.cli.options import (
     parse_key_values,
     parse_nonnegative_duration,
 )
-from meshkit_chaos.execution.invocation import choose_seed
+from meshkit_chaos.execution.run_command_orchestration import choose_seed
 from meshkit_chaos.input_files import MODULES
 from meshkit_chaos.json_codec import to_plain_data
 

@@ -14,9 +14,9 @@ from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json
-from meshkit_chaos.dashboard.source_factory import build_sources
+from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.project_history import open_history, open_project_history
+from meshkit_chaos.history.project_store_opener import open_history, open_project_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
@@ -82,9 +82,9 @@ def dashboard_command() -> None:
 @FORMAT
 def export_command(folder: Path, history: str, artifacts: str | None, drawn: int, files: bool, form: str, **shown: Any) -> int:
     """Export the dashboard as static files into DIR, which must be new, empty or an earlier export."""
-    from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.page_router import Site  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.shared.downloads import load_download  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.static_export import collect_evidence_files, export_site  # noqa: PLC0415  # start-up time
 
     def log_progress(count: int) -> None:
@@ -169,7 +169,7 @@ def metrics_command(file: Path, history: str, artifacts: str | None, **shown: An
 
     Use this with the node exporter's textfile collector if you do not run the dashboard server.
     """
-    from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # start-up time
 
     with open_history(history, artifacts=artifacts) as opened:
         text = StatusFeeds(build_sources(opened, **shown, compare="", project="mesh")).metrics()
@@ -185,7 +185,7 @@ def metrics_command(file: Path, history: str, artifacts: str | None, **shown: An
 @FORMAT
 def grafana_command(folder: Path, form: str) -> int:
     """Write a Grafana dashboard and Prometheus alert rules for this tool's metrics into DIR."""
-    from meshkit_chaos.dashboard.monitoring.grafana import render_grafana_files  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.monitoring.grafana_json_generator import render_grafana_files  # noqa: PLC0415  # start-up time
 
     try:
         folder.mkdir(parents=True, exist_ok=True)

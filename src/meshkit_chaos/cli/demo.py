@@ -19,18 +19,18 @@ from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.durable_files import make_folders
-from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
+from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE, DeployedRunTarget, RunTarget, SimulatedRunTarget
-from meshkit_chaos.execution.invocation import choose_results_directory, execute_campaign, new_campaign
-from meshkit_chaos.execution.progress import ProgressReporter, live_progress
-from meshkit_chaos.execution.reports import report_results
+from meshkit_chaos.execution.report_file_writer import report_results
+from meshkit_chaos.execution.run_command_orchestration import choose_results_directory, execute_campaign, new_campaign
+from meshkit_chaos.execution.run_progress_output import ProgressReporter, live_progress
 from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import decode
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run.signals import latch_signals
-from meshkit_chaos.scenario.environment import EnvironmentDescription, SimulatedMesh
-from meshkit_chaos.scenario.kinds.registry import is_virtual
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SimulatedMesh
+from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 
 EXIT_UNEXPECTED_VERDICT: Final = 1
 

@@ -5,10 +5,7 @@ from __future__ import annotations
 import click
 
 from meshkit_chaos.cli.options import FORMAT, format_json
-from meshkit_chaos.execution.machine_checks import (
-    UNSUPPORTED,
-    check_machine,
-)
+from meshkit_chaos.execution.host_capability_checks import UNSUPPORTED, check_machine
 
 
 @click.command("doctor", epilog="Example: meshkit-chaos doctor --format json")

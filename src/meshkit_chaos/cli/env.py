@@ -12,16 +12,16 @@ from meshkit_chaos.cli.options import ALLOW, BUILT, FORMAT, VARS, format_json, p
 from meshkit_chaos.environments.persistent_registry import list_environment_ids
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.environment_status import check_environment_status, format_addresses
 from meshkit_chaos.execution.native_builds import validate_built_option
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment
+from meshkit_chaos.execution.persistent_environment_status import check_environment_status, format_addresses
 from meshkit_chaos.execution.persistent_environments import (
     deploy_persistent,
     stop_persistent,
 )
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.logs import logger
-from meshkit_chaos.scenario.kinds.registry import is_deployed
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
 
 

@@ -10,9 +10,9 @@ import yaml
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, TAGS, VARS, format_json, parse_key_values
 from meshkit_chaos.environments.kinds.driver import load_driver
-from meshkit_chaos.environments.template_values import with_variables
+from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.plan_inputs import load_for_plan
+from meshkit_chaos.execution.dry_run_input_loader import load_for_plan
 
 
 @click.command("rbac", epilog="Example: meshkit-chaos env rbac --env kubernetes.yaml | kubectl apply -f -")

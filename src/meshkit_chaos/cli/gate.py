@@ -14,16 +14,16 @@ from meshkit_chaos.cli.history_options import HISTORY, add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, parse_key_values, should_use_colour
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.input_files import build_scenario_sources, read_policy
-from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.gate.policy_and_override_reading import build_scenario_sources, read_policy
+from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
-    from meshkit_chaos.gate.decision import Decision
-    from meshkit_chaos.gate.release_candidate import Subject
+    from meshkit_chaos.gate.candidate_build_matching import Subject
+    from meshkit_chaos.gate.decision_data_model import Decision
 
 EXIT_UNDECIDED = 2
 POLICY_OPTION = click.option(
@@ -113,7 +113,7 @@ def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
 
     ``labels`` are KEY=VALUE texts, and each of ``digests`` is the path of a binary or MEMBER=SHA256.
     """
-    from meshkit_chaos.gate.release_candidate import Subject  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.candidate_build_matching import Subject  # noqa: PLC0415  # start-up time
 
     members: dict[str, str] = {}
     files: list[str] = []

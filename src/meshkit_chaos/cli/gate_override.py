@@ -8,11 +8,11 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.ci_log_sanitizer import print_unescaped
+from meshkit_chaos.cli.ci_log_command_escaping import print_unescaped
 from meshkit_chaos.cli.options import parse_duration_option, parse_pinned_subject
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.overrides_file import (
+from meshkit_chaos.gate.overrides_file_writer import (
     append_overrides,
     append_revocation,
     log_override,

@@ -12,15 +12,15 @@ from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_key_values
 from meshkit_chaos.errors import ChaosError, UsageError
-from meshkit_chaos.execution.reports import render_reports
-from meshkit_chaos.gate.input_files import read_decision_file
+from meshkit_chaos.execution.report_file_writer import render_reports
+from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.gate.stored_decisions import store_decision
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
-from meshkit_chaos.history.evidence_files import INVOCATION_LOG
-from meshkit_chaos.history.history_store import History
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.result_comparison import compare_results
-from meshkit_chaos.history.results_by_cluster import build_labels, cluster_of, deciding_result
+from meshkit_chaos.history.result_grouping_by_cluster import build_labels, cluster_of, deciding_result
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.scenario_renames import apply_current_ids, current_ids, query_with_current_ids
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger

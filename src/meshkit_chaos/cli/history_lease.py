@@ -8,10 +8,10 @@ from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.errors import EnvironmentBusy
-from meshkit_chaos.execution.leases import acquire_lease, describe_this_process
+from meshkit_chaos.execution.environment_lease_holder import acquire_lease, describe_this_process
 from meshkit_chaos.history.environment_leases import Leases
-from meshkit_chaos.history.project_history import open_history
-from meshkit_chaos.history.project_identity import NO_PROJECT
+from meshkit_chaos.history.project_identity_and_namespaces import NO_PROJECT
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.slo import Duration
 

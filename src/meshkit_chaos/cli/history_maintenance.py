@@ -11,9 +11,8 @@ from meshkit_chaos.cli.history import EXIT_PROBLEMS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.execution.reports import render_reports
-from meshkit_chaos.history.integrity_check import CheckReport, rebuild_index, verify_history
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.execution.report_file_writer import render_reports
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.retention_cleanup import (
     find_expired_decisions,
     find_expired_deliveries,
@@ -24,6 +23,7 @@ from meshkit_chaos.history.retention_cleanup import (
     remove_files,
 )
 from meshkit_chaos.history.retention_rules import BaselineRetention, RetentionDecision, RetentionRules
+from meshkit_chaos.history.verification_and_index_rebuild import CheckReport, rebuild_index, verify_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
 from meshkit_chaos.report.history_text import align_columns, format_utc_minute
@@ -175,7 +175,7 @@ def _load_compared_releases(policy_file: Path, now: int) -> BaselineRetention | 
     Return None if the policy has no regression check.
     """
     from meshkit_chaos.gate.evidence_collection import MAX_BASELINE_RESULTS, MAX_CLUSTER_BASELINE_RESULTS  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.input_files import read_policy  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.policy_and_override_reading import read_policy  # noqa: PLC0415  # start-up time
 
     policy = read_policy(policy_file, None)
     if policy.regression is None:

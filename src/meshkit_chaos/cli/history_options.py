@@ -7,7 +7,7 @@ from typing import TypeVar
 
 import click
 
-from meshkit_chaos.history.project_history import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 
 HISTORY = click.option(
     "--history",

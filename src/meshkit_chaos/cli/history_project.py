@@ -7,10 +7,10 @@ import click
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.location_parser import open_remote_store
-from meshkit_chaos.history.project_history import open_history
-from meshkit_chaos.history.project_identity import MAIN_AREA, NO_PROJECT, Project, active_entries, area_of
+from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA, NO_PROJECT, Project, active_entries, area_of
 from meshkit_chaos.history.project_registry import projects_in_index, projects_in_remote, register_in_index, register_in_remote
+from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_remote_store
 from meshkit_chaos.report.history_text import align_columns
 from meshkit_chaos.report.text_escaping import one_line
 

@@ -15,16 +15,13 @@ from meshkit_chaos.cli.history import EXIT_PROBLEMS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.execution.reports import render_reports
+from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence
 from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.git_branch_store import GitBranchStore
-from meshkit_chaos.history.history_store import no_documents
-from meshkit_chaos.history.location_parser import open_remote_store
-from meshkit_chaos.history.member_logs import read_logs
-from meshkit_chaos.history.project_history import open_history
-from meshkit_chaos.history.project_identity import MAIN_AREA, area_of, new_area_name, normalise_repository_url
+from meshkit_chaos.history.member_log_archives import read_logs
+from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA, area_of, new_area_name, normalise_repository_url
 from meshkit_chaos.history.project_registry import (
     RemoteArea,
     projects_in_remote,
@@ -32,12 +29,15 @@ from meshkit_chaos.history.project_registry import (
     register_in_remote,
     require_identity,
 )
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.remote_sync import TransferReport, pull, push
+from meshkit_chaos.history.result_import_and_storage import no_documents
+from meshkit_chaos.history.storage_url_opener import open_remote_store
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.history_store import History
+    from meshkit_chaos.history.result_import_and_storage import History
 
 _REMOTE = click.argument("remote", metavar="REMOTE")
 

@@ -8,9 +8,9 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.authoring.packs import Pack, find_pack, list_packs
+from meshkit_chaos.authoring.scenario_pack_lookup import Pack, find_pack, list_packs
 from meshkit_chaos.cli.options import FORMAT, format_json
-from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
+from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.logs import logger
 

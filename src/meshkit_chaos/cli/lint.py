@@ -7,13 +7,13 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.authoring.lint import lint_files
+from meshkit_chaos.authoring.lint_by_file_type import lint_files
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.cli.ci_log_sanitizer import print_ci_commands
+from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.options import format_json
-from meshkit_chaos.config.problem_formatting import github_annotations, render_problems
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems
 
 
 @click.command("lint", epilog="Example: meshkit-chaos lint chaos-scenarios.yaml --env etcd-lab.yaml --exposition metrics.txt")

@@ -12,14 +12,14 @@ from meshkit_chaos.campaign.scenario_loop import RUNS
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import load_scenarios_alone
-from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.judge.objective_mutations import MUTATIONS, Mutant, evaluate_mutants
 from meshkit_chaos.logs import logger
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
+from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.journal.run_record import Record
+    from meshkit_chaos.run_journal.completed_run_data import Record
     from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 
 SURVIVED, NOTHING = 1, 2

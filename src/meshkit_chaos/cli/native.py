@@ -17,8 +17,8 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.journal.executable_info import BinaryFacts
-    from meshkit_chaos.scenario.environment import NativeRequirement
+    from meshkit_chaos.run_journal.executable_info import BinaryFacts
+    from meshkit_chaos.scenario.environment_file_model import NativeRequirement
 
 EXIT_REJECTED: Final = 1
 EXIT_NOTHING_COMPARED: Final = 2
@@ -52,8 +52,8 @@ def verify_command(
 
     Exits with code 0 if all files are accepted, 1 if one is not, and 4 if one cannot be read.
     """
-    from meshkit_chaos.native.verify import find_violations, host_platform, verify  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.binary_builds import format_verification  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native_binaries.binary_requirement_verification import find_violations, host_platform, verify  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.binary_verification_reports import format_verification  # noqa: PLC0415  # start-up time
 
     if digest is not None and len(paths) != 1:
         raise UsageError("--digest applies to a single file", hint="verify the files one by one")
@@ -110,7 +110,7 @@ def build_command(
     """
     from meshkit_chaos.durable_files import write_durably  # noqa: PLC0415  # start-up time
     from meshkit_chaos.input_files import load_environment_file  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.binary_builds import build_junit, format_build_report  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.binary_verification_reports import build_junit, format_build_report  # noqa: PLC0415  # start-up time
 
     described = load_environment_file(environment)
     report = build_binaries(described, names, out=out, variables=parse_key_values(given, option="--var"), allow_commands=allow)
@@ -136,8 +136,8 @@ def compare_command(then: str, now: str, history: str, max_growth: str | None, f
 
     Exits with code 1 if a native binary was removed, is no longer native, or grew by more than --max-growth.
     """
-    from meshkit_chaos.native.compare import compare  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.binary_builds import format_binary_differences  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native_binaries.build_differences import compare  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.binary_verification_reports import format_binary_differences  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Ratio  # noqa: PLC0415  # start-up time
 
     try:
@@ -167,7 +167,7 @@ def _load_binary_facts(source: str, history: str) -> dict[str, BinaryFacts | Non
 
     ``source`` is a binary, a result of ``native build``, or a build label KEY=VALUE that selects a run in the history.
     """
-    from meshkit_chaos.native.verify import verify  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native_binaries.binary_requirement_verification import verify  # noqa: PLC0415  # start-up time
 
     path = Path(source)
     if "=" in source and not path.exists():
@@ -184,7 +184,7 @@ def _load_binaries_from_history(subject: str, history: str) -> dict[str, BinaryF
     Runs that recorded no binaries are skipped. Raises UsageError if none recorded any.
     """
     from meshkit_chaos.history.data_model import ResultQuery  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.project_history import open_history  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.project_store_opener import open_history  # noqa: PLC0415  # start-up time
 
     with open_history(history) as reader:
         results = reader.results(ResultQuery(subject=parse_key_values([subject], option="THEN and NOW")))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
 
-from meshkit_chaos.authoring.new_scenario import append_scenario, read_scenario_file, write_with_tests
+from meshkit_chaos.authoring.scenario_file_appender import append_scenario, read_scenario_file, write_with_tests
 from meshkit_chaos.cli.options import parse_duration_option
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import SCENARIOS
@@ -100,21 +100,21 @@ def new_command(
     one in which the scenario passes, and one for each objective in which that objective fails. Nothing is written if the
     scenario would fail `lint`.
     """
-    from meshkit_chaos.scenario import new_scenario_text as sketching  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario import new_scenario_text  # noqa: PLC0415  # start-up time
 
     text, existing, described = read_scenario_file(file, environment)
     ids = [scenario.id for scenario in existing]
-    target = _parse_option("--target", lambda: sketching.parse_target(targets))
-    kind = _parse_option("--fault", lambda: sketching.validate_fault_name(fault))
+    target = _parse_option("--target", lambda: new_scenario_text.parse_target(targets))
+    kind = _parse_option("--fault", lambda: new_scenario_text.validate_fault_name(fault))
     demands = _parse_objectives(slos, existing, text)
-    sketch = sketching.ScenarioSketch(
-        id=_parse_option("ID", lambda: sketching.validate_new_scenario_id(name, ids)),
+    sketch = new_scenario_text.ScenarioSketch(
+        id=_parse_option("ID", lambda: new_scenario_text.validate_new_scenario_id(name, ids)),
         title=title or f"After {kind} of {', '.join(targets)}: {'; '.join(slos)}",
         fault=kind,
         target=target,
         hold=_choose_hold(kind, hold, demands),
         objectives=demands,
-        parameters=_parse_option("--with", lambda: sketching.parse_fault_parameters(given)),
+        parameters=_parse_option("--with", lambda: new_scenario_text.parse_fault_parameters(given)),
     )
     text, scenario = append_scenario(sketch, file, text, described)
     write_with_tests(file, text, scenario, described)
@@ -152,8 +152,8 @@ def _choose_hold(kind: str, hold_option: str | None, objectives: Sequence[Object
 
 def _parse_objectives(slos: Sequence[str], existing: Sequence[Scenario], file_text: str) -> tuple[ObjectiveSketch, ...]:
     """Parse the ``--slo`` options, which may refer to indicators of the scenario file or of an earlier ``--slo``."""
-    from meshkit_chaos.config.yaml_insertion import keys_at  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.new_scenario_text import parse_objective  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.yaml_loading.yaml_insertion import keys_at  # noqa: PLC0415  # start-up time
 
     used = {indicator.name: indicator for scenario in existing for indicator in scenario.indicators}
     known = {name: (used[name].query, used[name].band) if name in used else None for name in keys_at(file_text, "indicators")}

@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.cli.ci_log_sanitizer import print_ci_commands
+from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.notify_options import EXIT_UNDELIVERED, ROUTES_OPTION, serialize_outbox_entry
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import load_sibling_labels, read_document
 from meshkit_chaos.logs import logger
-from meshkit_chaos.notify.flush_outbox import store_delivery_records
+from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
@@ -153,9 +153,9 @@ def lint_command(routes: Path, form: str) -> int:
     """Check the routes file for errors in channels and owners, and for events that no route would deliver. The command makes no
     network requests and reads no secrets.
     """
-    from meshkit_chaos.config.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
     from meshkit_chaos.json_codec import to_plain_data  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
 
     data = read_document(routes)
     loaded = load_routing(data, path=str(routes), labels=load_sibling_labels(routes))

@@ -17,7 +17,7 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.routes_file import read_routes
 
 if TYPE_CHECKING:
-    from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+    from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
 
 
 @click.command("listen", epilog="Example: meshkit-chaos notify listen own --address address.txt")
@@ -70,7 +70,7 @@ class _WebhookReceiver:
 
     async def serve(self, on_listening: Callable[[str], None]) -> None:
         """Listen on loopback, pass the URL to ``on_listening``, and return once the requested number of messages arrived."""
-        from meshkit_chaos.measure.loopback_http_server import serve_on_loopback  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.metric_collection.loopback_http_server import serve_on_loopback  # noqa: PLC0415  # start-up time
 
         async with serve_on_loopback(self) as url:
             on_listening(url)
@@ -78,7 +78,7 @@ class _WebhookReceiver:
 
     async def __call__(self, request: Request) -> HttpResponse:
         """Handle a webhook request: reject it with 401 unless it is a correctly signed POST, and print a new message."""
-        from meshkit_chaos.measure.loopback_http_server import HttpResponse  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.signing import HEADER, verified  # noqa: PLC0415  # start-up time
 
         header = request.headers.get(HEADER.lower(), "")

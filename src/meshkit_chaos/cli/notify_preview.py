@@ -17,23 +17,23 @@ from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.notify_options import DECISION, OVERRIDES_OPTION, ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
-from meshkit_chaos.gate.input_files import read_decision_file
+from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.history.current_project import detect_project
-from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_registry import UnknownProject
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
-from meshkit_chaos.notify.triggers import build_gate_triggers, build_results_trigger, resolve_invocation
+from meshkit_chaos.notify.trigger_event_builders import build_gate_triggers, build_results_trigger, resolve_invocation
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.history_store import EvaluatedBundle, History
+    from meshkit_chaos.history.result_import_and_storage import EvaluatedBundle, History
     from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
     from meshkit_chaos.notify.route_explanations import ExplainedEvent
+    from meshkit_chaos.notify.routing_config_model import Routing
     from meshkit_chaos.notify.sender_protocol import RequestPreview, Sender
-    from meshkit_chaos.notify.settings import Routing
-    from meshkit_chaos.scenario.metric_sources import SecretRef
+    from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 
 
 @click.command("preview", epilog="Example: meshkit-chaos notify preview results --routes chaos-notify.yaml")
@@ -64,7 +64,7 @@ def preview_command(
     routes_file = read_routes(routes)
     later = build_gate_triggers(routes_file.routing, [read_decision_file(file) for file in decisions], overrides)
     with _open_history_or_empty(history, artifacts, routes_file) as opened:
-        from meshkit_chaos.notify.result_ingestion import preview_notifications  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.result_import_and_enqueue import preview_notifications  # noqa: PLC0415  # start-up time
 
         folders = [_evaluate_results_directory(Path(one)) for one in results if Path(one).is_dir()]
         known = [resolve_invocation(opened, one) for one in results if not Path(one).is_dir()]
@@ -130,8 +130,8 @@ def _evaluate_results_directory(out: Path) -> EvaluatedBundle:
     Raises HistoryProblem if the directory has no invocation log.
     """
     from meshkit_chaos.history.evidence_archives import collect_evidence  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.evidence_files import INVOCATION_LOG  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.history_store import evaluate_evidence  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.result_import_and_storage import evaluate_evidence  # noqa: PLC0415  # start-up time
 
     evidence = collect_evidence(out)
     if INVOCATION_LOG not in evidence:
@@ -170,7 +170,7 @@ def _render_messages(
 
 def _with_placeholder_secrets(routes_file: RoutesFile) -> RoutesFile:
     """Return a copy of the routes file in which every secret resolves to a placeholder."""
-    from meshkit_chaos.measure.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
 
     class PlaceholderSecrets(SourceSecrets):
         """A secret source that returns a placeholder, because a preview shows no secrets and so needs none."""

@@ -20,20 +20,30 @@ from meshkit_chaos.cli.notify_options import (
 )
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.input_files import read_decision_file
+from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.history.current_project import detect_project
-from meshkit_chaos.history.project_history import open_history
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivered, MaybeDelivered, Rejected, RetryLater
-from meshkit_chaos.notify.flush_outbox import build_test_action, earlier_rejections, send_pending, store_delivery_records
+from meshkit_chaos.notify.pending_message_delivery import (
+    build_test_action,
+    earlier_rejections,
+    send_pending,
+    store_delivery_records,
+)
 from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
-from meshkit_chaos.notify.triggers import build_gate_triggers, build_missing_nightly_trigger, enqueue, enqueue_notifications
+from meshkit_chaos.notify.trigger_event_builders import (
+    build_gate_triggers,
+    build_missing_nightly_trigger,
+    enqueue,
+    enqueue_notifications,
+)
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.history_store import History
+    from meshkit_chaos.history.result_import_and_storage import History
     from meshkit_chaos.notify.delivery_types import SendOutcome
-    from meshkit_chaos.notify.result_ingestion import EnqueueResult
+    from meshkit_chaos.notify.result_import_and_enqueue import EnqueueResult
 
 
 _OUTCOMES: Final = {Delivered: "delivered", RetryLater: "again", MaybeDelivered: "unsure", Rejected: "refused"}
@@ -118,7 +128,7 @@ def flush_command(routes: Path, history: str, artifacts: str | None, wait: str, 
 
     Exits with code 2 if a message that was due has not been delivered.
     """
-    from meshkit_chaos.notify.result_ingestion import EnqueueResult  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.result_import_and_enqueue import EnqueueResult  # noqa: PLC0415  # start-up time
 
     for text, option in ((wait, "--wait"), (lease, "--lease")):
         parse_duration_option(text, option=option)

@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.ci_log_sanitizer import escape_ci_commands_in_json
+from meshkit_chaos.cli.ci_log_command_escaping import escape_ci_commands_in_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.slo.quantities import Duration
 
@@ -89,7 +89,7 @@ def parse_pinned_subject(values: Sequence[str]) -> dict[str, str]:
     labels = parse_key_values(values, option="--subject")
     if labels.keys().isdisjoint(("commit", "branch")):
         return labels
-    from meshkit_chaos.gate.git_commits import pin_subject  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.commit_name_resolution import pin_subject  # noqa: PLC0415  # start-up time
 
     return pin_subject(labels, Path())
 

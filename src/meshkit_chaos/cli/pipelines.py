@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.cli.ci_log_sanitizer import print_ci_commands
+from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
@@ -199,8 +199,8 @@ def _build_settings(platform: str, folder: Path, options: dict[str, object]) -> 
 
     The settings include the command line itself, so that the files can be regenerated.
     """
-    from meshkit_chaos.pipelines.setup.clusters import load_matrix_settings  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.setup.secrets import load_environment_secrets, load_route_secrets  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.setup.cluster_matrix_settings import load_matrix_settings  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets, load_route_secrets  # noqa: PLC0415  # start-up time
 
     command_line = ["meshkit-chaos", "pipelines", "init", platform]
     for parameter in init_command.params:
@@ -255,11 +255,11 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
     Exits with code 0 if nothing was found, 1 if there are findings, 2 if no file calls meshkit-chaos, and 4 if a file cannot be
     read.
     """
-    from meshkit_chaos.config.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.definition import PipelineDefinition  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.job_roles import link_definitions  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.parser import read_definition  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.job_classification import link_definitions  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.parsed_workflow_model import PipelineDefinition  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.workflow_file_parser import read_definition  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
 
     read: list[PipelineDefinition] = []
     problems: list[Problem] = []
@@ -332,10 +332,10 @@ def publish_command(out: Path, to: str) -> int:
     Like `report`, the command exits with code 0 only if every scenario passed.
     """
     from meshkit_chaos.campaign.result_loader import read_results  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.reports import write_reports  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.report_file_writer import write_reports  # noqa: PLC0415  # start-up time
     from meshkit_chaos.judge.exit_code import exit_code  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.artifact_secret_scrubbing import withhold_leaked_files  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.ci_annotations import format_annotations  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.leaked_secrets import withhold_leaked_files  # noqa: PLC0415  # start-up time
 
     results = read_results(out)
     for sentence in withhold_leaked_files(out, results):
@@ -390,7 +390,7 @@ def approval_id_command(file: Path, stage: str) -> int:
 
     Exits with code 2 unless the stage waited for exactly one approval.
     """
-    from meshkit_chaos.pipelines.approvals import find_approval_id  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.deployment_approver_lookup import find_approval_id  # noqa: PLC0415  # start-up time
 
     click.echo(find_approval_id(_read_file(file), stage=stage))
     return 0

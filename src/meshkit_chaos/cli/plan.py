@@ -10,7 +10,7 @@ import click
 
 from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, SEED, TAGS, format_json
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.plan_inputs import load_for_plan
+from meshkit_chaos.execution.dry_run_input_loader import load_for_plan
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 
@@ -67,7 +67,7 @@ def plan_command(
 
 def _describe_machine_capacity(member_count: int) -> str:
     """Describe how many members this machine can probably handle, with a warning if ``member_count`` exceeds that."""
-    from meshkit_chaos.measure.machine_capacity import detect_capacity  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.metric_collection.host_member_capacity_estimate import detect_capacity  # noqa: PLC0415  # start-up time
 
     capacity = detect_capacity()
     warning = (

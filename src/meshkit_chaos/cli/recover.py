@@ -12,7 +12,7 @@ from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_du
 from meshkit_chaos.errors import (
     EnvironmentDirty,
 )
-from meshkit_chaos.execution.recovery import RecoverCommandOptions, recover
+from meshkit_chaos.execution.crashed_run_cleanup import RecoverCommandOptions, recover
 from meshkit_chaos.input_files import load_environment_file
 
 _NOTHING_TO_RECOVER: Final = (

@@ -24,13 +24,7 @@ from meshkit_chaos.cli.options import (
     parse_pinned_subject,
 )
 from meshkit_chaos.cli.verdict_output import print_verdict
-from meshkit_chaos.execution.invocation import (
-    MAX_REPEAT,
-    RunOptions,
-    TargetOptions,
-    choose_seed,
-    run_scenarios,
-)
+from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, RunOptions, TargetOptions, choose_seed, run_scenarios
 
 
 @click.command(

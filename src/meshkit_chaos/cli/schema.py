@@ -9,8 +9,8 @@ import click
 from meshkit_chaos.cli.options import format_json
 
 if TYPE_CHECKING:
-    from meshkit_chaos.gate.schema import GateDocument
-    from meshkit_chaos.scenario.schema import DocumentKind
+    from meshkit_chaos.gate.json_schema_and_reference import GateDocument
+    from meshkit_chaos.scenario.json_schema_generator import DocumentKind
 
 
 _FILE_TYPES: Final = ("scenarios", "environment", "tests", "gate", "overrides", "notify", "verdict", "decision")
@@ -38,13 +38,13 @@ def _build_schema(file_type: str) -> dict[str, Any]:
 
         return decision_schema()
     if file_type in ("gate", "overrides"):
-        from meshkit_chaos.gate.schema import gate_schema  # noqa: PLC0415  # imports pydantic's schema writer
+        from meshkit_chaos.gate.json_schema_and_reference import gate_schema  # noqa: PLC0415  # imports pydantic's schema writer
 
         return gate_schema(cast("GateDocument", file_type))
     if file_type == "notify":
-        from meshkit_chaos.notify.routes_schema import notify_schema  # noqa: PLC0415  # imports pydantic's schema writer
+        from meshkit_chaos.notify.routes_schema_and_reference import notify_schema  # noqa: PLC0415  # imports pydantic's schema writer
 
         return notify_schema()
-    from meshkit_chaos.scenario.schema import json_schema  # noqa: PLC0415  # imports pydantic's schema writer
+    from meshkit_chaos.scenario.json_schema_generator import json_schema  # noqa: PLC0415  # imports pydantic's schema writer
 
     return json_schema(cast("DocumentKind", file_type))

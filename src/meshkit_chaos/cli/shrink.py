@@ -10,7 +10,7 @@ import click
 
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_duration_option, parse_key_values
-from meshkit_chaos.execution.shrink_search import (
+from meshkit_chaos.execution.scenario_shrink_runner import (
     FailedRun,
     ShrinkOptions,
     find_recorded_environment,
@@ -22,7 +22,7 @@ from meshkit_chaos.run.signals import latch_signals
 
 if TYPE_CHECKING:
     from meshkit_chaos.campaign.scenario_shrinker import ShrinkOutcome
-    from meshkit_chaos.campaign.shrink_attempts import ShrinkAttempts
+    from meshkit_chaos.campaign.shrink_attempt_runner import ShrinkAttempts
     from meshkit_chaos.plan import Plan
 
 REDUCED_SCENARIO_FILE = "smallest.yaml"
@@ -123,7 +123,7 @@ def _report_result(
 
     If the failure could not be reproduced, only a warning is logged.
     """
-    from meshkit_chaos.campaign.failure_statistics import confidence_interval  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
 
     if result.stopped:
@@ -176,7 +176,7 @@ def _format_moment_option(plan: Plan) -> str:
 
 def _build_header_comments(result: ShrinkOutcome, failed: FailedRun) -> list[str]:
     """Return the comment lines that head the reduced scenario file: its failure rate, seed and simplifications."""
-    from meshkit_chaos.campaign.failure_statistics import describe_failure_rate  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.failure_rate_statistics import describe_failure_rate  # noqa: PLC0415  # start-up time
 
     return [
         f"The smallest version of {failed.scenario.id} found that still misses {failed.objective}.",

@@ -9,7 +9,7 @@ import sys
 import click
 
 from meshkit_chaos.cli.options import should_use_colour
-from meshkit_chaos.execution.reports import ReportedResults
+from meshkit_chaos.execution.report_file_writer import ReportedResults
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.logs import logger
 from meshkit_chaos.report.verdict_json import encode_verdict

@@ -14,9 +14,9 @@ from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT, FILE, FORMAT, SEED, VARS, parse_key_values, parse_nonnegative_duration
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.injection_offset_search import search_worst_offset
-from meshkit_chaos.execution.invocation import TargetOptions, choose_seed
-from meshkit_chaos.judge.verdict import InvocationVerdict
+from meshkit_chaos.execution.run_command_orchestration import TargetOptions, choose_seed
+from meshkit_chaos.execution.worst_injection_time_search import search_worst_offset
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_injection_offset

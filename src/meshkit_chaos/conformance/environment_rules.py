@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 from functools import partial
 from typing import Final
 
-from meshkit_chaos.conformance.case import Broken, Case
+from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import (
@@ -43,7 +43,7 @@ from meshkit_chaos.faults import (
     condition_name,
     lever_name,
 )
-from meshkit_chaos.run.undo_and_verification import diff_fingerprints
+from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
 from meshkit_chaos.slo import Duration
 
 _LAYER: Final = "conformance"

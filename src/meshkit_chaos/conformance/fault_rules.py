@@ -5,11 +5,11 @@ Each rule's function name is published as the name of its check.
 
 from __future__ import annotations
 
-from meshkit_chaos.conformance.case import Broken, Case
+from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Aim, Effect, LeverCall, States, lever_name
-from meshkit_chaos.faults.target_check import require_calls_on_targets
+from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
 from meshkit_chaos.json_codec import decode, encode
 
 

@@ -6,7 +6,7 @@ import asyncio
 import sys
 from pathlib import Path
 
-from meshkit_chaos.environments.loader import open_environment
+from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall
 from meshkit_chaos.json_codec import decode

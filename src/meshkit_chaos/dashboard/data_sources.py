@@ -15,29 +15,29 @@ from msgspec import Struct
 
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.dashboard.cache.background_gate import DecisionSnapshot, GateDecider
-from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.display_formats import format_minute
-from meshkit_chaos.dashboard.shared.environment_states import (
+from meshkit_chaos.dashboard.cache.background_gate_evaluation import DecisionSnapshot, GateDecider
+from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard.shared.dirty_environment_warnings import (
     EnvironmentClassState,
     find_environment_states,
     find_unclean_clusters,
 )
+from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.dashboard.shared.night_columns import NightColumn, build_night_columns
-from meshkit_chaos.dashboard.shared.releases import find_leading_invocation, find_release_key, make_branch_ranker
+from meshkit_chaos.dashboard.shared.release_grouping import find_leading_invocation, find_release_key, make_branch_ranker
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
 from meshkit_chaos.dashboard.shared.template_renderer import render_template
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog, verify_log
-from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.decision_steps import evaluate_gate
-from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.stored_decisions import merge_stored_decisions
 from meshkit_chaos.history.data_model import HistoryReader, OverviewReader, PastInvocation
-from meshkit_chaos.history.member_logs import LogArchive
+from meshkit_chaos.history.member_log_archives import LogArchive
 from meshkit_chaos.history.scenario_renames import without_renames
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.slo import Duration
@@ -136,7 +136,7 @@ class DataSources:
     def page(self, template: str, *, page_path: str, title: str, **values: object) -> str:
         """Render a template as an HTML page, adding the project name, the current time and the navigation."""
         generated_at = format_minute(self.clock.wall_ns())
-        extra_pages = () if self.in_progress is None else ((paths.LIVE, "Live"),)
+        extra_pages = () if self.in_progress is None else ((page_url_paths.LIVE, "Live"),)
         return render_template(
             template,
             page_path=page_path,

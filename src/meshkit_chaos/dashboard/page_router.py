@@ -15,15 +15,15 @@ from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RES
 from meshkit_chaos.dashboard.compare.page import render_compare_page
 from meshkit_chaos.dashboard.coverage.page import render_coverage_page
 from meshkit_chaos.dashboard.data_sources import DataSources
-from meshkit_chaos.dashboard.deliveries.page import (
+from meshkit_chaos.dashboard.gate.page import render_gate_page
+from meshkit_chaos.dashboard.invocation.page import render_invocation_page, render_loaded_invocation
+from meshkit_chaos.dashboard.notification_status.page import (
     render_all_deliveries_subpages,
     render_deliveries_page,
     render_deliveries_subpage,
 )
-from meshkit_chaos.dashboard.gate.page import render_gate_page
-from meshkit_chaos.dashboard.grid.page import render_all_grid_subpages, render_grid_page, render_grid_subpage
-from meshkit_chaos.dashboard.invocation.page import render_invocation_page, render_loaded_invocation
-from meshkit_chaos.dashboard.readiness.page import READINESS_VIEWS, render_readiness_page
+from meshkit_chaos.dashboard.release_readiness.page import READINESS_VIEWS, render_readiness_page
+from meshkit_chaos.dashboard.results_grid.page import render_all_grid_subpages, render_grid_page, render_grid_subpage
 from meshkit_chaos.dashboard.run.page import render_all_run_pages, render_live_page, render_run_page
 from meshkit_chaos.dashboard.scenario.page import (
     render_all_older_results_pages,
@@ -31,18 +31,18 @@ from meshkit_chaos.dashboard.scenario.page import (
     render_scenario_page,
 )
 from meshkit_chaos.dashboard.search.page import render_search_page
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 
 PAGES: Final[Mapping[str, Callable[[DataSources, str, Mapping[str, str]], str | None]]] = {
-    paths.READINESS: render_readiness_page,
+    page_url_paths.READINESS: render_readiness_page,
     **dict.fromkeys(READINESS_VIEWS, render_readiness_page),
-    paths.GRID: render_grid_page,
-    paths.COVERAGE: render_coverage_page,
-    paths.COMPARE: render_compare_page,
-    paths.GATE: render_gate_page,
-    paths.DELIVERIES: render_deliveries_page,
-    paths.BINARIES: render_binaries_page,
-    paths.SEARCH: render_search_page,
+    page_url_paths.GRID: render_grid_page,
+    page_url_paths.COVERAGE: render_coverage_page,
+    page_url_paths.COMPARE: render_compare_page,
+    page_url_paths.GATE: render_gate_page,
+    page_url_paths.DELIVERIES: render_deliveries_page,
+    page_url_paths.BINARIES: render_binaries_page,
+    page_url_paths.SEARCH: render_search_page,
 }
 """The renderers of the top-level pages, by path."""
 PAGES_BY_FOLDER: Final[Mapping[str, Callable[[DataSources, str, str, Mapping[str, str]], str | None]]] = {
@@ -78,9 +78,9 @@ class Site:
         """
         folder, _, file = path.rpartition("/")
         name, dot, extension = file.rpartition(".")
-        if path == paths.LIVE and self._sources.in_progress is not None:
+        if path == page_url_paths.LIVE and self._sources.in_progress is not None:
             return render_live_page(self._sources, path, self._sources.in_progress())
-        item = paths.decode_name(name)
+        item = page_url_paths.decode_name(name)
         if not dot or extension != "html" or "\0" in item:  # no name has a NUL, and PostgreSQL rejects it
             return None
         if folder:
@@ -108,9 +108,9 @@ class Site:
             yield from render_all_older_results_pages(self._sources, known.scenario, page_size=SCENARIO_RESULTS)
         yield from render_all_grid_subpages(self._sources)
         yield from render_all_deliveries_subpages(self._sources)
-        overviews_last = list(self._render_paths(sorted(PAGES, key=lambda path: path == paths.READINESS)))
+        overviews_last = list(self._render_paths(sorted(PAGES, key=lambda path: path == page_url_paths.READINESS)))
         names = (name for known in reader.known() for name in (known.scenario, known.was) if name)
-        yield from self._render_paths(paths.scenario_page(name) for name in dict.fromkeys(names))
+        yield from self._render_paths(page_url_paths.scenario_page(name) for name in dict.fromkeys(names))
         yield from self._render_invocations(written, max_charts=max_charts)
         yield from overviews_last
 
@@ -125,7 +125,7 @@ class Site:
             if found is None:
                 continue  # pruned in the meantime
             yield from render_all_run_pages(self._sources, found, with_charts=remaining is None or remaining > 0)
-            path = paths.invocation_page(invocation.invocation)
+            path = page_url_paths.invocation_page(invocation.invocation)
             yield path, render_loaded_invocation(self._sources, path, found)
             runs = sum(len(one.runs) for one in found[1])
             remaining = None if remaining is None else remaining - runs

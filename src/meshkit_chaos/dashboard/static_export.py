@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.downloads import Download
+from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard.shared.evidence_file_downloads import Download
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.data_model import OverviewReader
 
@@ -158,8 +158,8 @@ def collect_evidence_files(
         found = reader.invocation(invocation.invocation)
         remaining -= sum(len(one.runs) for one in found[1]) if found is not None else 0
         for path in (
-            paths.evidence_url(invocation.invocation, page_path=""),
-            paths.logs_url(invocation.invocation, page_path=""),
+            page_url_paths.evidence_url(invocation.invocation, page_path=""),
+            page_url_paths.logs_url(invocation.invocation, page_path=""),
         ):
             with contextlib.suppress(HistoryProblem):
                 if path and (file := download(path.removeprefix(EVIDENCE_FOLDER))) is not None:

@@ -31,24 +31,24 @@ from meshkit_chaos.demo_history.simulated_nights import (
     build_world,
     list_nights,
 )
-from meshkit_chaos.environments.kinds.simulated.scripted_environment import ScriptedEnvironment, simulated_description
+from meshkit_chaos.environments.kinds.simulated.scenario_test_environment import ScriptedEnvironment, simulated_description
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.execution.environment_per_run import build_sampler, compute_environment_class
-from meshkit_chaos.execution.scenario_tests import find_ram_disk
+from meshkit_chaos.execution.scenario_test_runner import find_ram_disk
 from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.judge.verdict import Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.logs import logger
-from meshkit_chaos.measure.sampler import unique_probes
+from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import unique_probes
 from meshkit_chaos.plan import Capabilities, Plan
-from meshkit_chaos.run.runner import RunRequest, run_once
 from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
+from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.gate.decision import Decision
-    from meshkit_chaos.history.history_store import History
+    from meshkit_chaos.gate.decision_data_model import Decision
+    from meshkit_chaos.history.result_import_and_storage import History
 
 _MINUTE: Final = 60 * 10**9
 _HOUR: Final = 60 * _MINUTE
@@ -208,7 +208,7 @@ def _replay_nights(folder: Path, results: Path, calendar: _Calendar) -> None:
 
     Each import is followed by the notifications and release gate decisions that the nightly run would have caused.
     """
-    from meshkit_chaos.history.project_history import open_history  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.project_store_opener import open_history  # noqa: PLC0415  # start-up time
 
     clock = ManualClock(wall_ns=calendar.scheduled_time(calendar.first) - _HOUR)
     logger.info("importing the results, sending notifications and checking the gate")
@@ -260,7 +260,7 @@ class _PostRunPipeline:
 
     def check_missing_nightly(self, number: int) -> None:
         """Send a notification if the nightly run with this number did not take place."""
-        from meshkit_chaos.notify.missing_nightly_decisions import decide_nightly  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly  # noqa: PLC0415  # start-up time
 
         nightly, routing = self._policy.nightly, self._notifier.routing
         assert nightly is not None, "our own file"
@@ -286,7 +286,7 @@ class _PostRunPipeline:
 
         Notifications about the decision and about overrides are queued.
         """
-        from meshkit_chaos.notify.gate_decisions import decide_gate, decide_overrides  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides  # noqa: PLC0415  # start-up time
 
         overrides, routing = self._repository.load_overrides(), self._notifier.routing
         decision = self._evaluate_gate(night)
@@ -300,8 +300,8 @@ class _PostRunPipeline:
 
     def _evaluate_gate(self, night: Night) -> Decision:
         """Return the release gate's decision on the build of a simulated nightly run, at the current simulated time."""
-        from meshkit_chaos.gate.decision_steps import evaluate_gate  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.gate.release_candidate import Subject  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.candidate_build_matching import Subject  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate  # noqa: PLC0415  # start-up time
 
         subject, now = Subject(pairs=night.subject), self._clock.wall_ns()
         return evaluate_gate(self._history, self._policy, subject, now, self._repository.load_overrides())

@@ -16,18 +16,18 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.history.project_identity import MAIN_AREA
+from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA
 
 if TYPE_CHECKING:
     from sqlalchemy.engine import Connection
 
     from meshkit_chaos.history.data_model import PastInvocation, PastScenario
-    from meshkit_chaos.history.history_store import History
-    from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+    from meshkit_chaos.history.result_import_and_storage import History
+    from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
     from meshkit_chaos.notify.outbox_workers import ChannelWorker
-    from meshkit_chaos.notify.result_ingestion import Decider
+    from meshkit_chaos.notify.result_import_and_enqueue import Decider
+    from meshkit_chaos.notify.routing_config_model import Routing
     from meshkit_chaos.notify.sender_protocol import Sender
-    from meshkit_chaos.notify.settings import Routing
 
 _SECRET: Final = "only-for-this-demo"  # noqa: S105  # protects nothing: this process is both sender and receiver
 _OUTAGE_REQUESTS: Final = 4
@@ -59,7 +59,7 @@ class WebhookReceivers:
 
         async def serve() -> None:
             """Serve webhook requests on loopback until the stop event is set."""
-            from meshkit_chaos.measure.loopback_http_server import serve_on_loopback  # noqa: PLC0415  # start-up time
+            from meshkit_chaos.metric_collection.loopback_http_server import serve_on_loopback  # noqa: PLC0415  # start-up time
 
             async with serve_on_loopback(self._handle_request) as url:
                 started.append((url, asyncio.get_running_loop()))
@@ -92,7 +92,7 @@ class WebhookReceivers:
 
     async def _handle_request(self, request: Request) -> HttpResponse:
         """Respond to a webhook request: verify its signature, and then accept it or simulate an outage or a rejection."""
-        from meshkit_chaos.measure.loopback_http_server import HttpResponse  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.signing import HEADER, verified  # noqa: PLC0415  # start-up time
 
         header = request.headers.get(HEADER.lower(), "")
@@ -113,7 +113,7 @@ class DemoNotifier:
         self, history: History, routes: Path, clock: ManualClock, receivers: WebhookReceivers, stack: ExitStack
     ) -> None:
         """Load the routes file, start the receivers (``stack`` stops them), and open a sender for each channel."""
-        from meshkit_chaos.measure.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.channels.sender_context import SenderContext  # noqa: PLC0415  # start-up time
 
         self._history, self._clock, self._receivers = history, clock, receivers
@@ -131,8 +131,8 @@ class DemoNotifier:
 
     def import_results(self, results: Path) -> None:
         """Import a results directory into the history and queue its notifications, in one transaction."""
-        from meshkit_chaos.notify.result_ingestion import decide_and_enqueue  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.notify.triggers import build_results_trigger  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.result_import_and_enqueue import decide_and_enqueue  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.trigger_event_builders import build_results_trigger  # noqa: PLC0415  # start-up time
 
         decide = build_results_trigger(self.routing)
 
@@ -146,7 +146,7 @@ class DemoNotifier:
 
     def enqueue(self, decide: Decider) -> None:
         """Queue the notifications that ``decide`` selects, based on the current history."""
-        from meshkit_chaos.notify.result_ingestion import decide_and_enqueue  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.result_import_and_enqueue import decide_and_enqueue  # noqa: PLC0415  # start-up time
 
         with self._history.database.writing() as connection:
             decide_and_enqueue(connection, decide, area=MAIN_AREA, now=self.now)

@@ -17,7 +17,7 @@ from msgspec import structs
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults.custom_actions import NAMED_FAULTS
 from meshkit_chaos.plan.step_compiler import fault_steps
-from meshkit_chaos.scenario.environment import DrainSettings, EnvironmentDescription
+from meshkit_chaos.scenario.environment_file_model import DrainSettings, EnvironmentDescription
 from meshkit_chaos.scenario.model import CheckPrerequisite, Scenario
 from meshkit_chaos.slo import Check, CommandCheck
 

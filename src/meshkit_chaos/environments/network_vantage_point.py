@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Final, Protocol
 
-from meshkit_chaos.network.connections import connect
-from meshkit_chaos.network.isolated_network import IsolatedNetwork, LaunchPrefix, Streams
+from meshkit_chaos.network.namespace_control_client import IsolatedNetwork, LaunchPrefix, Streams
+from meshkit_chaos.network.tcp_connection_opener import connect
 
 
 class NetworkLocation(Protocol):

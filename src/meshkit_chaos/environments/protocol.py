@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState
-from meshkit_chaos.journal.events import MemberUp
 from meshkit_chaos.plan import Capabilities, Plan
+from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.slo import Check, CheckResult, Duration
 
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from meshkit_chaos.environments.drain_request import RunCheck
+from meshkit_chaos.environments.member_draining import RunCheck
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Check, Duration
 
 

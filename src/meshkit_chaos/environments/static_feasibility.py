@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 from meshkit_chaos.environments.command_allowlist import scenario_commands
 from meshkit_chaos.plan import capabilities_of, find_plan_rejections
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.registry import is_virtual
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
+from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.plan_rejection import PlanRejection
 
 
 def find_static_rejections(scenario: Scenario, environment: EnvironmentDescription) -> Iterator[PlanRejection]:

@@ -5,16 +5,21 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
-from meshkit_chaos.calibration.outage_scenarios import OUTAGES, Outage
-from meshkit_chaos.calibration.results import CalibrationResult
-from meshkit_chaos.calibration.runner import Calibration, calibrate
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import RunTarget
-from meshkit_chaos.execution.invocation import ZERO_DURATION, TargetOptions, choose_results_directory, hold_environment_lease
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
-from meshkit_chaos.execution.progress import live_progress
+from meshkit_chaos.execution.run_command_orchestration import (
+    ZERO_DURATION,
+    TargetOptions,
+    choose_results_directory,
+    hold_environment_lease,
+)
+from meshkit_chaos.execution.run_progress_output import live_progress
 from meshkit_chaos.exit_status import note_results_directory
+from meshkit_chaos.indicator_calibration.outage_scenarios import OUTAGES, Outage
+from meshkit_chaos.indicator_calibration.results import CalibrationResult
+from meshkit_chaos.indicator_calibration.runner import Calibration, calibrate
 from meshkit_chaos.logs import add_redactor
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.slo import Duration

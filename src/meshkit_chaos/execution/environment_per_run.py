@@ -28,25 +28,25 @@ from meshkit_chaos.environments.kinds.driver import (
     require_complete_plugin,
     require_supported_faults,
 )
-from meshkit_chaos.environments.member_logs import LOGS
+from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.environments.protocol import Environment, asked_from
-from meshkit_chaos.environments.secrets import NULL_REDACTOR, Redactor, Secrets
-from meshkit_chaos.environments.template_values import platform_name, with_variables
+from meshkit_chaos.environments.secret_resolution_and_redaction import NULL_REDACTOR, Redactor, Secrets
+from meshkit_chaos.environments.shared_template_variables import platform_name, with_variables
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.external_metrics import build_grafana_annotator, build_metrics_connection
-from meshkit_chaos.execution.reports import preload_report_template
-from meshkit_chaos.journal.store import Reader
-from meshkit_chaos.measure.grafana_annotations import Annotator
-from meshkit_chaos.measure.machine_load import LocalMachine, MachineSource
-from meshkit_chaos.measure.sampler import Sampler
-from meshkit_chaos.network.http_clients import require_usable_certificates
+from meshkit_chaos.execution.prometheus_grafana_setup import build_grafana_annotator, build_metrics_connection
+from meshkit_chaos.execution.report_file_writer import preload_report_template
+from meshkit_chaos.metric_collection.grafana_annotations import Annotator
+from meshkit_chaos.metric_collection.machine_load import LocalMachine, MachineSource
+from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
+from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
-from meshkit_chaos.run.engine import CollectLogs
-from meshkit_chaos.run.runner import RunRequest, run_once
-from meshkit_chaos.run.runner_process import run_in_process
-from meshkit_chaos.run.watchdog import FollowUpCommand
-from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.run.child_process_execution import run_in_process
+from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run.state_machine_event_loop import CollectLogs
+from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
+from meshkit_chaos.run_journal.append_only_file_io import Reader
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 

@@ -14,9 +14,9 @@ from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.errors import BUILD_FAILED, CannotRun, UsageError
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
-from meshkit_chaos.native.build_report import BuildReport
-from meshkit_chaos.scenario.environment import BinaryDescription, EnvironmentDescription
-from meshkit_chaos.scenario.kinds.registry import is_deployed, is_virtual
+from meshkit_chaos.native_binaries.build_report import BuildReport
+from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 
 BUILD_RESULT_FILE: Final = "native-build.json"
 _MAX_RESULT_BYTES: Final = 16 * 1024 * 1024
@@ -68,11 +68,11 @@ def _run_builds(
 ) -> BuildReport:
     """Build the binaries one after another and return the report. A signal kills the current build and raises CannotRun."""
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.shared_template_variables import merged_vars  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.template_substitution import render  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.template_values import merged_vars  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native.build import BuildContext, build  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native.build_report import BuildReport  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native.verify import host_platform  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native_binaries.build import BuildContext, build  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native_binaries.build_report import BuildReport  # noqa: PLC0415  # start-up time
 
     values = {f"var.{name}": text for name, text in merged_vars(description, variables).items()}
     context = BuildContext(base=Path(description.path).parent, logs=out, seen=os.environ, clock=SystemClock())
@@ -99,7 +99,7 @@ def _run_builds(
 
 def read_build_report(path: Path) -> BuildReport:
     """Read the report of ``native build`` from its file or its directory. Raises UsageError if it cannot be read."""
-    from meshkit_chaos.native.build_report import read_report  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native_binaries.build_report import read_report  # noqa: PLC0415  # start-up time
 
     report_file = path / BUILD_RESULT_FILE if path.is_dir() else path
     try:

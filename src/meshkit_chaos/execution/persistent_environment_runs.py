@@ -17,26 +17,32 @@ from meshkit_chaos.campaign.scenario_loop import RunRequest
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import state_directory as env_state
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist, environment_commands, scenario_commands
+from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import (
     EnvironmentRequest,
     StandingEnvironment,
     load_driver,
     require_supported_faults,
 )
-from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.state_directory import EnvironmentState, OpenRun, Quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
 from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_request, grant_commands
 from meshkit_chaos.logs import logger
-from meshkit_chaos.network.http_clients import require_usable_certificates
+from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run.recovery import describe_leftovers, is_cleaned_up, mark_recovered, read_events, touched_nothing
-from meshkit_chaos.run.runner import run_once
-from meshkit_chaos.run.watchdog import NO_FOLLOW_UP, FollowUpCommand
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.registry import is_deployed
+from meshkit_chaos.run.rollback_after_crash import (
+    describe_leftovers,
+    is_cleaned_up,
+    mark_recovered,
+    read_events,
+    touched_nothing,
+)
+from meshkit_chaos.run.single_run_orchestration import run_once
+from meshkit_chaos.run.watchdog_heartbeat_client import NO_FOLLOW_UP, FollowUpCommand
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 

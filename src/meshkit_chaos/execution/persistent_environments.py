@@ -10,18 +10,18 @@ from typing import Final
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import environment_commands
+from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, StandingEnvironment, load_driver
-from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
-from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import hold_lease, load_open_run, load_quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.environment_per_run import grant_commands
-from meshkit_chaos.execution.environment_status import collect_addresses
 from meshkit_chaos.execution.native_builds import pin_built_binaries
-from meshkit_chaos.run.recovery import mark_recovered
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.registry import is_deployed, is_virtual
+from meshkit_chaos.execution.persistent_environment_status import collect_addresses
+from meshkit_chaos.run.rollback_after_crash import mark_recovered
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 
 _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 

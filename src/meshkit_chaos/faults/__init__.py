@@ -4,9 +4,9 @@ This package contains only data and pure functions.
 """
 
 from meshkit_chaos.faults.catalogue import CATALOGUE, nearest
-from meshkit_chaos.faults.definition import Aim, Calls, Effect, Fault, States
-from meshkit_chaos.faults.link_policy import SWITCH, Distribution, LinkPolicy, PacketCounts, Packets, beyond_netem
-from meshkit_chaos.faults.member_actions import (
+from meshkit_chaos.faults.kind_definition_type import Aim, Calls, Effect, Fault, States
+from meshkit_chaos.faults.link_impairment_spec import SWITCH, Distribution, LinkPolicy, PacketCounts, Packets, beyond_netem
+from meshkit_chaos.faults.member_action_types import (
     FIRST_LEVERS,
     LEVER_NAMES,
     Impose,
@@ -26,7 +26,7 @@ from meshkit_chaos.faults.member_actions import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.faults.member_conditions import (
+from meshkit_chaos.faults.member_impairment_types import (
     CONDITION_NAMES,
     Condition,
     ConditionName,
@@ -42,6 +42,7 @@ from meshkit_chaos.faults.member_conditions import (
     Reading,
     condition_name,
 )
+from meshkit_chaos.faults.parameter_spelling_hints import meant
 from meshkit_chaos.faults.parameters import (
     Parameter,
     ParameterType,
@@ -52,7 +53,6 @@ from meshkit_chaos.faults.parameters import (
     rate_text,
     size_text,
 )
-from meshkit_chaos.faults.value_suggestions import meant
 
 __all__ = [
     "CATALOGUE",

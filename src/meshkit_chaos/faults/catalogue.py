@@ -17,7 +17,7 @@ from meshkit_chaos.errors import PluginError
 from meshkit_chaos.faults.certificates import CERTIFICATE_FAULTS
 from meshkit_chaos.faults.clocks import CLOCK_FAULTS
 from meshkit_chaos.faults.custom_actions import NAMED_FAULTS
-from meshkit_chaos.faults.definition import Fault
+from meshkit_chaos.faults.kind_definition_type import Fault
 from meshkit_chaos.faults.network import NETWORK_FAULTS
 from meshkit_chaos.faults.process_faults import PROCESS_FAULTS
 from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from meshkit_chaos.faults.definition import Aim
+from meshkit_chaos.faults.kind_definition_type import Aim
 from meshkit_chaos.faults.parameters import Parameter
 
 Links = Iterable[tuple[str, tuple[str, ...]]]

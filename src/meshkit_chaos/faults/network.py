@@ -12,8 +12,8 @@ from typing import Final, cast
 
 from msgspec import structs
 
-from meshkit_chaos.faults.definition import Aim, Calls, Effect, Fault, States
-from meshkit_chaos.faults.link_policy import SWITCH, Distribution, LinkPolicy, PacketCounts
+from meshkit_chaos.faults.kind_definition_type import Aim, Calls, Effect, Fault, States
+from meshkit_chaos.faults.link_impairment_spec import SWITCH, Distribution, LinkPolicy, PacketCounts
 from meshkit_chaos.faults.link_selection import (
     ALL_LINKS,
     LINKS,
@@ -24,7 +24,7 @@ from meshkit_chaos.faults.link_selection import (
     links_across_partition,
     links_of_targets,
 )
-from meshkit_chaos.faults.member_actions import LeverCall, Shape, Unshape
+from meshkit_chaos.faults.member_action_types import LeverCall, Shape, Unshape
 from meshkit_chaos.faults.parameters import Parameter
 
 CountsCheck = Callable[[PacketCounts], str | None]

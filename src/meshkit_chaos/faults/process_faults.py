@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Final
 
 from meshkit_chaos.faults.child_process_faults import PROCESS_PARAMETERS, single_process_variants
-from meshkit_chaos.faults.definition import Aim, Calls, Effect, Fault, States
-from meshkit_chaos.faults.member_actions import Join, Kill, Leave, LeverCall, MemberState, Pause, Resume, Start, Stop
+from meshkit_chaos.faults.kind_definition_type import Aim, Calls, Effect, Fault, States
+from meshkit_chaos.faults.member_action_types import Join, Kill, Leave, LeverCall, MemberState, Pause, Resume, Start, Stop
 from meshkit_chaos.faults.parameters import Parameter
 
 

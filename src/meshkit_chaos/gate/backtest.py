@@ -6,16 +6,16 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
-from meshkit_chaos.gate.branch_scenarios import restrict_to_branch
-from meshkit_chaos.gate.decision import BLOCKED, Decision
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import BLOCKED, Decision
 from meshkit_chaos.gate.evidence_collection import gather_evidence
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.scenario_filter_by_branch import restrict_to_branch
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, ResultQuery
 from meshkit_chaos.history.in_memory import HistoryAsOf
-from meshkit_chaos.history.results_by_cluster import build_labels, cluster_of, is_same_fanout
+from meshkit_chaos.history.result_grouping_by_cluster import build_labels, cluster_of, is_same_fanout
 from meshkit_chaos.text_formatting import format_count
 
 

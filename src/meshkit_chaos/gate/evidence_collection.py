@@ -11,22 +11,22 @@ from typing import Final
 
 from msgspec import Struct, structs
 
+from meshkit_chaos.gate.candidate_build_matching import MIN_HASH_LENGTH, Subject
 from meshkit_chaos.gate.failed_night_counts import first_night_start
-from meshkit_chaos.gate.indirect_failures import AttributedFailure, find_attributed_failures, results_under_id
-from meshkit_chaos.gate.intermittent_failure_fixes import DEFAULT_FAILURE_LIMIT, results_with_offsets
-from meshkit_chaos.gate.nightly_schedule import last_due_time, missing_clusters
-from meshkit_chaos.gate.overrides import is_glob
-from meshkit_chaos.gate.policy import Policy, Requirement
-from meshkit_chaos.gate.release_candidate import MIN_HASH_LENGTH, Subject
-from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles
+from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure, find_attributed_failures, results_under_id
+from meshkit_chaos.gate.intermittent_fix_confirmation import DEFAULT_FAILURE_LIMIT, results_with_offsets
+from meshkit_chaos.gate.nightly_due_times import last_due_time, missing_clusters
+from meshkit_chaos.gate.override_data_model import is_glob
+from meshkit_chaos.gate.policy_data_model import Policy, Requirement
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
 from meshkit_chaos.gate.scenario_label_changes import LaterLabels, no_later_labels, relabelled_failures
 from meshkit_chaos.gate.scenario_selection import counts_as_exercise, explicit_scenarios, is_simulated_result, select_scenarios
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
-from meshkit_chaos.history.results_by_cluster import cluster_of, restrict_to_cluster
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, restrict_to_cluster
 from meshkit_chaos.history.scenario_renames import related_ids
-from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.scenario.name_comparison import have_common_name
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 from meshkit_chaos.slo import Duration
 
 LOOKBACK: Final = Duration.parse("14d")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from meshkit_chaos.gate.policy import FailureLimit
+from meshkit_chaos.gate.policy_data_model import FailureLimit
 from meshkit_chaos.history.data_model import PastScenario
 
 _HOUR: Final = 3600 * 10**9

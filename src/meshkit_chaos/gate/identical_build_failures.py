@@ -14,15 +14,15 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evidence_collection import LOOKBACK, MAX_FAILURES, Evidence
-from meshkit_chaos.gate.indirect_failures import same_binary_failure, with_former_id
-from meshkit_chaos.gate.intermittent_failure_fixes import would_pass
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.hidden_failure_detection import same_binary_failure, with_former_id
+from meshkit_chaos.gate.intermittent_fix_confirmation import would_pass
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.scenario_strictness import has_gentler_steps
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
-from meshkit_chaos.scenario.environment import DependencyDescription, EnvironmentDescription, MemberDescription
+from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import Scenario
 
 _INTERPRETERS: Final = re.compile(

@@ -8,7 +8,7 @@ from msgspec import structs
 
 from meshkit_chaos.gate.evidence_collection import Evidence
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.gate.scenario_files import DefinedScenario, closest_definition
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, closest_definition
 from meshkit_chaos.history.data_model import PastScenario
 
 

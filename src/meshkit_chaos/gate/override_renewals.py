@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.overrides import MAX_OVERRIDE_DURATION, Override, OverrideRecord, Overrides
+from meshkit_chaos.gate.override_data_model import MAX_OVERRIDE_DURATION, Override, OverrideRecord, Overrides
 
 if TYPE_CHECKING:
     from meshkit_chaos.gate.audit_log import LogEntry

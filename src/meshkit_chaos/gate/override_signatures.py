@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.gate.overrides import SIGNATURE_NAMESPACE, Override, SignatureCheck
+from meshkit_chaos.gate.override_data_model import SIGNATURE_NAMESPACE, Override, SignatureCheck
 
 _TIMEOUT_S: Final = 30
 _PRINCIPAL: Final = re.compile(r"[A-Za-z0-9][\w.@+-]*")

@@ -12,16 +12,23 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from meshkit_chaos.clock import format_iso
-from meshkit_chaos.gate.decision import RejectionCode
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import RejectionCode
+from meshkit_chaos.gate.override_data_model import (
+    Override,
+    Overrides,
+    SignatureCheck,
+    has_second_approver,
+    is_same_person,
+    is_too_broad,
+)
 from meshkit_chaos.gate.override_renewals import SECOND_APPROVER_FROM
-from meshkit_chaos.gate.overrides import Override, Overrides, SignatureCheck, has_second_approver, is_same_person, is_too_broad
-from meshkit_chaos.gate.policy import FailureLimit
-from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.policy_data_model import FailureLimit
 from meshkit_chaos.gate.release_comparison import find_objective
-from meshkit_chaos.gate.required_scenario import completed_cleanly
+from meshkit_chaos.gate.required_scenario_pass_rules import completed_cleanly
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
-from meshkit_chaos.history.results_by_cluster import cluster_of
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.text_formatting import format_duration
 
 REVOKED_PREFIX = "it was revoked by "

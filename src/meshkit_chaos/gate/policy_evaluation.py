@@ -12,7 +12,8 @@ from dataclasses import dataclass, field, replace
 from msgspec import structs
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.gate.decision import (
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import (
     BLOCKED,
     FAILURE_CODES,
     OPEN,
@@ -24,7 +25,12 @@ from meshkit_chaos.gate.decision import (
     OverrideUse,
 )
 from meshkit_chaos.gate.evidence_collection import Evidence, SelectedScenarios, tested_branches
-from meshkit_chaos.gate.failure_rate import check_remaining_allowance, effective_failure_limit, find_failed_nights
+from meshkit_chaos.gate.nightly_failure_limit_check import (
+    check_remaining_allowance,
+    effective_failure_limit,
+    find_failed_nights,
+)
+from meshkit_chaos.gate.override_data_model import Override, Overrides, SignatureCheck
 from meshkit_chaos.gate.override_renewals import count_renewals_across_renames, needs_second_approver
 from meshkit_chaos.gate.override_validation import (
     OverrideRejection,
@@ -35,16 +41,14 @@ from meshkit_chaos.gate.override_validation import (
     covers_all_times,
     describe_approver_proof,
 )
-from meshkit_chaos.gate.overrides import Override, Overrides, SignatureCheck
-from meshkit_chaos.gate.policy import Nightly, Policy, Requirement
-from meshkit_chaos.gate.release_candidate import Subject
-from meshkit_chaos.gate.required_scenario import RequiredScenario, build_required_scenario
+from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
+from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, build_required_scenario
 from meshkit_chaos.gate.scenario_evaluation import evaluate_scenario
 from meshkit_chaos.gate.scenario_selection import selects_by_filter
 from meshkit_chaos.history.data_model import RunContext
-from meshkit_chaos.history.rerun_commands import format_run_command, subject_options
-from meshkit_chaos.history.results_by_cluster import cluster_of
-from meshkit_chaos.scenario.name_comparison import have_common_name
+from meshkit_chaos.history.rerun_command_line import format_run_command, subject_options
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_list, format_share
 

@@ -15,24 +15,10 @@ from typing import Final
 
 from cronsim import CronSim, CronSimError
 
-from meshkit_chaos.config.field_defaults import build_value
-from meshkit_chaos.config.problem_collector import Location, ProblemCollector
-from meshkit_chaos.config.validation import LoadResult, make_load_result, merge_with_yaml_problems, validate_against_model
-from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.exact_statistics import fisher_min_p_value, rank_critical_pairs
-from meshkit_chaos.gate.file_grammar import (
-    AlternativeText,
-    GateText,
-    NightlyText,
-    OverridesText,
-    OverrideText,
-    RegressionText,
-    RequirementText,
-)
-from meshkit_chaos.gate.nightly_schedule import load_time_zone
-from meshkit_chaos.gate.override_renewals import SECOND_APPROVER_FROM, with_renewals
-from meshkit_chaos.gate.overrides import (
+from meshkit_chaos.gate.nightly_due_times import load_time_zone
+from meshkit_chaos.gate.override_data_model import (
     MAX_OVERRIDE_DURATION,
     Accepted,
     Override,
@@ -43,7 +29,8 @@ from meshkit_chaos.gate.overrides import (
     is_same_person,
     lacks_build_identity,
 )
-from meshkit_chaos.gate.policy import (
+from meshkit_chaos.gate.override_renewals import SECOND_APPROVER_FROM, with_renewals
+from meshkit_chaos.gate.policy_data_model import (
     MAX_BASELINE_RUNS,
     Alternative,
     Baseline,
@@ -53,7 +40,25 @@ from meshkit_chaos.gate.policy import (
     Regression,
     Requirement,
 )
+from meshkit_chaos.gate.policy_overrides_yaml_schema import (
+    AlternativeText,
+    GateText,
+    NightlyText,
+    OverridesText,
+    OverrideText,
+    RegressionText,
+    RequirementText,
+)
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels, lint_similar_name
+from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
+from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
+from meshkit_chaos.yaml_loading.schema_validation import (
+    LoadResult,
+    make_load_result,
+    merge_with_yaml_problems,
+    validate_against_model,
+)
+from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
 _RECORDED_CLASS: Final = re.compile(r"-[0-9a-f]{8}$")
 

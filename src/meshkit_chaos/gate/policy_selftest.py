@@ -11,19 +11,25 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE, gather_evidence
-from meshkit_chaos.gate.nightly_schedule import last_due_time
+from meshkit_chaos.gate.nightly_due_times import last_due_time
+from meshkit_chaos.gate.override_data_model import Accepted, Override, Overrides
 from meshkit_chaos.gate.override_renewals import OverridesSnapshot, snapshot_overrides, with_renewals
-from meshkit_chaos.gate.overrides import Accepted, Override, Overrides
-from meshkit_chaos.gate.policy import Policy, Requirement
+from meshkit_chaos.gate.policy_data_model import Policy, Requirement
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.scenario_selection import select_scenarios
-from meshkit_chaos.gate.selftest_hidden_failures import decide_with_raised_limit, generate_evasions
-from meshkit_chaos.gate.selftest_history import SECOND, SYNTHETIC_SUBJECT, SyntheticHistory, build_passing_history, with_verdict
+from meshkit_chaos.gate.selftest_evasion_cases import decide_with_raised_limit, generate_evasions
+from meshkit_chaos.gate.synthetic_passing_history import (
+    SECOND,
+    SYNTHETIC_SUBJECT,
+    SyntheticHistory,
+    build_passing_history,
+    with_verdict,
+)
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.journal.executable_info import SIMULATED
-from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName
+from meshkit_chaos.run_journal.executable_info import SIMULATED
 from meshkit_chaos.slo import Duration
 
 _DAY: Final = 86_400 * SECOND

@@ -13,19 +13,19 @@ from itertools import chain, product
 from msgspec import Struct, structs
 
 from meshkit_chaos.clock import format_utc_minute
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS, Evidence, SelectedScenarios
-from meshkit_chaos.gate.intermittent_failure_fixes import results_with_offsets
-from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.intermittent_fix_confirmation import results_with_offsets
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.release_comparison import find_objective
-from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
 from meshkit_chaos.gate.scenario_label_changes import LaterLabels, no_later_labels
 from meshkit_chaos.gate.scenario_selection import group_by_file, in_required_class
 from meshkit_chaos.gate.scenario_strictness import Relaxation, RelaxedScenario, find_environment_relaxations, find_relaxations
 from meshkit_chaos.history.data_model import HistoryReader, PastRun, PastScenario, RecordedScenarios, ResultQuery
-from meshkit_chaos.history.injection_windows import FIXED_OFFSET, distinct_windows, injection_window
-from meshkit_chaos.history.results_by_cluster import cluster_of, prefix_with_cluster
-from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET, distinct_windows, injection_window
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, prefix_with_cluster
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Objective
 from meshkit_chaos.text_formatting import format_duration

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.gate.decision import Comparison
+from meshkit_chaos.gate.decision_data_model import Comparison
 from meshkit_chaos.gate.exact_statistics import (
     TimeInterval,
     count_slower_pairs,
@@ -25,7 +25,7 @@ from meshkit_chaos.gate.exact_statistics import (
     rank_power,
     rank_test,
 )
-from meshkit_chaos.gate.policy import MAX_BASELINE_RUNS, Baseline, Regression
+from meshkit_chaos.gate.policy_data_model import MAX_BASELINE_RUNS, Baseline, Regression
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.text_formatting import format_count, format_lower_bound, format_upper_bound
 

@@ -9,15 +9,15 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.decision import Item
+from meshkit_chaos.gate.decision_data_model import Item
 from meshkit_chaos.gate.override_validation import find_runs_to_accept
 from meshkit_chaos.gate.release_comparison import find_objective
-from meshkit_chaos.gate.required_scenario import RequiredScenario
-from meshkit_chaos.gate.scenario_files import DefinedScenario
+from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.history.data_model import PastScenario, RunContext
-from meshkit_chaos.history.rerun_commands import format_run_command, subject_options
-from meshkit_chaos.history.results_by_cluster import cluster_of
+from meshkit_chaos.history.rerun_command_line import format_run_command, subject_options
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.slo import Duration
 
 _ROUNDING_NS: Final = 10**7

@@ -17,14 +17,14 @@ from msgspec import structs
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.errors import BUILD_FAILED
-from meshkit_chaos.gate.baseline_groups import ComparedObjective, compare_objective
-from meshkit_chaos.gate.decision import Comparison, Item, ItemCode, Sighting
+from meshkit_chaos.gate.decision_data_model import Comparison, Item, ItemCode, Sighting
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE, Evidence
-from meshkit_chaos.gate.failure_rate import apply_nightly_overrides, check_failure_rate
-from meshkit_chaos.gate.first_failure_search import find_streak_bounds
+from meshkit_chaos.gate.failure_streak_bounds import find_streak_bounds
+from meshkit_chaos.gate.grouped_baseline_comparison import ComparedObjective, compare_objective
+from meshkit_chaos.gate.nightly_failure_limit_check import apply_nightly_overrides, check_failure_rate
+from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.override_validation import find_runs_to_accept, has_late_measurement
-from meshkit_chaos.gate.overrides import Override
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.remedy_commands import (
     override_commands,
@@ -34,7 +34,7 @@ from meshkit_chaos.gate.remedy_commands import (
     was_run_in,
     with_environment_step,
 )
-from meshkit_chaos.gate.required_scenario import (
+from meshkit_chaos.gate.required_scenario_pass_rules import (
     RequiredScenario,
     completed_cleanly,
     describe_pass,
@@ -43,13 +43,13 @@ from meshkit_chaos.gate.required_scenario import (
     meets_requirement,
     passed_without_override,
 )
-from meshkit_chaos.gate.scenario_files import DefinedScenario
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import explicit_scenarios, group_by_file, in_required_class, is_simulated_result
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario, find_relaxations
 from meshkit_chaos.history.data_model import PastRun, PastScenario
-from meshkit_chaos.history.rerun_commands import subject_options
-from meshkit_chaos.history.results_by_cluster import cluster_of, group_by_cluster, prefix_with_cluster
-from meshkit_chaos.judge.verdict import VerdictName, worst_verdict
+from meshkit_chaos.history.rerun_command_line import subject_options
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, group_by_cluster, prefix_with_cluster
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_list
 

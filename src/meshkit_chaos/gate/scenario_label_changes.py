@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import structs
 
-from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.gate.scenario_files import ScenarioFiles
+from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.scenario_definition_types import ScenarioFiles
 from meshkit_chaos.gate.scenario_selection import select_scenarios
 from meshkit_chaos.history.data_model import PastScenario
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 
-from meshkit_chaos.gate.overrides import is_glob
-from meshkit_chaos.gate.policy import SEVERITIES, Policy, Requirement
-from meshkit_chaos.gate.scenario_files import DefinedScenario
+from meshkit_chaos.gate.override_data_model import is_glob
+from meshkit_chaos.gate.policy_data_model import SEVERITIES, Policy, Requirement
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.scenario.name_comparison import have_common_name
+from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 
 
 def explicit_scenarios(requirement: Requirement) -> tuple[str, ...]:

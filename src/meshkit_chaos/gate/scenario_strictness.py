@@ -14,7 +14,7 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.faults import CATALOGUE, ParameterValue
 from meshkit_chaos.scenario import model as m
-from meshkit_chaos.scenario.environment import (
+from meshkit_chaos.scenario.environment_file_model import (
     ClientDescription,
     DependencyDescription,
     EnvironmentDescription,

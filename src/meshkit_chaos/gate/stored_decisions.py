@@ -15,12 +15,12 @@ from msgspec import structs
 
 from meshkit_chaos.errors import ChaosError, HistoryProblem
 from meshkit_chaos.gate.audit_log import LogEntry
-from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.override_data_model import Override, Overrides
 from meshkit_chaos.gate.override_renewals import OverridesSnapshot, snapshot_overrides
 from meshkit_chaos.gate.override_validation import REVOKED_PREFIX
-from meshkit_chaos.gate.overrides import Override, Overrides
 from meshkit_chaos.history.file_store import Store
-from meshkit_chaos.history.gate_decision_files import decision_name, decision_names, used_override, verify_decision_file
+from meshkit_chaos.history.gate_decision_file_names import decision_name, decision_names, used_override, verify_decision_file
 from meshkit_chaos.json_codec import decode, encode, to_plain_data
 
 _MAX_DECISIONS: Final = 300

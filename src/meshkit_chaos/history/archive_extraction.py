@@ -11,7 +11,7 @@ from meshkit_chaos.campaign.result_loader import Results, read_results
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence
 from meshkit_chaos.history.file_store import FileStore
-from meshkit_chaos.history.index_writes import bundle_of
+from meshkit_chaos.history.index_locks_and_writes import bundle_of
 
 
 @contextlib.contextmanager

@@ -13,7 +13,7 @@ import msgspec
 from sqlalchemy import Table
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history import raw_sql
+from meshkit_chaos.history import portable_sql_execution
 
 RowsByTable = dict[Table, list[dict[str, Any]]]
 """Rows by table. Each table comes after those that it references, and its rows all have the same columns."""
@@ -23,7 +23,7 @@ def insert(connection: Connection, rows_by_table: RowsByTable) -> None:
     """Insert rows into several tables. PostgreSQL receives them as JSON, which avoids the limit on parameters."""
     if connection.dialect.name == "sqlite":
         for table, rows in rows_by_table.items():
-            raw_sql.insert(connection, table, rows)
+            portable_sql_execution.insert(connection, table, rows)
         return
     statements, values = [], {}
     for table, rows in rows_by_table.items():
@@ -49,4 +49,4 @@ def _execute_combined(connection: Connection, statements: Sequence[str], /, **va
         parts = ", ".join(f"part{number} AS ({one})" for number, one in enumerate(statements[1:]))
         statements = [f"WITH {parts} {statements[0]}"]
     for statement in statements:
-        raw_sql.execute(connection, statement, **values)
+        portable_sql_execution.execute(connection, statement, **values)

@@ -1,6 +1,7 @@
 """The database triggers that record which invocations changed, for new and migrated indexes.
 
-``change_tracking`` reads their rows and identifies the triggers by name. Each change adds a permanent row of about 50 bytes.
+``changed_invocation_tracking`` reads their rows and identifies the triggers by name. Each change adds a permanent row of about
+50 bytes.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.history.project_identity import PROJECT_VARIABLE, Project, normalise_repository_url
+from meshkit_chaos.history.project_identity_and_namespaces import PROJECT_VARIABLE, Project, normalise_repository_url
 
 PLACEHOLDER_NAME: Final = "the mesh"
 """The project name that ``notify init`` writes if it finds no better one. It does not identify a project."""
@@ -41,7 +41,7 @@ def _read_project_name(file: Path) -> str:
         data = file.read_bytes()
     except OSError:
         return ""
-    from meshkit_chaos.config.yaml_nodes import parse_yaml  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml  # noqa: PLC0415  # start-up time
 
     root = parse_yaml(data, path=str(file)).root
     name = root.data.get("project") if root is not None and isinstance(root.data, dict) else None

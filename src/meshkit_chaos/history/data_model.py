@@ -13,9 +13,9 @@ from typing import Final, Protocol
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.journal.executable_info import BinaryFacts, is_simulated
-from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName, VerdictName
-from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
+from meshkit_chaos.run_journal.executable_info import BinaryFacts, is_simulated
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 
 DEFAULT_FILE: Final = "chaos-scenarios.yaml"

@@ -21,12 +21,12 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import optional_tables
+from meshkit_chaos.history import optional_table_creation
 from meshkit_chaos.history.change_tracking_triggers import create_change_triggers
-from meshkit_chaos.history.connection_liveness import replace_dead_connections
 from meshkit_chaos.history.index_tables import metadata
 from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry
-from meshkit_chaos.history.schema_info import SCHEMA_VERSION
+from meshkit_chaos.history.postgres_connection_check import replace_dead_connections
+from meshkit_chaos.history.schema_compatibility_checks import SCHEMA_VERSION
 
 _BUSY_TIMEOUT_MS: Final = 60_000
 _WRITE_OPTION: Final = "meshkit_chaos_writes"
@@ -283,7 +283,7 @@ def _migrate(database: Database) -> None:
     """Upgrade the database to the newest schema, and create missing optional tables if possible."""
     with database.reading(snapshot=False) as connection:
         found = _schema_version(connection)
-        lacking = found == SCHEMA_VERSION and optional_tables.can_create_missing(connection)
+        lacking = found == SCHEMA_VERSION and optional_table_creation.can_create_missing(connection)
     if found != SCHEMA_VERSION:
         with _migration_transaction(database) as connection:
             found = _schema_version(connection)  # another process may have migrated it
@@ -291,7 +291,7 @@ def _migrate(database: Database) -> None:
                 _upgrade(connection, found, name=database.name)
     elif lacking:
         with contextlib.suppress(HistoryProblem), _migration_transaction(database) as connection:  # reading works without them
-            optional_tables.create_missing(connection)
+            optional_table_creation.create_missing(connection)
 
 
 @contextlib.contextmanager
@@ -312,8 +312,8 @@ def _schema_version(connection: Connection) -> str | None:
 
 def _upgrade(connection: Connection, version: str | None, *, name: str) -> None:
     """Create or migrate the tables from the given schema version. Raises HistoryProblem if that version is too new."""
-    if version in optional_tables.UNRELEASED_SCHEMAS:
-        optional_tables.convert_unreleased_schema(connection, version)
+    if version in optional_table_creation.UNRELEASED_SCHEMAS:
+        optional_table_creation.convert_unreleased_schema(connection, version)
         return
     if version is None and not sa.inspect(connection).get_table_names():
         _create_schema(connection)
@@ -332,7 +332,7 @@ def _upgrade(connection: Connection, version: str | None, *, name: str) -> None:
         )
     config.attributes["connection"] = connection
     command.upgrade(config, "head")
-    optional_tables.create_missing(connection)
+    optional_table_creation.create_missing(connection)
 
 
 def _create_schema(connection: Connection) -> None:

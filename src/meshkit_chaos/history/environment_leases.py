@@ -13,8 +13,8 @@ from typing import Concatenate, Final
 import sqlalchemy as sa
 from msgspec import Struct
 
+from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history import index_tables as t
-from meshkit_chaos.history import index_writes
 from meshkit_chaos.history.database import Database, database_ns
 from meshkit_chaos.history.outage_retry import Params, Value
 from meshkit_chaos.slo import Duration
@@ -59,7 +59,7 @@ class Leases:
         With ``recovers``, the lease can also be acquired if the environment is marked as dirty (not restored after a run).
         """
         with self._database.writing() as connection:
-            index_writes.lock(connection, f"lease {name}")
+            index_locks_and_writes.lock(connection, f"lease {name}")
             now = database_ns(connection)
             row = connection.execute(sa.select(t.leases).where(t.leases.c.name == name)).first()
             if row is not None and row.holder and row.until > now and not (recovers and row.holder.startswith(DIRTY_PREFIX)):
@@ -75,7 +75,7 @@ class Leases:
     def renew(self, name: str, *, token: int, lasting: Duration) -> Lease | None:
         """Extend a lease to ``lasting`` from now. Returns None if it has expired or has another holder."""
         with self._database.writing() as connection:
-            index_writes.lock(connection, f"lease {name}")
+            index_locks_and_writes.lock(connection, f"lease {name}")
             now = database_ns(connection)
             row = connection.execute(_select_holder(name, token, now)).first()
             if row is None:
@@ -87,7 +87,7 @@ class Leases:
     def release(self, name: str, *, token: int) -> bool:
         """Release a lease, and return whether it was still held. Its token is never reused."""
         with self._database.writing() as connection:
-            index_writes.lock(connection, f"lease {name}")
+            index_locks_and_writes.lock(connection, f"lease {name}")
             if connection.execute(_select_holder(name, token, database_ns(connection))).first() is None:
                 return False
             connection.execute(sa.update(t.leases).where(t.leases.c.name == name).values(holder="", until=0))
@@ -100,7 +100,7 @@ class Leases:
         Returns whether the lease was still held with this fencing ``token``.
         """
         with self._database.writing() as connection:
-            index_writes.lock(connection, f"lease {name}")
+            index_locks_and_writes.lock(connection, f"lease {name}")
             now = database_ns(connection)
             if connection.execute(_select_holder(name, token, now)).first() is None:
                 return False

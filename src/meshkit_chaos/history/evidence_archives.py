@@ -20,7 +20,7 @@ from typing import Final
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_files import Evidence, digest, is_evidence
+from meshkit_chaos.history.evidence_file_classification import Evidence, digest, is_evidence
 
 MAX_EVIDENCE_BYTES: Final = 128 * 2**20
 """The size limit for the evidence of one invocation. A nightly run of twenty scenarios has a few MB."""

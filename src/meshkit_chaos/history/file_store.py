@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_files import digest
+from meshkit_chaos.history.evidence_file_classification import digest
 
 MAX_FILE_BYTES: Final = 256 * 2**20
 """The size limit for one stored file. Anything larger was not written by this program."""

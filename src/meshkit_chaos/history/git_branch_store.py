@@ -16,8 +16,8 @@ from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.git import without_password
+from meshkit_chaos.history.bare_git_repository import BareRepository, resolve_remote
 from meshkit_chaos.history.file_store import check_file_size, is_safe_name
-from meshkit_chaos.history.git_command import BareRepository, resolve_remote
 
 SCHEME: Final = "git:"
 DEFAULT_BRANCH: Final = "chaos-history"

@@ -17,7 +17,7 @@ from meshkit_chaos.history.data_model import (
     ResultCell,
     ResultQuery,
 )
-from meshkit_chaos.history.result_summaries import summarise_as_cell
+from meshkit_chaos.history.overview_table_cells import summarise_as_cell
 
 _SortableResult = tuple[int, str, int, PastScenario]
 """A result preceded by its sort key: its time, its invocation and its position."""

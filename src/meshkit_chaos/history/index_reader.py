@@ -7,14 +7,14 @@ import json
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, Protocol
 
-from meshkit_chaos.history import raw_sql, schema_info
+from meshkit_chaos.history import portable_sql_execution, schema_compatibility_checks
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultOutline, ResultQuery
-from meshkit_chaos.history.notification_records import DeliveryRecord, delivery_from_row
-from meshkit_chaos.history.raw_sql import AnyConnection
+from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, delivery_from_row
+from meshkit_chaos.history.portable_sql_execution import AnyConnection
 from meshkit_chaos.history.result_queries import batches, load_full_results, select_invocation_rows, select_result_rows
 from meshkit_chaos.history.row_mapping import invocation_from_row, result_from_row
-from meshkit_chaos.journal.executable_info import SIMULATED
 from meshkit_chaos.json_codec import convert
+from meshkit_chaos.run_journal.executable_info import SIMULATED
 
 SIMULATED_BINARIES: Final = f'%:"{SIMULATED}"%'
 """The LIKE pattern that recognises simulated runs of any age from their JSON binary digests."""
@@ -61,13 +61,19 @@ class IndexReader(HistoryReader):
         limits = ["TRUE", *(text for text, at in (("at >= :since", since), ("at < :before", before)) if at is not None)]
         query = f"SELECT * FROM invocations WHERE {' AND '.join(limits)} ORDER BY at DESC, invocation DESC"  # noqa: S608  # constants
         with self._database.reading() as connection:
-            return tuple(map(invocation_from_row, raw_sql.fetch_rows(connection, query, since=since, before=before)))
+            return tuple(
+                map(invocation_from_row, portable_sql_execution.fetch_rows(connection, query, since=since, before=before))
+            )
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
         """Return the failed results whose evidence was pruned from the history, newest first."""
         query = "SELECT pruned_failures.failures FROM pruned_failures JOIN pruned USING (invocation)"
         with self._database.reading() as connection:
-            kept = raw_sql.fetch_column(connection, query) if schema_info.is_readable(connection, "pruned_failures") else []
+            kept = (
+                portable_sql_execution.fetch_column(connection, query)
+                if schema_compatibility_checks.is_readable(connection, "pruned_failures")
+                else []
+            )
             found = [one for encoded in kept for one in convert(json.loads(encoded), tuple[PastScenario, ...])]
         return tuple(sorted(found, key=lambda one: (one.at, one.invocation), reverse=True))
 
@@ -76,7 +82,7 @@ class IndexReader(HistoryReader):
         query = """SELECT invocation, scenario, environment_class, verdict, invalidated FROM results
             ORDER BY at DESC, invocation DESC, position"""
         with self._database.reading() as connection:
-            rows = raw_sql.fetch_tuples(connection, query)
+            rows = portable_sql_execution.fetch_tuples(connection, query)
             return tuple(
                 ResultOutline(
                     invocation=name, scenario=scenario, environment_class=where, verdict=verdict, counts=not invalidated
@@ -98,23 +104,23 @@ class IndexReader(HistoryReader):
         """Return the id of the invocation that a run belongs to, or None if the run is unknown."""
         query = "SELECT results.invocation FROM results JOIN runs USING (result) WHERE run = :run"
         with self._database.reading() as connection:
-            return next(iter(raw_sql.fetch_column(connection, query, run=run)), None)
+            return next(iter(portable_sql_execution.fetch_column(connection, query, run=run)), None)
 
     def bundle_of(self, invocation: str) -> str | None:
         """Return the file name of an invocation's evidence archive, or None if the invocation is unknown."""
         query = "SELECT bundle FROM invocations WHERE invocation = :name"
         with self._database.reading() as connection:
-            return next(iter(raw_sql.fetch_column(connection, query, name=invocation)), None)
+            return next(iter(portable_sql_execution.fetch_column(connection, query, name=invocation)), None)
 
     def bundles(self) -> dict[str, str]:
         """Return the file name of each invocation's evidence archive, by invocation id."""
         with self._database.reading() as connection:
-            return dict(raw_sql.fetch_tuples(connection, "SELECT invocation, bundle FROM invocations"))
+            return dict(portable_sql_execution.fetch_tuples(connection, "SELECT invocation, bundle FROM invocations"))
 
     def pruned_invocations(self) -> frozenset[str]:
         """Return the ids of the invocations that were pruned, and that a pull must not bring back."""
         with self._database.reading() as connection:
-            return frozenset(raw_sql.fetch_column(connection, "SELECT invocation FROM pruned"))
+            return frozenset(portable_sql_execution.fetch_column(connection, "SELECT invocation FROM pruned"))
 
     def simulated(self, names: Sequence[str]) -> frozenset[str]:
         """Return those of the named invocations that had simulated members."""
@@ -122,7 +128,7 @@ class IndexReader(HistoryReader):
             WHERE binaries LIKE :simulated AND results.invocation IN :names"""
         with self._database.reading() as connection:
             found = (
-                raw_sql.fetch_column(connection, query, simulated=SIMULATED_BINARIES, names=batch)
+                portable_sql_execution.fetch_column(connection, query, simulated=SIMULATED_BINARIES, names=batch)
                 for batch in batches(list(names))
             )
             return frozenset(name for batch in found for name in batch)
@@ -131,22 +137,24 @@ class IndexReader(HistoryReader):
         """Return the invocation, name, digest and size of each stored report file, for one invocation or for all."""
         with self._database.reading() as connection:
             if invocation is None:
-                return tuple(raw_sql.fetch_rows(connection, "SELECT * FROM artifacts ORDER BY invocation, name"))
+                return tuple(portable_sql_execution.fetch_rows(connection, "SELECT * FROM artifacts ORDER BY invocation, name"))
             return tuple(
-                raw_sql.fetch_rows(connection, "SELECT * FROM artifacts WHERE invocation = :of ORDER BY name", of=invocation)
+                portable_sql_execution.fetch_rows(
+                    connection, "SELECT * FROM artifacts WHERE invocation = :of ORDER BY name", of=invocation
+                )
             )
 
     def deliveries(self) -> tuple[DeliveryRecord, ...]:
         """Return the delivery record of every notification, in the order in which they were queued."""
         with self._database.reading() as connection:
-            rows = raw_sql.fetch_rows(connection, "SELECT * FROM outbox ORDER BY position, key")
+            rows = portable_sql_execution.fetch_rows(connection, "SELECT * FROM outbox ORDER BY position, key")
             return tuple(map(delivery_from_row, rows))
 
     def deliveries_of(self, keys: Collection[str]) -> tuple[DeliveryRecord, ...]:
         """Return the delivery state of the notifications with these keys, in no particular order."""
         with self._database.reading() as connection:
             found = (
-                raw_sql.fetch_rows(connection, "SELECT * FROM outbox WHERE key IN :keys", keys=batch)
+                portable_sql_execution.fetch_rows(connection, "SELECT * FROM outbox WHERE key IN :keys", keys=batch)
                 for batch in batches(list(keys))
             )
             return tuple(delivery_from_row(row) for rows in found for row in rows)
@@ -154,18 +162,20 @@ class IndexReader(HistoryReader):
     def mark_ids(self) -> frozenset[str]:
         """Return the ids of all records in the index that mark a run as invalid or as valid again."""
         with self._database.reading() as connection:
-            return frozenset(raw_sql.fetch_column(connection, "SELECT mark FROM marks"))
+            return frozenset(portable_sql_execution.fetch_column(connection, "SELECT mark FROM marks"))
 
     def marks(self, run: str) -> tuple[dict[str, Any], ...]:
         """Return the records in which users marked a run as invalid or as valid again, oldest first."""
         with self._database.reading() as connection:
-            found = raw_sql.fetch_rows(connection, "SELECT * FROM marks WHERE run = :run ORDER BY at, mark", run=run)
+            found = portable_sql_execution.fetch_rows(
+                connection, "SELECT * FROM marks WHERE run = :run ORDER BY at, mark", run=run
+            )
         return tuple(row | {"counts": bool(row["counts"])} for row in found)
 
 
 def load_invocation(connection: AnyConnection, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
     """Load one invocation with all its results inside a transaction, or return None if it is unknown."""
-    found = raw_sql.fetch_rows(connection, "SELECT * FROM invocations WHERE invocation = :name", name=name)
+    found = portable_sql_execution.fetch_rows(connection, "SELECT * FROM invocations WHERE invocation = :name", name=name)
     return (
         (invocation_from_row(found[0]), tuple(load_full_results(connection, select_invocation_rows(connection, name))))
         if found

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar
 import msgspec
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import raw_sql, schema_info
+from meshkit_chaos.history import portable_sql_execution, schema_compatibility_checks
 from meshkit_chaos.history.file_store import FileStore, Store
-from meshkit_chaos.history.project_identity import (
+from meshkit_chaos.history.project_identity_and_namespaces import (
     MAIN_AREA,
     PROJECT_VARIABLE,
     Project,
@@ -34,13 +34,13 @@ class UnknownProject(HistoryProblem):
     """The error for a history that exists, but has no data of this project."""
 
 
-def projects_in_index(connection: raw_sql.AnyConnection) -> list[Project]:
+def projects_in_index(connection: portable_sql_execution.AnyConnection) -> list[Project]:
     """Return the projects that are registered in an index, in order of registration."""
-    if not schema_info.is_readable(connection, "projects"):
+    if not schema_compatibility_checks.is_readable(connection, "projects"):
         return []
     return [
         _decode_project(text.encode())
-        for text in raw_sql.fetch_column(connection, "SELECT project FROM projects ORDER BY position")
+        for text in portable_sql_execution.fetch_column(connection, "SELECT project FROM projects ORDER BY position")
     ]
 
 
@@ -49,14 +49,14 @@ def register_in_index(database: Database, project: Project) -> list[Project]:
 
     Raises HistoryProblem if the registry cannot be written.
     """
-    from meshkit_chaos.history import index_tables, index_writes, optional_tables  # noqa: PLC0415  # slow to import
+    from meshkit_chaos.history import index_locks_and_writes, index_tables, optional_table_creation  # noqa: PLC0415  # slow to import
 
     with database.writing() as connection:
-        index_writes.lock(connection, "projects")
+        index_locks_and_writes.lock(connection, "projects")
         registered = projects_in_index(connection)
         entry = project if project.by_operator else entry_to_register(project, registered)
-        if entry is not None and optional_tables.is_writable(connection, index_tables.projects):
-            raw_sql.insert(
+        if entry is not None and optional_table_creation.is_writable(connection, index_tables.projects):
+            portable_sql_execution.insert(
                 connection, index_tables.projects, [{"position": len(registered), "project": encode(entry).decode()}]
             )
             return [*registered, entry]

@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from meshkit_chaos.campaign.invocation_log import InvocationStarted
+from meshkit_chaos.campaign.invocation_event_log import InvocationStarted
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import RecordedScenarios
 from meshkit_chaos.history.evidence_archives import unpack_bundle
-from meshkit_chaos.history.evidence_files import INVOCATION_LOG
+from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader
-from meshkit_chaos.journal.events import RunStarted
-from meshkit_chaos.journal.store import parse_lines
 from meshkit_chaos.json_codec import decode
+from meshkit_chaos.run_journal.append_only_file_io import parse_lines
+from meshkit_chaos.run_journal.events import RunStarted
 
 _JOURNAL: Final = re.compile(r"runs/[^/]+/[^/]+/journal\.jsonl")
 

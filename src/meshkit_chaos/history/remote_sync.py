@@ -13,10 +13,10 @@ from typing import Final
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.history.evidence_archives import parse_bundle_name
 from meshkit_chaos.history.file_store import FileStore
-from meshkit_chaos.history.gate_decision_files import decided_at, verify_decision_file
-from meshkit_chaos.history.history_store import DocumentRenderer, History, no_documents
-from meshkit_chaos.history.member_logs import bundle_of_logs, log_archive_name
-from meshkit_chaos.history.notification_records import is_delivery, read_delivery
+from meshkit_chaos.history.gate_decision_file_names import decided_at, verify_decision_file
+from meshkit_chaos.history.member_log_archives import bundle_of_logs, log_archive_name
+from meshkit_chaos.history.notification_delivery_files import is_delivery, read_delivery
+from meshkit_chaos.history.result_import_and_storage import DocumentRenderer, History, no_documents
 from meshkit_chaos.history.run_invalidations import is_mark
 from meshkit_chaos.history.unindexed_files import unindexed_bundles
 

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.history.data_model import PastObjective, PastScenario
-from meshkit_chaos.judge.verdict import VerdictName, worst_verdict
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
 from meshkit_chaos.text_formatting import format_lower_bound
 
 INVALIDATED_NOTE: Final = "ignored: a run was marked invalid"

@@ -14,11 +14,11 @@ from typing import Any, Final, get_args
 
 from msgspec import structs
 
-from meshkit_chaos.history import raw_sql, schema_info
+from meshkit_chaos.history import portable_sql_execution, schema_compatibility_checks
 from meshkit_chaos.history.data_model import PastRun, PastScenario, ResultQuery
-from meshkit_chaos.history.raw_sql import AnyConnection
+from meshkit_chaos.history.portable_sql_execution import AnyConnection
 from meshkit_chaos.history.row_mapping import Row, result_from_row, run_from_row
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 _RARE_SUBJECT_LIMIT: Final = 1000
 """Below this number of invocations, looking a subject up is cheaper than filtering during an index walk."""
@@ -54,7 +54,7 @@ def select_result_rows(connection: AnyConnection, query: ResultQuery) -> list[Ro
     if query.newest is None and not query.scenarios:
         where, values = _build_conditions(query, invocations)
         return _select_results(connection, f"{where} {_NEWEST_FIRST}, position", **values)
-    names = list(dict.fromkeys(query.scenarios) or raw_sql.fetch_column(connection, _ALL_SCENARIOS))
+    names = list(dict.fromkeys(query.scenarios) or portable_sql_execution.fetch_column(connection, _ALL_SCENARIOS))
     if query.newest == 1 and len(query.verdicts) < 2 and not (query.subject or query.environment_class):
         found = [row for batch in batches(names) for row in _select_newest_per_scenario(connection, batch, query)]
     else:
@@ -71,13 +71,15 @@ def load_full_results(connection: AnyConnection, rows: Sequence[Row]) -> list[Pa
     """Convert result rows into results, loading their runs and objectives."""
     runs: list[Row] = []
     for ids in batches([row["result"] for row in rows]):
-        columns = f"*, {_INJECTION_COLUMNS}" if schema_info.is_readable(connection, "strikes") else "*"
-        runs += raw_sql.fetch_rows(
+        columns = f"*, {_INJECTION_COLUMNS}" if schema_compatibility_checks.is_readable(connection, "strikes") else "*"
+        runs += portable_sql_execution.fetch_rows(
             connection, f"SELECT {columns} FROM runs WHERE result IN :ids ORDER BY result, number, run", ids=ids
         )
     objectives: dict[str, list[Row]] = defaultdict(list)
     for ids in batches([run["run"] for run in runs]):
-        for row in raw_sql.fetch_rows(connection, "SELECT * FROM objectives WHERE run IN :ids ORDER BY run, position", ids=ids):
+        for row in portable_sql_execution.fetch_rows(
+            connection, "SELECT * FROM objectives WHERE run IN :ids ORDER BY run, position", ids=ids
+        ):
             objectives[row["run"]].append(row)
     past: dict[int, list[PastRun]] = defaultdict(list)
     for run in runs:
@@ -100,7 +102,9 @@ def _select_newest_per_scenario(connection: AnyConnection, names: Sequence[str],
     named = {f"name{number}": name for number, name in enumerate(names)}
     wanted = ", ".join(f"(:{key})" for key in named)
     newest = f"SELECT result FROM results WHERE scenario = wanted.column1 AND {where} {_NEWEST_FIRST} LIMIT 1"
-    ids = raw_sql.fetch_column(connection, f"SELECT ({newest}) FROM (VALUES {wanted}) AS wanted", **values, **named)
+    ids = portable_sql_execution.fetch_column(
+        connection, f"SELECT ({newest}) FROM (VALUES {wanted}) AS wanted", **values, **named
+    )
     return _select_results(connection, "result IN :ids", ids=[one for one in ids if one is not None])
 
 
@@ -131,10 +135,10 @@ def _select_results(connection: AnyConnection, where: str, /, **values: Any) -> 
     optional = (
         column
         for table, column in (("former_names", _FORMER_ID_COLUMN), ("contexts", _CONTEXT_COLUMN))
-        if schema_info.is_readable(connection, table)
+        if schema_compatibility_checks.is_readable(connection, table)
     )
     extra = ", ".join((_SUBJECT_COLUMN, *optional))
-    return raw_sql.fetch_rows(connection, f"SELECT *, {extra} FROM results WHERE {where}", **values)
+    return portable_sql_execution.fetch_rows(connection, f"SELECT *, {extra} FROM results WHERE {where}", **values)
 
 
 def _build_conditions(query: ResultQuery, invocations: list[str] | None) -> tuple[str, dict[str, Any]]:
@@ -163,7 +167,7 @@ def _invocations_with_rare_label(connection: AnyConnection, labels: dict[str, st
     """
     query = "SELECT invocation FROM subjects WHERE key = :key AND value = :value LIMIT :few"
     for key, value in labels.items():
-        found = raw_sql.fetch_column(connection, query, key=key, value=value, few=_RARE_SUBJECT_LIMIT)
+        found = portable_sql_execution.fetch_column(connection, query, key=key, value=value, few=_RARE_SUBJECT_LIMIT)
         if len(found) < _RARE_SUBJECT_LIMIT:
             return found
     return None

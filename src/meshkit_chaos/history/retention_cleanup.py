@@ -11,15 +11,15 @@ from typing import Final
 
 import sqlalchemy as sa
 
+from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history import index_tables as t
-from meshkit_chaos.history import index_writes
 from meshkit_chaos.history.evidence_archives import parse_bundle_name, unpack_bundle
-from meshkit_chaos.history.evidence_files import is_continuation
-from meshkit_chaos.history.gate_decision_files import decided_at, decision_names, used_override
-from meshkit_chaos.history.history_store import History
+from meshkit_chaos.history.evidence_file_classification import is_continuation
+from meshkit_chaos.history.gate_decision_file_names import decided_at, decision_names, used_override
 from meshkit_chaos.history.index_reader import load_invocation
-from meshkit_chaos.history.member_logs import bundle_of_logs, log_archive_name
-from meshkit_chaos.history.notification_records import DeliveryRecord, encode_delivery, is_delivery
+from meshkit_chaos.history.member_log_archives import bundle_of_logs, log_archive_name
+from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, encode_delivery, is_delivery
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.result_queries import batches
 from meshkit_chaos.history.retention_rules import RetentionDecision, RetentionRules, decide_retention
 from meshkit_chaos.slo import Duration
@@ -62,14 +62,14 @@ def prune_invocations(history: History, expired: Iterable[RetentionDecision]) ->
     # Each invocation takes one lock, and all PostgreSQL sessions share a lock table of fixed size.
     for names in batches(sorted({decision.invocation.invocation for decision in expired}), size=100):
         with history.database.writing() as connection:
-            index_writes.lock_marks_shared(connection)
+            index_locks_and_writes.lock_marks_shared(connection)
             for name in names:
-                index_writes.lock(connection, name)
+                index_locks_and_writes.lock(connection, name)
                 known = load_invocation(connection, name)
                 failures = [one for one in known[1] if one.verdict == "fail"] if known is not None else []
-                index_writes.prune(connection, name, at=history.clock.wall_ns(), failures=failures)
+                index_locks_and_writes.prune(connection, name, at=history.clock.wall_ns(), failures=failures)
     with history.database.writing() as connection:
-        index_writes.delete_orphaned_rows(connection)
+        index_locks_and_writes.delete_orphaned_rows(connection)
     return _remove_unused_files(history)
 
 
@@ -98,7 +98,7 @@ def remove_deliveries(history: History, old: Iterable[DeliveryRecord]) -> int:
     """
     keys = [{"gone": one.key} for one in old]
     with history.database.writing() as connection:
-        index_writes.lock_outbox(connection)
+        index_locks_and_writes.lock_outbox(connection)
         if keys:
             connection.execute(sa.delete(t.outbox).where(t.outbox.c.key == sa.bindparam("gone")), keys)
     stored = [name for name in history.store.names() if is_delivery(name)]
@@ -135,7 +135,7 @@ def _remove_unused_files(history: History) -> int:
 def _remove_if_unreferenced(history: History, names: Sequence[str]) -> int:
     """Remove the files that the index still does not refer to, while writers are locked out. Returns their number."""
     with history.database.writing() as connection:
-        index_writes.lock_files_exclusive(connection)
+        index_locks_and_writes.lock_files_exclusive(connection)
         bundles = history.bundles().values()
         named = {*bundles, *map(log_archive_name, bundles), *_referenced_documents(history)}
         unused = [name for name in names if name not in named]

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from meshkit_chaos.history.data_model import PastInvocation, ResultOutline
-from meshkit_chaos.history.results_by_cluster import cluster_of, group_by_cluster, is_single_fanout
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, group_by_cluster, is_single_fanout
 from meshkit_chaos.slo import Duration
 
 

@@ -10,8 +10,8 @@ import msgspec
 from msgspec import structs
 
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
-from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.json_codec import encode
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
 
 Row = dict[str, Any]
 

@@ -12,10 +12,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import raw_sql, schema_info
+from meshkit_chaos.history import portable_sql_execution, schema_compatibility_checks
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader, OpenTransaction
-from meshkit_chaos.history.project_identity import Project
+from meshkit_chaos.history.project_identity_and_namespaces import Project
 from meshkit_chaos.history.project_registry import projects_in_index
 
 
@@ -40,8 +40,8 @@ def open_read_only(index: Path, store: Store) -> Iterator[ReadOnlyHistory | None
     with contextlib.ExitStack() as stack:
         try:
             connection = stack.enter_context(_connect_read_only(index.resolve()))
-            current = raw_sql.fetch_column(connection, "SELECT version_num FROM alembic_version") == [
-                schema_info.SCHEMA_VERSION
+            current = portable_sql_execution.fetch_column(connection, "SELECT version_num FROM alembic_version") == [
+                schema_compatibility_checks.SCHEMA_VERSION
             ]
         except sqlite3.Error:
             current = False

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_archives import parse_bundle_name, unpack_bundle
-from meshkit_chaos.history.evidence_files import is_continuation
+from meshkit_chaos.history.evidence_file_classification import is_continuation
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader
 from meshkit_chaos.history.run_invalidations import parse_mark_id

@@ -3,9 +3,9 @@
 Live runs and the later evaluation of their records both use this package.
 """
 
-from meshkit_chaos.indicators.indicator_tracker import IndicatorPoint, IndicatorTracker, RoundStorage
-from meshkit_chaos.indicators.journal_facts import JournalFacts
-from meshkit_chaos.indicators.query_sources import SCRAPE, describe_unrecorded, primary_source, probes_by_name
+from meshkit_chaos.indicators.fault_windows_and_baseline import JournalFacts
+from meshkit_chaos.indicators.good_bad_state_tracker import IndicatorPoint, IndicatorTracker, RoundStorage
+from meshkit_chaos.indicators.scrape_or_probe_lookup import SCRAPE, describe_unrecorded, primary_source, probes_by_name
 
 __all__ = [
     "SCRAPE",

@@ -15,7 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.indicators.counter_bounds import (
+from meshkit_chaos.indicators.counter_increase_bounds import (
     Increase,
     IntervalBounds,
     ReadTiming,
@@ -24,16 +24,14 @@ from meshkit_chaos.indicators.counter_bounds import (
     bound_staggered_sum,
     recent_increases,
 )
-from meshkit_chaos.indicators.journal_facts import JournalFacts
-from meshkit_chaos.indicators.round_completeness import (
+from meshkit_chaos.indicators.fault_windows_and_baseline import JournalFacts
+from meshkit_chaos.indicators.scrape_completeness_checks import (
     ExportTracker,
     expected_absent_members,
     explain_incomplete_round,
     restarted_during,
     unavailable_during,
 )
-from meshkit_chaos.journal.run_record import FaultWindow
-from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import (
     EvaluationError,
     EvaluationSettings,
@@ -45,9 +43,11 @@ from meshkit_chaos.promql import (
     Vector,
     to_single_number,
 )
-from meshkit_chaos.promql.empty_results import explain_empty
-from meshkit_chaos.promql.series import Labels, label
+from meshkit_chaos.promql.empty_result_explanations import explain_empty
+from meshkit_chaos.promql.series_and_storage_types import Labels, label
 from meshkit_chaos.promql.series_selection import latest_sample
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow
+from meshkit_chaos.run_journal.sample_data_types import Round
 
 _Spans = tuple[tuple[int, int], ...]
 

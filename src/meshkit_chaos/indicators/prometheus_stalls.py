@@ -7,7 +7,7 @@ from itertools import pairwise
 from typing import Final
 
 from meshkit_chaos.promql import EvaluationSettings, SeriesLike, Storage
-from meshkit_chaos.promql.series import is_stale
+from meshkit_chaos.promql.series_and_storage_types import is_stale
 from meshkit_chaos.promql.series_selection import latest_sample
 
 _STALL_INTERVALS: Final = 2.5

@@ -12,12 +12,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, pairwise
 from typing import Final
 
-from meshkit_chaos.indicators.journal_facts import JournalFacts
+from meshkit_chaos.indicators.fault_windows_and_baseline import JournalFacts
 from meshkit_chaos.indicators.prometheus_stalls import has_just_resumed, last_sample_times, scrape_overran
-from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import EvaluationSettings, Evaluator, SeriesLike, Storage, label
-from meshkit_chaos.promql.series import is_rule_metric, is_stale
+from meshkit_chaos.promql.series_and_storage_types import is_rule_metric, is_stale
 from meshkit_chaos.promql.series_selection import Selection, latest_sample
+from meshkit_chaos.run_journal.sample_data_types import Round
 
 _JITTER: Final = 1.1
 _MAX_MISSED_SCRAPES: Final = 3

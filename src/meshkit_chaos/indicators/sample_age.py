@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.indicators.journal_facts import JournalFacts
-from meshkit_chaos.journal.samples import Round
+from meshkit_chaos.indicators.fault_windows_and_baseline import JournalFacts
 from meshkit_chaos.promql import Evaluator, Labels, Storage, format_labels
-from meshkit_chaos.promql.sample_timestamps import exporter_timestamps
+from meshkit_chaos.promql.exporter_timestamp_storage import exporter_timestamps
 from meshkit_chaos.promql.syntax_tree import Call, walk
+from meshkit_chaos.run_journal.sample_data_types import Round
 from meshkit_chaos.slo import Duration
 
 _MS: Final = 10**6

@@ -9,10 +9,15 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.promql import EvaluationError, Evaluator, NoData, Sample, Selector, Storage, format_labels
-from meshkit_chaos.promql.empty_results import ABSENCE_TESTS, explain_empty, explain_failed_matcher, find_measured_parts
+from meshkit_chaos.promql.empty_result_explanations import (
+    ABSENCE_TESTS,
+    explain_empty,
+    explain_failed_matcher,
+    find_measured_parts,
+)
 from meshkit_chaos.promql.evaluator import Corrections
 from meshkit_chaos.promql.query_results import EMPTY_RESULT
-from meshkit_chaos.promql.required_metrics import presence_only_selectors
+from meshkit_chaos.promql.required_metrics_per_member import presence_only_selectors
 from meshkit_chaos.promql.series_selection import latest_sample
 from meshkit_chaos.promql.supported_subset import RANGE_FUNCTIONS
 from meshkit_chaos.promql.syntax_tree import Aggregation, Binary, Call, Node, Query, series_argument, walk

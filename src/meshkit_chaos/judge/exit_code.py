@@ -5,7 +5,7 @@ An internal error (5) ranks between 3 and 1. It is not a verdict, and `cli/app.p
 
 from __future__ import annotations
 
-from meshkit_chaos.judge.verdict import InvocationVerdict, Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
 
 PASS, FAIL, UNDECIDED, DIRTY = 0, 1, 2, 3
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from meshkit_chaos.journal.run_record import Record, fault_windows
 from meshkit_chaos.judge.injection_windows import find_injections
 from meshkit_chaos.judge.run_validity_checks import assumption_finding
-from meshkit_chaos.judge.stay_objective_periods import find_phase_spans
-from meshkit_chaos.judge.verdict import Finding
+from meshkit_chaos.judge.stay_slo_phase_spans import find_phase_spans
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
 from meshkit_chaos.text_formatting import format_duration, format_list
 
 FAULT_FREE_ID: Final = "left-alone"

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import FaultWindow, Record, fault_windows
-from meshkit_chaos.judge.verdict import EnvironmentName, Finding, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, Finding, VerdictName
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 from meshkit_chaos.text_formatting import format_list
 
 TORN_DOWN_HINT: Final = (

@@ -12,14 +12,14 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.gateway_outages import find_gateway_outages
-from meshkit_chaos.journal.machine_metrics import MACHINE
-from meshkit_chaos.journal.run_record import ExcusedPeriod, Record
 from meshkit_chaos.judge.host_resource_shortages import Shortage, describe_member_overload, find_shortages
 from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.judge.runner_stalls import describe_lateness
-from meshkit_chaos.judge.verdict import Finding, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record
+from meshkit_chaos.run_journal.gateway_outage_finder import find_gateway_outages
+from meshkit_chaos.run_journal.host_metric_names import MACHINE
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.text_formatting import format_duration, format_list
 

@@ -13,7 +13,9 @@ from itertools import pairwise
 from typing import Final, Literal
 
 from meshkit_chaos.faults import CATALOGUE, LeverName
-from meshkit_chaos.journal.machine_metrics import (
+from meshkit_chaos.promql.series_and_storage_types import Series, label
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
+from meshkit_chaos.run_journal.host_metric_names import (
     CPU_SECONDS,
     DISK_BYTES,
     MACHINE,
@@ -22,8 +24,6 @@ from meshkit_chaos.journal.machine_metrics import (
     PRESSURE_SECONDS,
     UNTHROTTLED,
 )
-from meshkit_chaos.journal.run_record import Record, fault_windows
-from meshkit_chaos.promql.series import Series, label
 
 Resource = Literal["processor", "memory", "disk"]
 

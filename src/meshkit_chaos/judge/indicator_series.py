@@ -14,11 +14,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshkit_chaos.indicators import SCRAPE, IndicatorPoint, IndicatorTracker, JournalFacts, describe_unrecorded, probes_by_name
-from meshkit_chaos.indicators.indicator_tracker import unknown_point
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.indicators.good_bad_state_tracker import unknown_point
 from meshkit_chaos.judge.recovery_time_estimator import Reading
 from meshkit_chaos.promql import EvaluationSettings, PromQLError, parse
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.slo import Band, Indicator, IndicatorKind, Probe
 
 _MAX_LISTED_VALUES: Final = 3

@@ -11,7 +11,7 @@ from itertools import pairwise
 from msgspec import structs
 
 from meshkit_chaos.judge.injection_offset_dependence import depends_on_offset
-from meshkit_chaos.judge.verdict import Measurement, Strike, Strikes, Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Measurement, Strike, Strikes, Verdict
 from meshkit_chaos.text_formatting import (
     format_count,
     format_duration,

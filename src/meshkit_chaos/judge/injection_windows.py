@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import FaultWindow, Record, fault_windows
-from meshkit_chaos.plan.plan_graph import OmittedFaultNode
+from meshkit_chaos.plan.graph_node_types import OmittedFaultNode
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 
 
 def find_injections(record: Record) -> tuple[FaultWindow, ...]:

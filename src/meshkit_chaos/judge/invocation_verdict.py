@@ -11,10 +11,10 @@ from typing import Protocol
 
 from msgspec import structs
 
-from meshkit_chaos.judge.failure_attribution import annotate_with_blame, attribute_failures
+from meshkit_chaos.judge.control_run_failure_attribution import annotate_with_blame, attribute_failures
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID
 from meshkit_chaos.judge.repeated_run_verdicts import combine_runs
-from meshkit_chaos.judge.verdict import EnvironmentName, InvocationVerdict, Repetition, Verdict, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, InvocationVerdict, Repetition, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.text_formatting import format_count, format_list
 

@@ -18,14 +18,14 @@ from dataclasses import dataclass, replace
 from typing import Final, Literal
 
 from meshkit_chaos.indicators import JournalFacts
-from meshkit_chaos.journal.run_record import Record, phase_spans
-from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.indicator_series import sampling_interval, series_of
-from meshkit_chaos.judge.objectives import judge_objective
+from meshkit_chaos.judge.objective_evaluation_dispatch import judge_objective
 from meshkit_chaos.judge.recovery_start_points import find_main_origin
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.promql import STALE, PromQLError, Series, is_stale, parse
-from meshkit_chaos.promql.label_translation import PrometheusView
+from meshkit_chaos.promql.prometheus_target_label_view import PrometheusView
+from meshkit_chaos.run_journal.completed_run_data import Record, phase_spans
+from meshkit_chaos.run_journal.sample_data_types import Samples
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 

@@ -16,7 +16,6 @@ from msgspec import structs
 
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.indicator_series import describe_bad_values, missing_metrics_hint, to_readings
 from meshkit_chaos.judge.injection_windows import find_injections
 from meshkit_chaos.judge.recovery_start_points import (
@@ -37,7 +36,8 @@ from meshkit_chaos.judge.recovery_time_estimator import (
 )
 from meshkit_chaos.judge.recovery_windows import LaterActions, estimate_in_window, is_interrupted
 from meshkit_chaos.judge.runner_stalls import injection_overrun, revert_delay
-from meshkit_chaos.judge.verdict import Finding, Measurement, VerdictName, worst_verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, VerdictName, worst_verdict
+from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.slo import Indicator, Objective
 from meshkit_chaos.text_formatting import (
     format_count,

@@ -11,13 +11,13 @@ from dataclasses import dataclass, replace
 from typing import assert_never
 
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import FaultWindow, Record, phase_spans
 from meshkit_chaos.judge.indicator_series import effective_kind, sampling_interval, series_of
 from meshkit_chaos.judge.injection_windows import find_injections
 from meshkit_chaos.judge.recovery_time_estimator import RecoveryQuery
 from meshkit_chaos.judge.recovery_windows import LaterActions
 from meshkit_chaos.plan import injections_evaluated_by, step_of
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, phase_spans
 from meshkit_chaos.slo import Indicator, Objective
 
 

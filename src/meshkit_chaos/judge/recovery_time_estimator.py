@@ -20,7 +20,7 @@ from typing import Final, Literal
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.judge.verdict import Measurement
+from meshkit_chaos.judge.verdict_and_finding_types import Measurement
 from meshkit_chaos.slo import Goodness, IndicatorKind
 
 # One skipped tick cannot hide an outage of two rounds, including their own duration. Two skipped ticks can.

@@ -15,7 +15,7 @@ from typing import Literal
 
 from meshkit_chaos.judge.host_overload_exemption import EXCUSED
 from meshkit_chaos.judge.injection_offset_coverage import summarize_injections
-from meshkit_chaos.judge.verdict import Repetition, Verdict, VerdictName, worst_verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Repetition, Verdict, VerdictName, worst_verdict
 from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.text_formatting import format_count
 

@@ -12,13 +12,11 @@ from functools import partial
 
 from msgspec import structs
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.judge.abort_and_crash_findings import judge_deaths, judge_outcome, judge_problems, judge_steps, outcome_of
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID, is_fault_free, judge_control_run, judge_fault_free_run
 from meshkit_chaos.judge.final_environment_state import determine_environment_state, judge_environment
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID, excuse_shortages, judge_machine_resources
-from meshkit_chaos.judge.objectives import judge_objective, judge_rollback
-from meshkit_chaos.judge.run_outcome import judge_deaths, judge_outcome, judge_problems, judge_steps, outcome_of
+from meshkit_chaos.judge.objective_evaluation_dispatch import judge_objective, judge_rollback
 from meshkit_chaos.judge.run_validity_checks import (
     judge_fault_effects,
     judge_not_run,
@@ -27,9 +25,11 @@ from meshkit_chaos.judge.run_validity_checks import (
     judge_secret_leaks,
     judge_steady_state,
 )
-from meshkit_chaos.judge.tcp_only_probe_check import discount_connect_only_probes
-from meshkit_chaos.judge.unevaluated_outages import add_idle_outage_hint
-from meshkit_chaos.judge.verdict import Finding, FindingAbout, Verdict, worst_verdict
+from meshkit_chaos.judge.tcp_probe_false_passes import discount_connect_only_probes
+from meshkit_chaos.judge.unevaluated_outage_hint import add_idle_outage_hint
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, FindingAbout, Verdict, worst_verdict
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.scenario.model import Scenario
 
 FindingSource = Callable[[], Iterable[Finding]]

@@ -11,17 +11,17 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.faults.member_conditions import NOT_MEASURED
+from meshkit_chaos.faults.member_impairment_types import NOT_MEASURED
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.indicators.indicator_tracker import drop_lost_points
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import FaultWindow, PhaseSpan, Record, fault_windows, phase_spans
-from meshkit_chaos.judge.fault_free_scenario_hint import FAULT_FREE_HINT, format_fault_free_scenario
+from meshkit_chaos.indicators.good_bad_state_tracker import drop_lost_points
+from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT, format_fault_free_scenario
 from meshkit_chaos.judge.indicator_series import effective_kind, missing_metrics_hint, sampling_interval, series_of, to_readings
 from meshkit_chaos.judge.recovery_time_estimator import unsampled_time
-from meshkit_chaos.judge.stay_objectives import bad_share
-from meshkit_chaos.judge.verdict import Finding, VerdictName
-from meshkit_chaos.plan.plan_graph import InjectNode
+from meshkit_chaos.judge.stay_within_threshold_objectives import bad_share
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
+from meshkit_chaos.plan.graph_node_types import InjectNode
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, PhaseSpan, Record, fault_windows, phase_spans
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Indicator
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_share

@@ -7,8 +7,8 @@ from itertools import pairwise
 from typing import Final
 
 from meshkit_chaos.indicators import probes_by_name
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.run_record import ExcusedPeriod, Record, fault_windows
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record, fault_windows
 from meshkit_chaos.scenario.model import ParallelStep, RepeatStep, Step
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list
 

@@ -19,7 +19,7 @@ import msgspec
 
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.network import control_messages as messages
+from meshkit_chaos.network import control_socket_messages as messages
 from meshkit_chaos.network.namespaces import in_namespace
 
 _BACKLOG: Final = 64

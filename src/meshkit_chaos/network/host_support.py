@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.network.control_messages import SwitchReady
-from meshkit_chaos.network.isolated_network import IsolatedNetwork
-from meshkit_chaos.scenario.environment import NetworkSettings
+from meshkit_chaos.network.control_socket_messages import SwitchReady
+from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
+from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 
 _TRIAL: Final = {"trial": "10.0.0.1"}
 _EXIT_TIMEOUT_S: Final = 5.0

@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 import httpx2
 
 from meshkit_chaos import __version__
-from meshkit_chaos.network import connections
-from meshkit_chaos.network.http_transport import Connect
-from meshkit_chaos.network.response_parser import BodyTooLarge, BrokenResponse, ResponseParser, UnusualResponse
+from meshkit_chaos.network import tcp_connection_opener
+from meshkit_chaos.network.http_connection_pool import Connect
+from meshkit_chaos.network.http_response_parser import BodyTooLarge, BrokenResponse, ResponseParser, UnusualResponse
 
 _RECEIVE_BUFFER: Final = 256 * 1024
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
@@ -50,7 +50,7 @@ class RepeatedGet:
     """
 
     def __init__(self, *, tls: ssl.SSLContext, connect: Connect | None) -> None:
-        self._tls, self._connect = tls, connect or connections.connect
+        self._tls, self._connect = tls, connect or tcp_connection_opener.connect
         self._idle: dict[str, _Connection] = {}
         self._skip: dict[str, int] = {}
         self._buffer = memoryview(bytearray())

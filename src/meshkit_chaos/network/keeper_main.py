@@ -24,12 +24,9 @@ from typing import Final, Literal
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.network import control_messages as messages
+from meshkit_chaos.network import control_socket_messages as messages
 from meshkit_chaos.network.control_server import ControlServer, Shaper
-from meshkit_chaos.network.namespaces import create_endpoints
-from meshkit_chaos.network.netem import NetemShaper, create_bridged_namespaces, has_netem
-from meshkit_chaos.network.packet_switch import Switch
-from meshkit_chaos.network.syscalls import (
+from meshkit_chaos.network.namespace_and_tun_syscalls import (
     CLONE_NEWNET,
     OWN_NETWORK,
     OWN_USER,
@@ -38,6 +35,9 @@ from meshkit_chaos.network.syscalls import (
     minimise_timer_slack,
     unshare_namespace,
 )
+from meshkit_chaos.network.namespaces import create_endpoints
+from meshkit_chaos.network.netem import NetemShaper, create_bridged_namespaces, has_netem
+from meshkit_chaos.network.packet_switch import Switch
 
 _NICENESS: Final = -10
 _NOT_PERMITTED: Final = frozenset({errno.EPERM, errno.EACCES})

@@ -14,8 +14,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.network.addresses import PREFIX_LENGTH
-from meshkit_chaos.network.syscalls import CLONE_NEWNET, OWN_NETWORK, enter_namespace, open_tun, unshare_namespace
+from meshkit_chaos.network.isolated_subnet_addresses import PREFIX_LENGTH
+from meshkit_chaos.network.namespace_and_tun_syscalls import (
+    CLONE_NEWNET,
+    OWN_NETWORK,
+    enter_namespace,
+    open_tun,
+    unshare_namespace,
+)
 
 DEVICE: Final = "mesh0"
 _LOWEST_PORT: Final = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")

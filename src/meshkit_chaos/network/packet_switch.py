@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.network.addresses import pack_address
-from meshkit_chaos.network.link_shaping import Fabric
-from meshkit_chaos.network.packets import destination, is_multicast_or_broadcast
+from meshkit_chaos.network.ipv4_packet_inspection import destination, is_multicast_or_broadcast
+from meshkit_chaos.network.isolated_subnet_addresses import pack_address
+from meshkit_chaos.network.userspace_link_shaping import Fabric
 
 _BATCH: Final = 64
 _MAX_PACKET_BYTES: Final = 65_536

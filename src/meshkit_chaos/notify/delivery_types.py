@@ -76,9 +76,10 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     Later decisions read the other fields. ``causes``: the recurring failures that it reports, the thread's own first.
     ``episode``: how often the thread's failure has started (from 1). ``turn``: its position in the episode (from 0). ``as_of``:
     the time of the gate decision that it reports (wall-clock ns; 0 for other notifications). ``branch``: the git branch under
-    which its causes are reported (see ``branch_tracking``), or None if they have no branch or an earlier version created it.
-    ``build``: for a gate decision, the commit date and the test time, which order builds. ``area``: the project's namespace in
-    a history that several projects share; empty for the first project, and for notifications from earlier versions.
+    which its causes are reported (see ``failure_branch_grouping``), or None if they have no branch or an earlier version
+    created it. ``build``: for a gate decision, the commit date and the test time, which order builds. ``area``: the project's
+    namespace in a history that several projects share; empty for the first project, and for notifications from earlier
+    versions.
     """
 
     key: str

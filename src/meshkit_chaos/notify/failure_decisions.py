@@ -15,11 +15,16 @@ from functools import cached_property
 from itertools import chain, count
 
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario
-from meshkit_chaos.history.results_by_cluster import cluster_of
-from meshkit_chaos.notify.branch_tracking import OTHER_BRANCHES, format_branch_suffix, is_default_branch, is_thread_on_branch
-from meshkit_chaos.notify.channels.channel_settings import Channel
-from meshkit_chaos.notify.cluster_recovery import are_other_clusters_clean
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.notify.all_clusters_recovered_check import are_other_clusters_clean
+from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import FailureStatus, NotifyAction, Occasion, Ticket
+from meshkit_chaos.notify.failure_branch_grouping import (
+    OTHER_BRANCHES,
+    format_branch_suffix,
+    is_default_branch,
+    is_thread_on_branch,
+)
 from meshkit_chaos.notify.failure_grouping import Storm, belongs_to_storm, group_into_storms
 from meshkit_chaos.notify.failure_messages import (
     CauseDetails,
@@ -33,7 +38,7 @@ from meshkit_chaos.notify.failure_messages import (
 )
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause, short_hash
 from meshkit_chaos.notify.message_content import Message
-from meshkit_chaos.notify.message_parts import list_owners
+from meshkit_chaos.notify.message_part_builders import list_owners
 from meshkit_chaos.notify.message_threads import Thread
 from meshkit_chaos.notify.recurring_failure_history import (
     CauseHistory,
@@ -45,7 +50,7 @@ from meshkit_chaos.notify.recurring_failure_history import (
     merge_results,
 )
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
-from meshkit_chaos.notify.settings import Routing
+from meshkit_chaos.notify.routing_config_model import Routing
 
 
 @dataclass(frozen=True, kw_only=True)

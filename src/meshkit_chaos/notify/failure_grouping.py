@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause
 from meshkit_chaos.notify.recurring_failure_history import Occurrence
-from meshkit_chaos.scenario.name_comparison import first_spellings, have_common_name, name_key
+from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, have_common_name, name_key
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.results_by_cluster import cluster_of
-from meshkit_chaos.notify.branch_tracking import format_branch_suffix
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.notify.failure_branch_grouping import format_branch_suffix
 from meshkit_chaos.notify.failure_signature import KIND_LABELS, UNPROVEN_KINDS, Cause
 from meshkit_chaos.notify.message_content import Message, Point, Section, Tone
-from meshkit_chaos.notify.message_parts import (
+from meshkit_chaos.notify.message_part_builders import (
     abbreviate_commit,
     build_facts,
     build_links,
@@ -34,7 +34,7 @@ from meshkit_chaos.notify.recurring_failure_history import (
     has_cause,
 )
 from meshkit_chaos.notify.route_matching import severity_rank
-from meshkit_chaos.notify.settings import Routing
+from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list
 
 

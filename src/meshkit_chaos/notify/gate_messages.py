@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.gate.decision import FAILURE_CODES, Decision, Item, OverrideUse
-from meshkit_chaos.gate.overrides import Override
+from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, Decision, Item, OverrideUse
+from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.notify.message_content import Link, Message, Point, Section
-from meshkit_chaos.notify.message_parts import abbreviate_commit, build_facts, ci_links, clip_line, fill_url_template
-from meshkit_chaos.notify.nightly_messages import dashboard_links
-from meshkit_chaos.notify.settings import Routing
+from meshkit_chaos.notify.message_part_builders import abbreviate_commit, build_facts, ci_links, clip_line, fill_url_template
+from meshkit_chaos.notify.nightly_and_environment_messages import dashboard_links
+from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.report.gate_wording import format_labels, item_name, sort_items
 from meshkit_chaos.text_formatting import format_count, format_list
 

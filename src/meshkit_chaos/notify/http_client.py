@@ -27,10 +27,10 @@ from msgspec import Struct
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.measure.http_proxy import PROXY_HINT, RequestTrace, create_outgoing_client
-from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
-from meshkit_chaos.network.http_clients import tls_context
-from meshkit_chaos.notify.channels.connection_settings import ServerReach
+from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.proxy_aware_http_client import PROXY_HINT, RequestTrace, create_outgoing_client
+from meshkit_chaos.network.member_http_clients import tls_context
+from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
 from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
 from meshkit_chaos.retry_after import retry_after_seconds
 from meshkit_chaos.slo import Duration

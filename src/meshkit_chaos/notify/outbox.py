@@ -18,7 +18,7 @@ from msgspec import Struct
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history import batch_writes, index_writes, raw_sql
+from meshkit_chaos.history import batch_writes, index_locks_and_writes, portable_sql_execution
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.database import Database, database_ns
 from meshkit_chaos.history.result_queries import batches
@@ -72,7 +72,7 @@ class OutboxRow(Struct, frozen=True, kw_only=True):
 
 def lock_outbox(connection: Connection) -> int:
     """Lock the outbox until the transaction ends. Return the database's time at which the lock was acquired."""
-    return index_writes.lock_outbox(connection)
+    return index_locks_and_writes.lock_outbox(connection)
 
 
 def load_deliveries(
@@ -85,10 +85,10 @@ def load_deliveries(
     """
     query = "SELECT * FROM outbox WHERE state IN :standing"
     query += "" if night_thread is None else " AND (occasion <> 'summary' OR thread = :night)"
-    rows = raw_sql.fetch_rows(connection, query, standing=_NOT_SUPERSEDED, night=night_thread)
+    rows = portable_sql_execution.fetch_rows(connection, query, standing=_NOT_SUPERSEDED, night=night_thread)
     if invocation:
         query = "SELECT * FROM outbox WHERE state = 'superseded' AND action LIKE :about"
-        rows += raw_sql.fetch_rows(connection, query, about=f'%"{invocation}"%')
+        rows += portable_sql_execution.fetch_rows(connection, query, about=f'%"{invocation}"%')
     since = database_ns(connection) - THREAD_MAX_AGE.ns if since is None else since
     active_threads = {row["thread"] for row in rows if row["at"] >= since}
     return tuple(decode_delivery(row) for row in sorted(rows, key=_ROW_ORDER) if row["thread"] in active_threads)
@@ -103,12 +103,12 @@ def enqueue(connection: Connection, actions: Iterable[NotifyAction]) -> tuple[st
     for action in actions:
         new.setdefault(action.key, action)
     for keys in batches(list(new)):
-        for key in raw_sql.execute(connection, "SELECT key FROM outbox WHERE key IN :keys", keys=keys).scalars():
+        for key in portable_sql_execution.execute(connection, "SELECT key FROM outbox WHERE key IN :keys", keys=keys).scalars():
             del new[key]
     if not new:
         return ()
     # A superseded row is never the last one, so the index on states can find the highest position.
-    last = raw_sql.execute(
+    last = portable_sql_execution.execute(
         connection, "SELECT max(position) FROM outbox WHERE state IN :standing", standing=_NOT_SUPERSEDED
     ).scalar()
     batch_writes.insert(
@@ -116,7 +116,9 @@ def enqueue(connection: Connection, actions: Iterable[NotifyAction]) -> tuple[st
     )
     for action in new.values():
         if action.replaces:
-            raw_sql.execute(connection, _SUPERSEDE, keys=action.replaces, at=action.at, said=f"replaced by {action.key}")
+            portable_sql_execution.execute(
+                connection, _SUPERSEDE, keys=action.replaces, at=action.at, said=f"replaced by {action.key}"
+            )
     return tuple(new)
 
 
@@ -189,7 +191,7 @@ class Outbox:
         query = "SELECT * FROM outbox WHERE state IN :states"
         query += " AND key IN :keys" if keys else ""
         with self.database.reading(snapshot=False) as connection:
-            rows = raw_sql.fetch_rows(connection, query, states=states or get_args(DeliveryState), keys=keys)
+            rows = portable_sql_execution.fetch_rows(connection, query, states=states or get_args(DeliveryState), keys=keys)
         return tuple(map(_decode_row, sorted(rows, key=_ROW_ORDER)))
 
     def current_time(self) -> int:
@@ -231,7 +233,7 @@ def _find_superseding_key(connection: Connection, row: Row) -> str:
     Sending the old message again would, for example, reopen a resolved ticket.
     """
     old = decode_delivery(row).action
-    rows = raw_sql.fetch_rows(
+    rows = portable_sql_execution.fetch_rows(
         connection, _DELIVERED_LATER, channel=row["channel"], thread=row["thread"], position=row["position"]
     )
     later = (decode_delivery(one).action for one in rows)

@@ -14,7 +14,7 @@ from typing import Any, Final, Literal
 from msgspec import Struct, structs
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history import raw_sql
+from meshkit_chaos.history import portable_sql_execution
 from meshkit_chaos.history.database import Database, database_ns
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.notify import rate_limits
@@ -130,8 +130,15 @@ class ClaimQueue:
         """
         with self._database.writing() as connection:
             now = self._now(connection)
-            query = _DUE + _FIRST_IN_THREAD + _MOST_URGENT + raw_sql.locking_clause(connection, "FOR UPDATE SKIP LOCKED")
-            while due := raw_sql.fetch_rows(connection, query, channel=self._traits.channel, open=OPEN_STATES, now=now):
+            query = (
+                _DUE
+                + _FIRST_IN_THREAD
+                + _MOST_URGENT
+                + portable_sql_execution.locking_clause(connection, "FOR UPDATE SKIP LOCKED")
+            )
+            while due := portable_sql_execution.fetch_rows(
+                connection, query, channel=self._traits.channel, open=OPEN_STATES, now=now
+            ):
                 (row,) = due
                 if self._held(connection, row):
                     continue
@@ -173,7 +180,7 @@ class ClaimQueue:
 
     def _next_wait(self, connection: Connection, now: int) -> Wait | None:
         """Return when the next outbox row of this channel could be due, or None if no row is waiting."""
-        waiting = raw_sql.execute(
+        waiting = portable_sql_execution.execute(
             connection, _WAITING + _FIRST_IN_THREAD, channel=self._traits.channel, open=OPEN_STATES, now=now, held=HELD
         )
         soon = now + POLL_INTERVAL_NS  # another worker has the row, or is about to take it
@@ -264,7 +271,7 @@ class ClaimQueue:
         """Set columns of the outbox row with this key, and increment its revision."""
         changes = ", ".join(f"{name} = :{name}" for name in values)
         update = f"UPDATE outbox SET {changes}, revision = revision + 1 WHERE key = :key"  # noqa: S608  # column names are ours
-        raw_sql.execute(connection, update, key=key, **values)
+        portable_sql_execution.execute(connection, update, key=key, **values)
 
 
 _WORKER_DIED: Final = "it may have arrived: its sender ({}) crashed or timed out"
@@ -277,10 +284,15 @@ def _original_error(error: str) -> str:
 
 def _fetch_row(connection: Connection, key: str, *, locked: bool = False) -> Row:
     """Fetch the outbox row with this key, optionally locking it until the transaction ends."""
-    lock = raw_sql.locking_clause(connection) if locked else ""
-    return raw_sql.fetch_rows(connection, _BY_KEY + lock, key=key)[0]
+    lock = portable_sql_execution.locking_clause(connection) if locked else ""
+    return portable_sql_execution.fetch_rows(connection, _BY_KEY + lock, key=key)[0]
 
 
 def _fetch_thread(connection: Connection, row: Row) -> tuple[Delivery, ...]:
     """Fetch the delivered notifications of an outbox row's channel and thread, oldest first."""
-    return tuple(map(decode_delivery, raw_sql.fetch_rows(connection, _DELIVERED, channel=row["channel"], thread=row["thread"])))
+    return tuple(
+        map(
+            decode_delivery,
+            portable_sql_execution.fetch_rows(connection, _DELIVERED, channel=row["channel"], thread=row["thread"]),
+        )
+    )

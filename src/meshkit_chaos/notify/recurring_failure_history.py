@@ -13,11 +13,11 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.release_candidate import is_same_commit
+from meshkit_chaos.gate.candidate_build_matching import is_same_commit
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
-from meshkit_chaos.history.non_code_changes import describe_other_changes
-from meshkit_chaos.history.results_by_cluster import cluster_of, is_throwaway_cluster
-from meshkit_chaos.notify.branch_tracking import OTHER_BRANCHES, is_default_branch, is_release_branch, tracked_branch
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_throwaway_cluster
+from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
+from meshkit_chaos.notify.failure_branch_grouping import OTHER_BRANCHES, is_default_branch, is_release_branch, tracked_branch
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause, CauseKind
 from meshkit_chaos.slo import Duration
 

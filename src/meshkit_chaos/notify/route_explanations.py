@@ -14,7 +14,7 @@ from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, Past
 from meshkit_chaos.notify.delivery_types import Occasion
 from meshkit_chaos.notify.recurring_failure_history import find_occurrences, load_cause_history
 from meshkit_chaos.notify.route_matching import RoutedEvent, RouteMatch, match_routes
-from meshkit_chaos.notify.settings import Routing
+from meshkit_chaos.notify.routing_config_model import Routing
 
 
 class ExplainedEvent(Struct, frozen=True, kw_only=True):

@@ -9,12 +9,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.gate.policy import SEVERITIES
+from meshkit_chaos.gate.policy_data_model import SEVERITIES
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.notify.channels.channel_settings import Channel
+from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import Occasion
-from meshkit_chaos.notify.settings import Route, Routing
-from meshkit_chaos.scenario.name_comparison import name_matches_glob
+from meshkit_chaos.notify.routing_config_model import Route, Routing
+from meshkit_chaos.scenario.owner_and_tag_matching import name_matches_glob
 
 TICKET_OCCASIONS: Final[frozenset[Occasion]] = frozenset(
     {"first-failure", "still-failing", "changed", "recovered", "environment-dirty", "nightly-missing"}

@@ -13,9 +13,9 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.logs import add_redactor, logger
-from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.notify.sender_protocol import Sender
-from meshkit_chaos.notify.settings import Routing
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,7 +29,7 @@ class RoutesFile:
 
 def read_routes(file: Path) -> RoutesFile:
     """Load the routes file. Raises UsageError if it is missing, and DocumentError with all problems if it is invalid."""
-    from meshkit_chaos.measure.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 
     if not file.exists():

@@ -7,14 +7,14 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.notify.channels.owner_accounts import lint_owners
 from meshkit_chaos.notify.delivery_types import Occasion
 from meshkit_chaos.notify.route_matching import TICKET_OCCASIONS
-from meshkit_chaos.notify.routes_grammar import NotifyText
-from meshkit_chaos.notify.settings import LinkTemplates, Route, Routing
+from meshkit_chaos.notify.routes_file_yaml_keys import NotifyText
+from meshkit_chaos.notify.routing_config_model import LinkTemplates, Route, Routing
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels, lint_similar_name
-from meshkit_chaos.scenario.name_comparison import have_common_name
+from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
+from meshkit_chaos.yaml_loading.problem_collector import Location
 
 CRITICAL_OCCASIONS: Final[tuple[Occasion, ...]] = ("first-failure", "environment-dirty", "nightly-missing", "gate-blocked")
 """The events that go unnoticed if no route matches them. All others follow one of these, or are in the summary."""

@@ -11,17 +11,22 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Annotated, Any, Final, TypeVar
 
-from meshkit_chaos.config.field_annotations import Field
-from meshkit_chaos.config.problem_collector import Location, ProblemCollector
-from meshkit_chaos.config.validation import LoadResult, make_load_result, merge_with_yaml_problems, validate_against_model
-from meshkit_chaos.config.yaml_nodes import YamlNode, parse_yaml
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.notify.channels.registry import ChannelText, channel_grammar
-from meshkit_chaos.notify.grouping_and_reminder_rules import NotifyRules
-from meshkit_chaos.notify.routes_grammar import LinksText, NotifyText, RouteText, RulesText
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
+from meshkit_chaos.notify.routes_file_yaml_keys import LinksText, NotifyText, RouteText, RulesText
 from meshkit_chaos.notify.routes_lint import lint_labels, lint_routing
-from meshkit_chaos.notify.settings import LinkTemplates, Route, Routing
+from meshkit_chaos.notify.routing_config_model import LinkTemplates, Route, Routing
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
+from meshkit_chaos.yaml_loading.field_validator_annotations import Field
+from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
+from meshkit_chaos.yaml_loading.schema_validation import (
+    LoadResult,
+    make_load_result,
+    merge_with_yaml_problems,
+    validate_against_model,
+)
+from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode, parse_yaml
 
 _MIN_SECRET_LENGTH: Final = 8
 Value = TypeVar("Value")

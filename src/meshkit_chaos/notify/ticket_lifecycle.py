@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.notify.delivery_types import Ticket
-from meshkit_chaos.notify.grouping_and_reminder_rules import NotifyRules
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
 
 TicketOperation = Literal["open", "comment", "reopen", "close", "leave"]
 OVERRIDE_NOTE: str = "the gate stays closed unless an override accepts the failure"

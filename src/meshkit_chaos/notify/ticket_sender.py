@@ -28,8 +28,8 @@ from meshkit_chaos.notify.delivery_types import (
     SendOutcome,
     Ticket,
 )
-from meshkit_chaos.notify.grouping_and_reminder_rules import NotifyRules
-from meshkit_chaos.notify.owner import Owner
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
+from meshkit_chaos.notify.scenario_owner_handles import Owner
 from meshkit_chaos.notify.sender_protocol import AmbiguityPolicy, RateLimit, RequestPreview
 from meshkit_chaos.notify.ticket_lifecycle import TicketStep, TrackerTicket, choose_ticket_step
 from meshkit_chaos.notify.ticket_text import (
@@ -43,7 +43,7 @@ from meshkit_chaos.notify.ticket_text import (
     ticket_key,
     ticket_title,
 )
-from meshkit_chaos.scenario.name_comparison import same_name
+from meshkit_chaos.scenario.owner_and_tag_matching import same_name
 from meshkit_chaos.slo import Duration
 
 _CLOCK_MARGIN_NS: Final = 3600 * 10**9

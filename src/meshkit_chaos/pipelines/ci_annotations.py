@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from meshkit_chaos.judge.verdict import InvocationVerdict, Repetition
-from meshkit_chaos.pipelines.platforms.platform import Level
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition
+from meshkit_chaos.pipelines.platforms.platform_interface import Level
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.report.shared_labels_and_formats import URGENCY, VERDICT_LABELS
 from meshkit_chaos.report.text_escaping import one_line, truncate
-from meshkit_chaos.report.wording import URGENCY, VERDICT_LABELS
 from meshkit_chaos.text_formatting import format_count
 
 MAX_ANNOTATIONS: Final = 10

@@ -11,9 +11,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.pipelines.artifact_names import reused_artifact_names
-from meshkit_chaos.pipelines.definition import Job, PipelineDefinition, PipelineStep, scalar_text
-from meshkit_chaos.pipelines.job_roles import (
+from meshkit_chaos.pipelines.artifact_name_reuse_check import reused_artifact_names
+from meshkit_chaos.pipelines.job_classification import (
     ALWAYS,
     DASHBOARD_EXPORT,
     DEPLOY_PAGES,
@@ -31,9 +30,10 @@ from meshkit_chaos.pipelines.job_roles import (
     sends_notifications,
     tool_calls,
 )
+from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep, scalar_text
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.script_exit_codes import find_swallowed_failures
-from meshkit_chaos.pipelines.untrusted_code import find_untrusted_code
+from meshkit_chaos.pipelines.script_injection_checks import find_untrusted_code
+from meshkit_chaos.pipelines.swallowed_exit_codes import find_swallowed_failures
 
 _UPLOAD_STEPS: Final = ("actions/upload-artifact", "PublishPipelineArtifact", "PublishBuildArtifacts", "PublishTestResults")
 

@@ -12,7 +12,7 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from meshkit_chaos import __version__
-from meshkit_chaos.pipelines.action_pins import PINS
+from meshkit_chaos.pipelines.pinned_github_actions import PINS
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
 

@@ -2,9 +2,7 @@
 
 from meshkit_chaos.plan.control_run import without_faults
 from meshkit_chaos.plan.feasibility import find_plan_rejections
-from meshkit_chaos.plan.injection_attribution import injections_evaluated_by
-from meshkit_chaos.plan.injection_offset import seed_of_night, seeded_injection_offset
-from meshkit_chaos.plan.plan_graph import (
+from meshkit_chaos.plan.graph_node_types import (
     AdjustNode,
     Capabilities,
     HoldNode,
@@ -15,7 +13,9 @@ from meshkit_chaos.plan.plan_graph import (
     RevertNode,
     UntilNode,
 )
+from meshkit_chaos.plan.injection_to_slo_mapping import injections_evaluated_by
 from meshkit_chaos.plan.planner import STEADY_STATE_TIMEOUT, capabilities_of, make_plan
+from meshkit_chaos.plan.seeded_injection_offset import seed_of_night, seeded_injection_offset
 from meshkit_chaos.plan.step_compiler import compile_steps, fault_steps, seeded_jitter, step_of
 from meshkit_chaos.plan.target_selection import (
     blast_limit,

@@ -10,7 +10,16 @@ from typing import assert_never
 
 from msgspec import structs
 
-from meshkit_chaos.plan.plan_graph import AdjustNode, HoldNode, InjectNode, Node, OmittedFaultNode, Plan, RevertNode, UntilNode
+from meshkit_chaos.plan.graph_node_types import (
+    AdjustNode,
+    HoldNode,
+    InjectNode,
+    Node,
+    OmittedFaultNode,
+    Plan,
+    RevertNode,
+    UntilNode,
+)
 from meshkit_chaos.slo import Duration
 
 _EXTRA_SAMPLES = 3  # the same margin that a real run waits after an observation

@@ -9,6 +9,7 @@ import difflib
 from collections.abc import Iterable, Iterator
 
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, Shape, parse_size, size_text
+from meshkit_chaos.plan.graph_node_types import Capabilities, InjectNode, Node, RevertNode
 from meshkit_chaos.plan.overlapping_faults import (
     certain_targets,
     certainly_active_before,
@@ -16,13 +17,12 @@ from meshkit_chaos.plan.overlapping_faults import (
     min_members_down,
     min_targets_at_once,
 )
-from meshkit_chaos.plan.plan_graph import Capabilities, InjectNode, Node, RevertNode
 from meshkit_chaos.plan.step_compiler import compile_steps, fault_steps
 from meshkit_chaos.plan.target_selection import blast_limit, candidates_of, excluded_from_targets, names_in_parameters
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.registry import is_virtual, kind_of
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import is_virtual, kind_of
+from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
 from meshkit_chaos.scenario.model import FaultStep, Scenario
-from meshkit_chaos.scenario.plan_rejection import PlanRejection
 from meshkit_chaos.scenario.step_count import MAX_STEPS, count_expanded_steps
 from meshkit_chaos.slo import Duration
 

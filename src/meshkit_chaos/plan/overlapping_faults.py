@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from meshkit_chaos.faults import CATALOGUE, Fault
-from meshkit_chaos.plan.plan_graph import InjectNode, Node, RevertNode
+from meshkit_chaos.plan.graph_node_types import InjectNode, Node, RevertNode
 from meshkit_chaos.plan.target_selection import requested_target_count
 from meshkit_chaos.scenario.model import FaultStep
 

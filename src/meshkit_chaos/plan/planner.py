@@ -6,8 +6,7 @@ from typing import Final, assert_never
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.plan.feasibility import find_plan_rejections, sample_lag
-from meshkit_chaos.plan.injection_offset import seeded_injection_offset
-from meshkit_chaos.plan.plan_graph import (
+from meshkit_chaos.plan.graph_node_types import (
     AdjustNode,
     Capabilities,
     HoldNode,
@@ -18,10 +17,11 @@ from meshkit_chaos.plan.plan_graph import (
     RevertNode,
     UntilNode,
 )
+from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
 from meshkit_chaos.plan.step_compiler import compile_steps
 from meshkit_chaos.plan.target_selection import blast_limit
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.registry import kind_of
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.model import MembersPrerequisite, Scenario
 from meshkit_chaos.slo import Duration
 

@@ -14,7 +14,7 @@ from typing import assert_never
 from msgspec import structs
 
 from meshkit_chaos.faults import CATALOGUE, Fault
-from meshkit_chaos.plan.plan_graph import AdjustNode, HoldNode, InjectNode, Node, RevertNode, UntilNode
+from meshkit_chaos.plan.graph_node_types import AdjustNode, HoldNode, InjectNode, Node, RevertNode, UntilNode
 from meshkit_chaos.plan.target_selection import candidates_of, choose_targets, requested_target_count
 from meshkit_chaos.scenario.model import (
     FaultStep,

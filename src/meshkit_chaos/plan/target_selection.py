@@ -7,7 +7,7 @@ import math
 from collections.abc import Mapping
 
 from meshkit_chaos.faults import CATALOGUE, Fault, ParameterValue, names_in
-from meshkit_chaos.plan.plan_graph import InjectNode
+from meshkit_chaos.plan.graph_node_types import InjectNode
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, Target
 
 

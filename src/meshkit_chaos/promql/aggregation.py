@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import Final
 
-from meshkit_chaos.promql.arithmetic import compensated_sum, largest, mean, quantile, smallest, variance
 from meshkit_chaos.promql.errors import EvaluationError
+from meshkit_chaos.promql.go_float_arithmetic import compensated_sum, largest, mean, quantile, smallest, variance
 from meshkit_chaos.promql.label_sets import drop_labels, keep_labels, set_label
 from meshkit_chaos.promql.query_results import Sample
-from meshkit_chaos.promql.series import Labels
+from meshkit_chaos.promql.series_and_storage_types import Labels
 from meshkit_chaos.promql.syntax_tree import Aggregation
 
 _INT64: Final = 2**63

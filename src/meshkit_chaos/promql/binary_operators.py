@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from meshkit_chaos.promql.arithmetic import ARITHMETIC, COMPARE
 from meshkit_chaos.promql.errors import EvaluationError
+from meshkit_chaos.promql.go_float_arithmetic import ARITHMETIC, COMPARE
 from meshkit_chaos.promql.label_sets import drop_labels, drop_metric_name, keep_labels, set_label
 from meshkit_chaos.promql.query_results import Sample, format_labels
-from meshkit_chaos.promql.series import Labels, label
+from meshkit_chaos.promql.series_and_storage_types import Labels, label
 from meshkit_chaos.promql.syntax_tree import COMPARISONS, Binary, Matching
 
 

@@ -16,22 +16,22 @@ from functools import partial
 from typing import Final, Protocol
 
 from meshkit_chaos.promql.aggregation import aggregate, count_values
-from meshkit_chaos.promql.arithmetic import MATHS, quantile
 from meshkit_chaos.promql.binary_operators import scalar_operation, set_operation, vector_operation, vector_scalar_operation
 from meshkit_chaos.promql.date_functions import date_field
 from meshkit_chaos.promql.errors import EvaluationError
-from meshkit_chaos.promql.histogram import histogram_quantile
+from meshkit_chaos.promql.evaluation_settings import EvaluationSettings
+from meshkit_chaos.promql.exporter_timestamp_storage import exporter_timestamps
+from meshkit_chaos.promql.go_float_arithmetic import MATHS, quantile
+from meshkit_chaos.promql.histogram_quantile import histogram_quantile
 from meshkit_chaos.promql.label_sets import drop_metric_name, require_distinct
-from meshkit_chaos.promql.label_translation import AS_STORED, LabelView
+from meshkit_chaos.promql.prometheus_target_label_view import AS_STORED, LabelView
 from meshkit_chaos.promql.query_results import NoData, Sample, Scalar, Vector, format_labels, to_single_number
 from meshkit_chaos.promql.range_functions import OVER_TIME, Window
 from meshkit_chaos.promql.rate_functions import RATES, predict_linear
-from meshkit_chaos.promql.required_metrics import Export, RequiredMetrics, presence_only_selectors
+from meshkit_chaos.promql.required_metrics_per_member import Export, RequiredMetrics, presence_only_selectors
 from meshkit_chaos.promql.result_provenance import ResultOrigins, describe_origin
-from meshkit_chaos.promql.sample_timestamps import exporter_timestamps
-from meshkit_chaos.promql.series import Labels, SeriesLike, Storage
+from meshkit_chaos.promql.series_and_storage_types import Labels, SeriesLike, Storage
 from meshkit_chaos.promql.series_selection import Selection, latest_sample, select_window
-from meshkit_chaos.promql.settings import EvaluationSettings
 from meshkit_chaos.promql.supported_subset import DATE_FUNCTIONS, MATHS_FUNCTIONS, RANGE_FUNCTIONS
 from meshkit_chaos.promql.syntax_tree import (
     SET_OPERATORS,

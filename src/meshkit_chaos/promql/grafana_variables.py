@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from meshkit_chaos.promql.preprocessor import TOKEN_PATTERN
+from meshkit_chaos.promql.query_text_preprocessing import TOKEN_PATTERN
 
 _VARIABLE: Final = re.compile(r"(?<!\\)\$(?:[A-Za-z_]\w*|\{[A-Za-z_][^{}]*\})|\[\[[A-Za-z_]\w*(?::\w+)?\]\]", re.ASCII)
 _DURATION_WORDS: Final = ("interval", "range", "window")

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 
 from meshkit_chaos.promql.errors import EvaluationError
 from meshkit_chaos.promql.query_results import Sample, format_labels
-from meshkit_chaos.promql.series import Labels
+from meshkit_chaos.promql.series_and_storage_types import Labels
 
 
 def drop_metric_name(labels: Labels) -> Labels:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from meshkit_chaos.promql.series import Labels
+from meshkit_chaos.promql.series_and_storage_types import Labels
 
 
 class Sample(NamedTuple):

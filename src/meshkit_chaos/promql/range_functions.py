@@ -12,8 +12,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.promql.arithmetic import compensated_sum, compensated_variance, largest, mean, smallest
-from meshkit_chaos.promql.series import Labels
+from meshkit_chaos.promql.go_float_arithmetic import compensated_sum, compensated_variance, largest, mean, smallest
+from meshkit_chaos.promql.series_and_storage_types import Labels
 
 
 class Window(Struct, frozen=True):

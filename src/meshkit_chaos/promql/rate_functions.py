@@ -12,9 +12,9 @@ from collections.abc import Callable
 from itertools import pairwise
 from typing import Final
 
-from meshkit_chaos.promql.arithmetic import compensated_sum, divide
+from meshkit_chaos.promql.evaluation_settings import EvaluationSettings
+from meshkit_chaos.promql.go_float_arithmetic import compensated_sum, divide
 from meshkit_chaos.promql.range_functions import Window
-from meshkit_chaos.promql.settings import EvaluationSettings
 
 _NS_PER_SECOND: Final = 10**9
 _EXTRAPOLATION_THRESHOLD: Final = 1.1  # in mean spacings from the range's end

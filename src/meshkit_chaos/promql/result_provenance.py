@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from meshkit_chaos.promql.errors import EvaluationError
 from meshkit_chaos.promql.query_results import format_labels
-from meshkit_chaos.promql.series import Labels
+from meshkit_chaos.promql.series_and_storage_types import Labels
 from meshkit_chaos.promql.syntax_tree import Aggregation, Binary, Call, Node, Selector
 
 

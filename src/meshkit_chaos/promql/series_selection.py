@@ -7,12 +7,12 @@ from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 
-from meshkit_chaos.promql.label_translation import AS_STORED, LabelView
+from meshkit_chaos.promql.evaluation_settings import EvaluationSettings
+from meshkit_chaos.promql.prometheus_target_label_view import AS_STORED, LabelView
 from meshkit_chaos.promql.range_functions import Window
-from meshkit_chaos.promql.result_cache import ChangeCache
-from meshkit_chaos.promql.series import Labels, SeriesLike, Storage, is_stale
-from meshkit_chaos.promql.settings import EvaluationSettings
+from meshkit_chaos.promql.series_and_storage_types import Labels, SeriesLike, Storage, is_stale
 from meshkit_chaos.promql.syntax_tree import Selector
+from meshkit_chaos.promql.unchanged_series_cache import ChangeCache
 
 
 class Selection:

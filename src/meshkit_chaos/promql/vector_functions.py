@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from meshkit_chaos.promql.arithmetic import maximum, minimum, round_to
+from meshkit_chaos.promql.go_float_arithmetic import maximum, minimum, round_to
 from meshkit_chaos.promql.label_regex import Pattern
 from meshkit_chaos.promql.label_sets import drop_metric_name, set_label
 from meshkit_chaos.promql.query_results import Sample
-from meshkit_chaos.promql.series import Labels, label
+from meshkit_chaos.promql.series_and_storage_types import Labels, label
 from meshkit_chaos.promql.syntax_tree import Node, Selector
 
 _Numbers = Sequence[float]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from meshkit_chaos.report.wording import format_number
+from meshkit_chaos.report.shared_labels_and_formats import format_number
 
 
 def nice_step(span: float, *, max_parts: int) -> float:

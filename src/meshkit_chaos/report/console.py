@@ -12,13 +12,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Final
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.judge.fault_free_scenario_hint import FAULT_FREE_HINT
-from meshkit_chaos.judge.verdict import InvocationVerdict, Repetition, VerdictName
+from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition, VerdictName
 from meshkit_chaos.report.event_descriptions import describe_event, describe_targets
-from meshkit_chaos.report.scenario_summary import explain_scenario_verdict, find_key_measurement, find_scenario_hint
-from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.report.wording import (
+from meshkit_chaos.report.scenario_row_key_facts import explain_scenario_verdict, find_key_measurement, find_scenario_hint
+from meshkit_chaos.report.shared_labels_and_formats import (
     SIMULATED_NOTE,
     URGENCY,
     VERDICT_LABELS,
@@ -32,6 +30,8 @@ from meshkit_chaos.report.wording import (
     was_simulated,
     was_torn_down,
 )
+from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.text_formatting import format_count
 
 _RESET: Final = "\x1b[0m"

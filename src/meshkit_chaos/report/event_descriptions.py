@@ -21,10 +21,10 @@ from meshkit_chaos.faults import (
     Shape,
     lever_name,
 )
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.plan.plan_graph import InjectNode, Plan
+from meshkit_chaos.plan.graph_node_types import InjectNode, Plan
+from meshkit_chaos.report.shared_labels_and_formats import format_span
 from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.report.wording import format_span
+from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.text_formatting import format_count, format_injection_offset
 

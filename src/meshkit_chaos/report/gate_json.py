@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.report.verdict_json import SCHEMA_VERSION, build_schema_components
 

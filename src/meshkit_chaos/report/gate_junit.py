@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Final
 from xml.etree import ElementTree as ET
 
-from meshkit_chaos.gate.decision import FAILURE_CODES, Decision, Item
+from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, Decision, Item
 from meshkit_chaos.report.gate_text import decision_text
 from meshkit_chaos.report.gate_wording import format_headline, item_details, item_name
 from meshkit_chaos.report.junit import qualify_classname, to_xml_text

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from meshkit_chaos.gate.decision import PASSING_CODES, Decision, Item
+from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Decision, Item
 from meshkit_chaos.report.gate_wording import (
     describe_candidate,
     format_log_head,

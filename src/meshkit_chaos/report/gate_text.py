@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from meshkit_chaos.gate.decision import PASSING_CODES, Decision, Item
+from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Decision, Item
 from meshkit_chaos.report.gate_wording import (
     describe_candidate,
     format_headline,

@@ -7,7 +7,7 @@ from typing import Final
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.audit_log import LogEntry
-from meshkit_chaos.gate.decision import FAILURE_CODES, PASSING_CODES, Comparison, Decision, Item, Sighting
+from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, PASSING_CODES, Comparison, Decision, Item, Sighting
 from meshkit_chaos.report.text_escaping import one_line, truncate
 
 SIGN: Final = {"good": "✓", "bad": "✗", "unknown": "?"}

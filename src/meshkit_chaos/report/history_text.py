@@ -7,10 +7,10 @@ from typing import Final
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
-from meshkit_chaos.history.injection_windows import describe_offsets
+from meshkit_chaos.history.injection_window_grouping import describe_offsets
 from meshkit_chaos.history.result_comparison import ComparisonSide, ObjectiveDifference
+from meshkit_chaos.report.shared_labels_and_formats import VERDICT_SYMBOLS, format_subject
 from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
-from meshkit_chaos.report.wording import VERDICT_SYMBOLS, format_subject
 from meshkit_chaos.text_formatting import format_count, format_duration, format_interval, format_lower_bound
 
 _BAR_WIDTH: Final = 32

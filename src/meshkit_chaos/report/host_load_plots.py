@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.host_resource_shortages import (
     OTHERS_CPU_THRESHOLD,
     PRESSURE_THRESHOLDS,
@@ -16,6 +15,7 @@ from meshkit_chaos.judge.host_resource_shortages import (
     machine_usage,
 )
 from meshkit_chaos.report.report_data import Plot
+from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.slo import Band
 
 _MIN_WAIT_SHARE: Final = 0.01

@@ -15,8 +15,7 @@ from markupsafe import Markup
 
 from meshkit_chaos.report.html_view_models import build_run_views, build_scenario_rows
 from meshkit_chaos.report.report_data import InvocationReport
-from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
-from meshkit_chaos.report.wording import (
+from meshkit_chaos.report.shared_labels_and_formats import (
     SIMULATED_NOTE,
     VERDICT_LABELS,
     VERDICT_MEANINGS,
@@ -26,6 +25,7 @@ from meshkit_chaos.report.wording import (
     was_simulated,
     was_torn_down,
 )
+from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
 from meshkit_chaos.text_formatting import format_count
 
 

@@ -8,20 +8,15 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.executable_info import is_simulated
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.judge.verdict import Finding, Measurement, Repetition, Verdict, VerdictName
-from meshkit_chaos.report.binary_builds import summarise_binary
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Repetition, Verdict, VerdictName
+from meshkit_chaos.report.binary_verification_reports import summarise_binary
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.event_descriptions import describe_event, describe_targets, format_offset_fixed
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
 from meshkit_chaos.report.report_data import InvocationReport, RunReport, run_duration_s
 from meshkit_chaos.report.run_charts import RunCharts, build_time_axis, draw_run_charts, find_trigger_times
-from meshkit_chaos.report.run_timeline import draw_interval_bar
-from meshkit_chaos.report.scenario_summary import explain_scenario_verdict
-from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.report.wording import (
+from meshkit_chaos.report.scenario_row_key_facts import explain_scenario_verdict
+from meshkit_chaos.report.shared_labels_and_formats import (
     OUTCOME_LABELS,
     URGENCY,
     describe_environment_state,
@@ -33,7 +28,12 @@ from meshkit_chaos.report.wording import (
     format_span,
     format_subject,
 )
-from meshkit_chaos.scenario.kinds.registry import is_virtual
+from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.report.timeline_svg_charts import draw_interval_bar
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.executable_info import is_simulated
+from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 from meshkit_chaos.text_formatting import format_count
 
 MAX_EVENTS: Final = 2_000

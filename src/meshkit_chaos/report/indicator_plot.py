@@ -13,8 +13,8 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.report import svg
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.chart_axes import TimeAxis, ValueAxis, fit_value_axis
 from meshkit_chaos.report.event_descriptions import format_offset
 from meshkit_chaos.report.plot_downsampling import (
@@ -64,7 +64,7 @@ def draw_indicator(
     values = tuple(value for run in segments for _, value in run)
     scale = fit_value_axis((*values, *_threshold_bounds(plot.band)), top=top, bottom=bottom)
     shades = simplify_periods(find_state_periods(plot.points), axis)
-    return svg.drawing(
+    return svg_elements.drawing(
         *(_draw_fault_shade(axis, window, top=top, bottom=bottom) for window in windows),
         *_draw_grid(axis, scale),
         *_draw_threshold(plot.band, scale),
@@ -100,11 +100,11 @@ def _threshold_bounds(threshold: Band) -> tuple[float, ...]:
 
 def _draw_grid(axis: TimeAxis, scale: ValueAxis) -> list[Markup]:
     """Draw the SVG grid lines of the chart, and the labels of its value axis."""
-    lines = [svg.vertical_line(axis.at(t), top=scale.top, bottom=scale.bottom, class_="grid") for t, _ in axis.ticks()]
+    lines = [svg_elements.vertical_line(axis.at(t), top=scale.top, bottom=scale.bottom, class_="grid") for t, _ in axis.ticks()]
     for value, label in scale.ticks():
         y = scale.at(value)
-        lines.append(svg.horizontal_line(0, 100, y=y, class_="grid"))
-        lines.append(svg.text(label, x=0, y=round(y + 4, 1), dx=-7, anchor="end", class_="tick"))
+        lines.append(svg_elements.horizontal_line(0, 100, y=y, class_="grid"))
+        lines.append(svg_elements.text(label, x=0, y=round(y + 4, 1), dx=-7, anchor="end", class_="tick"))
     return lines
 
 
@@ -112,7 +112,9 @@ def draw_time_labels(axis: TimeAxis, *, y: float) -> list[Markup]:
     """Draw the SVG tick labels of a time axis at height ``y``, keeping the outer ones inside the chart."""
     labels = axis.ticks()
     return [
-        svg.text(label, x=axis.at(t), y=y, anchor=_text_anchor(axis.at(t)), class_="tick" + (" minor" if index % 2 else ""))
+        svg_elements.text(
+            label, x=axis.at(t), y=y, anchor=_text_anchor(axis.at(t)), class_="tick" + (" minor" if index % 2 else "")
+        )
         for index, (t, label) in enumerate(labels)
     ]
 
@@ -134,13 +136,16 @@ def _draw_threshold(threshold: Band, scale: ValueAxis) -> list[Markup]:
     elif threshold.comparison == "==":
         top, bottom = edge - 4, edge + 4
     else:
-        return [svg.horizontal_line(0, 100, y=edge, class_="edge")]
-    strip = svg.rect(0, 100, y=round(top, 2), height=round(max(bottom - top, 2), 2), class_="band")
+        return [svg_elements.horizontal_line(0, 100, y=edge, class_="edge")]
+    strip = svg_elements.rect(0, 100, y=round(top, 2), height=round(max(bottom - top, 2), 2), class_="band")
     if threshold.comparison == "==":
         return [strip]
     return [
         strip,
-        *(svg.horizontal_line(0, 100, y=round(scale.at(value), 2), class_="edge") for value in _threshold_bounds(threshold)),
+        *(
+            svg_elements.horizontal_line(0, 100, y=round(scale.at(value), 2), class_="edge")
+            for value in _threshold_bounds(threshold)
+        ),
     ]
 
 
@@ -148,13 +153,17 @@ def _draw_state_shade(axis: TimeAxis, period: StatePeriod, *, top: float, bottom
     """Draw the shaded background for a period in which the indicator was bad or unknown."""
     x = axis.at(period.start)
     title = f"{period.state} from {format_offset(period.start, axis.zero)} to {format_offset(period.end, axis.zero)}"
-    return svg.rect(x, axis.at(period.end) - x, y=top, height=bottom - top, class_=f"shade {period.state}", title=title)
+    return svg_elements.rect(
+        x, axis.at(period.end) - x, y=top, height=bottom - top, class_=f"shade {period.state}", title=title
+    )
 
 
 def _draw_fault_shade(axis: TimeAxis, window: tuple[int, int], *, top: float, bottom: float) -> Markup:
     """Draw the shaded background for a period in which a fault was active."""
     x = axis.at(window[0])
-    return svg.rect(x, axis.at(window[1]) - x, y=top, height=bottom - top, class_="in-force", title="a fault is active")
+    return svg_elements.rect(
+        x, axis.at(window[1]) - x, y=top, height=bottom - top, class_="in-force", title="a fault is active"
+    )
 
 
 def _draw_ribbon(axis: TimeAxis, period: StatePeriod, *, y: float) -> Markup:
@@ -164,15 +173,17 @@ def _draw_ribbon(axis: TimeAxis, period: StatePeriod, *, y: float) -> Markup:
     """
     x = axis.at(period.start)
     thickness = 2 if period.state == "good" else 8
-    return svg.rect(x, axis.at(period.end) - x, y=y + (8 - thickness) / 2, height=thickness, class_=f"ribbon {period.state}")
+    return svg_elements.rect(
+        x, axis.at(period.end) - x, y=y + (8 - thickness) / 2, height=thickness, class_=f"ribbon {period.state}"
+    )
 
 
 def _draw_step_line(segments: Sequence[Sequence[tuple[int, float]]], *, axis: TimeAxis, scale: ValueAxis) -> Markup:
     """Draw the values as a step line, in a nested SVG that stretches horizontally without changing the stroke width."""
     path = " ".join(_steps_path(segment, axis=axis, scale=scale) for segment in segments)
     height = f"{scale.bottom + 4:g}"
-    line = svg.element("path", d=path, class_="line", vector_effect="non-scaling-stroke")
-    return svg.element(
+    line = svg_elements.element("path", d=path, class_="line", vector_effect="non-scaling-stroke")
+    return svg_elements.element(
         "svg",
         line,
         width="100%",
@@ -201,8 +212,8 @@ def _draw_objective(axis: TimeAxis, mark: PlotMark, *, row: int, bottom: float) 
     hi = 100.0 if mark.hi is None else axis.at(mark.hi)
     tone = f"mark {mark.verdict}"
     parts = [
-        svg.vertical_line(start, top=y - 5, bottom=y + 5, class_=f"{tone} stem"),
-        svg.rect(
+        svg_elements.vertical_line(start, top=y - 5, bottom=y + 5, class_=f"{tone} stem"),
+        svg_elements.rect(
             start,
             acted - start,
             y=y - 3,
@@ -210,9 +221,9 @@ def _draw_objective(axis: TimeAxis, mark: PlotMark, *, row: int, bottom: float) 
             class_=f"{tone} act",
             title="from the start of the action to its acknowledgement",
         ),
-        svg.horizontal_line(start, lo, y=y, class_=f"{tone} stem"),
-        svg.rect(lo, hi - lo, y=y - 5, height=10, class_=f"{tone} block", title=f"{mark.name}: {mark.text}"),
-        svg.rect(lo, hi - lo, y=y + 5, height=bottom - y - 5, class_=f"{tone} curtain"),
+        svg_elements.horizontal_line(start, lo, y=y, class_=f"{tone} stem"),
+        svg_elements.rect(lo, hi - lo, y=y - 5, height=10, class_=f"{tone} block", title=f"{mark.name}: {mark.text}"),
+        svg_elements.rect(lo, hi - lo, y=y + 5, height=bottom - y - 5, class_=f"{tone} curtain"),
     ]
     return [*parts, *_draw_limit(axis, mark, y=y, bottom=bottom), *_draw_objective_label(axis, mark, y=y, hi=hi)]
 
@@ -234,7 +245,7 @@ def _draw_limit(axis: TimeAxis, mark: PlotMark, *, y: float, bottom: float) -> l
     side = ("end", x, -5.0) if x > 80 else ("start", end, 5.0)
     flags = [x] if end - x < _MIN_FLAG_GAP else [x, end]
     return [
-        svg.rect(
+        svg_elements.rect(
             x,
             end - x,
             y=y - 17,
@@ -242,8 +253,8 @@ def _draw_limit(axis: TimeAxis, mark: PlotMark, *, y: float, bottom: float) -> l
             class_="due-zone",
             title="the limit, as a range because the action itself takes time",
         ),
-        *(svg.vertical_line(place, top=y - 17, bottom=bottom, class_="due") for place in flags),
-        svg.text(f"limit {mark.limit}", x=side[1], y=y - 9, anchor=side[0], dx=side[2], class_="due-label"),
+        *(svg_elements.vertical_line(place, top=y - 17, bottom=bottom, class_="due") for place in flags),
+        svg_elements.text(f"limit {mark.limit}", x=side[1], y=y - 9, anchor=side[0], dx=side[2], class_="due-label"),
     ]
 
 
@@ -257,15 +268,19 @@ def _draw_objective_label(axis: TimeAxis, mark: PlotMark, *, y: float, hi: float
     has_space = not axis.contains(first) or axis.at(first) - hi >= _LABEL_WIDTH
     behind = hi if has_space else max(hi, axis.at(last))
     far = f", limit {mark.limit} →" if first > axis.end else ""
-    label = Markup().join((Markup.escape(f"{mark.text}{far}"), svg.element("tspan", f"  {mark.name}", class_="wide-only")))
+    label = Markup().join(
+        (Markup.escape(f"{mark.text}{far}"), svg_elements.element("tspan", f"  {mark.name}", class_="wide-only"))
+    )
     x, anchor, dx = (start, "end", -8) if start >= _LABEL_WIDTH else (behind, "start", 8)
     if anchor == "start" and x > 100 - _LABEL_WIDTH / 2:
         x, anchor, dx = axis.at(mark.lo), "end", -8
     return [
-        svg.element("text", label, x=svg.percent(x), y=y + 4, dx=dx, text_anchor=anchor, class_=f"mark-label {mark.verdict}")
+        svg_elements.element(
+            "text", label, x=svg_elements.percent(x), y=y + 4, dx=dx, text_anchor=anchor, class_=f"mark-label {mark.verdict}"
+        )
     ]
 
 
 def _draw_no_data(y: float) -> list[Markup]:
     """Draw the "no data in this period" label at height ``y``."""
-    return [svg.text("no data in this period", x=50, y=y, anchor="middle", class_="nothing")]
+    return [svg_elements.text("no data in this period", x=50, y=y, anchor="middle", class_="nothing")]

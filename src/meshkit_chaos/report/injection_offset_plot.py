@@ -12,8 +12,8 @@ from typing import Final
 
 from markupsafe import Markup
 
-from meshkit_chaos.judge.verdict import Strike, Strikes
-from meshkit_chaos.report import svg
+from meshkit_chaos.judge.verdict_and_finding_types import Strike, Strikes
+from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.chart_axes import TimeAxis, ValueAxis
 from meshkit_chaos.report.indicator_plot import draw_time_labels
 from meshkit_chaos.text_formatting import format_duration, format_measured_time
@@ -39,9 +39,9 @@ def plot_injection_offsets(injections: Strikes) -> Markup | None:
     scale = ValueAxis(low=0, high=longest * _HEADROOM / 1e9, top=_TOP, bottom=_BOTTOM)
     due = scale.at(injections.limit / 1e9)
     missed = [axis.at(moment) for moment in injections.missed]
-    return svg.drawing(
-        svg.rect(0, 100, y=_TOP, height=round(due - _TOP, 1), class_="beyond"),
-        svg.rect(
+    return svg_elements.drawing(
+        svg_elements.rect(0, 100, y=_TOP, height=round(due - _TOP, 1), class_="beyond"),
+        svg_elements.rect(
             missed[0],
             missed[1] - missed[0],
             y=_TOP,
@@ -50,7 +50,7 @@ def plot_injection_offsets(injections: Strikes) -> Markup | None:
             title=f"untested offsets from {format_duration(injections.missed[0])} to {format_duration(injections.missed[1])}",
         ),
         *_draw_grid(axis, scale),
-        svg.horizontal_line(0, 100, y=round(due, 1), class_="due"),
+        svg_elements.horizontal_line(0, 100, y=round(due, 1), class_="due"),
         *_draw_connectors(measured, axis=axis, scale=scale),
         *(_draw_injection(injection, axis=axis, scale=scale) for injection in measured),
         *draw_time_labels(axis, y=_BOTTOM + 14),
@@ -63,11 +63,11 @@ def plot_injection_offsets(injections: Strikes) -> Markup | None:
 def _draw_grid(axis: TimeAxis, scale: ValueAxis) -> Iterator[Markup]:
     """Yield the SVG grid lines of the chart, and the labels of its value axis."""
     for moment, _ in axis.ticks():
-        yield svg.vertical_line(axis.at(moment), top=_TOP, bottom=_BOTTOM, class_="grid")
+        yield svg_elements.vertical_line(axis.at(moment), top=_TOP, bottom=_BOTTOM, class_="grid")
     for value, label in scale.ticks():
         y = round(scale.at(value), 1)
-        yield svg.horizontal_line(0, 100, y=y, class_="grid")
-        yield svg.text(f"{label} s", x=0, y=y + 4, dx=-7, anchor="end", class_="tick")
+        yield svg_elements.horizontal_line(0, 100, y=y, class_="grid")
+        yield svg_elements.text(f"{label} s", x=0, y=y + 4, dx=-7, anchor="end", class_="tick")
 
 
 def _draw_connectors(injections: list[Strike], *, axis: TimeAxis, scale: ValueAxis) -> Iterator[Markup]:
@@ -77,7 +77,9 @@ def _draw_connectors(injections: list[Strike], *, axis: TimeAxis, scale: ValueAx
     """
     for before, after in pairwise(injections):
         (x1, y1), (x2, y2) = ((axis.at(one.moment), scale.at(_midpoint(one) / 1e9)) for one in (before, after))
-        yield svg.element("line", x1=svg.percent(x1), x2=svg.percent(x2), y1=round(y1, 1), y2=round(y2, 1), class_="drift")
+        yield svg_elements.element(
+            "line", x1=svg_elements.percent(x1), x2=svg_elements.percent(x2), y1=round(y1, 1), y2=round(y2, 1), class_="drift"
+        )
 
 
 def _midpoint(injection: Strike) -> float:
@@ -91,7 +93,7 @@ def _draw_injection(injection: Strike, *, axis: TimeAxis, scale: ValueAxis) -> M
     top = _TOP if injection.hi is None else scale.at(injection.hi / 1e9)
     if bottom - top < _MIN_MARK_HEIGHT:
         top = (top + bottom - _MIN_MARK_HEIGHT) / 2
-    return svg.rect(
+    return svg_elements.rect(
         axis.at(injection.moment) - _MARK_WIDTH / 2,
         _MARK_WIDTH,
         y=round(top, 1),

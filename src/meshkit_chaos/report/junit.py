@@ -17,10 +17,15 @@ from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.executable_info import is_simulated
-from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Repetition, Verdict, VerdictName, worst_verdict
-from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
-from meshkit_chaos.report.wording import (
+from meshkit_chaos.judge.verdict_and_finding_types import (
+    Finding,
+    InvocationVerdict,
+    Repetition,
+    Verdict,
+    VerdictName,
+    worst_verdict,
+)
+from meshkit_chaos.report.shared_labels_and_formats import (
     ENVIRONMENT_STATES,
     OUTCOME_LABELS,
     VERDICT_MEANINGS,
@@ -29,6 +34,8 @@ from meshkit_chaos.report.wording import (
     format_measurement,
     format_subject,
 )
+from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
+from meshkit_chaos.run_journal.executable_info import is_simulated
 from meshkit_chaos.text_formatting import format_count
 
 _XML_ILLEGAL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\ud800-\udfff\ufffe\uffff]")

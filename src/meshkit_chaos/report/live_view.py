@@ -10,10 +10,10 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self
 
-from meshkit_chaos.journal import events as ev
 from meshkit_chaos.report.console import ProgressFormatter
-from meshkit_chaos.report.run_progress import Progress, advance_clock, apply_entry
+from meshkit_chaos.report.live_progress_state import Progress, advance_clock, apply_entry
 from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Goodness
 
 if TYPE_CHECKING:

@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Repetition, Verdict
-from meshkit_chaos.report.scenario_summary import explain_scenario_verdict, find_key_measurement
-from meshkit_chaos.report.text_escaping import escape_markdown, markdown_code, one_line, truncate
-from meshkit_chaos.report.wording import (
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict, Repetition, Verdict
+from meshkit_chaos.report.scenario_row_key_facts import explain_scenario_verdict, find_key_measurement
+from meshkit_chaos.report.shared_labels_and_formats import (
     OUTCOME_LABELS,
     SIMULATED_NOTE,
     URGENCY,
@@ -29,6 +28,7 @@ from meshkit_chaos.report.wording import (
     was_simulated,
     was_torn_down,
 )
+from meshkit_chaos.report.text_escaping import escape_markdown, markdown_code, one_line, truncate
 from meshkit_chaos.text_formatting import format_count
 
 _MAX_CELL_LENGTH: Final = 240

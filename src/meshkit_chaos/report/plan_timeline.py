@@ -14,7 +14,7 @@ from meshkit_chaos.plan import (
     UntilNode,
     describe_target,
 )
-from meshkit_chaos.scenario.kinds.registry import is_deployed
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration, Objective
 from meshkit_chaos.text_formatting import format_count, format_injection_offset
 

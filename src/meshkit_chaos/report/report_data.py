@@ -8,9 +8,9 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.judge.verdict import InvocationVerdict, Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
+from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.slo import Band, Goodness, Indicator
 
 

@@ -7,18 +7,18 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.journal.run_record import Record, fault_windows, phase_spans
 from meshkit_chaos.judge.recovery_start_points import find_origins
-from meshkit_chaos.judge.verdict import Finding, Measurement
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.event_descriptions import describe_targets
 from meshkit_chaos.report.host_load_plots import machine_plots
 from meshkit_chaos.report.indicator_plot import PlotMark, draw_indicator
 from meshkit_chaos.report.report_data import Plot, RunReport
-from meshkit_chaos.report.run_timeline import draw_timeline
+from meshkit_chaos.report.shared_labels_and_formats import format_limit, format_measurement, format_span
 from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.report.wording import format_limit, format_measurement, format_span
+from meshkit_chaos.report.timeline_svg_charts import draw_timeline
 from meshkit_chaos.report.zoom_ranges import ZoomRange, find_zoom_ranges
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
 
 _CLOSE_UP_SHARE: Final = 0.05  # of the axis; shorter recoveries get a close-up
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from meshkit_chaos.json_codec import encode_pretty, to_plain_data
-from meshkit_chaos.judge.verdict import InvocationVerdict, Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
 from meshkit_chaos.report.text_escaping import escape_unprintable
 from meshkit_chaos.slo import Duration, Ratio
 

@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.run_record import FaultWindow
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.indicator_plot import PlotMark
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow
 
 _MAX_RANGES: Final = 5
 _MARGIN_SHARE: Final = 0.15

@@ -17,8 +17,7 @@ from meshkit_chaos.environments.protocol import Environment, PullsTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState
 from meshkit_chaos.faults.effect_evidence import InjectionProof
-from meshkit_chaos.faults.target_check import require_calls_on_targets
-from meshkit_chaos.journal import events as ev
+from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
 from meshkit_chaos.plan import (
     AdjustNode,
     InjectNode,
@@ -32,15 +31,16 @@ from meshkit_chaos.plan import (
 )
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.active_injections import ActiveInjections
-from meshkit_chaos.run.member_start_detection import detect_start
-from meshkit_chaos.run.stall_detection import StallDetector
-from meshkit_chaos.run.undo_and_verification import (
+from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
     describe_not_running,
     find_changed_members,
     run_undo_calls,
 )
-from meshkit_chaos.scenario.kinds.registry import kind_of
+from meshkit_chaos.run.member_restart_timing import detect_start
+from meshkit_chaos.run.runner_stall_detection import StallDetector
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.model import FaultStep, Target
 from meshkit_chaos.slo import Duration
 

@@ -14,10 +14,10 @@ from typing import Final, Literal, Protocol
 from msgspec.structs import replace
 
 from meshkit_chaos.indicators import SCRAPE, IndicatorPoint, IndicatorTracker, JournalFacts, RoundStorage, probes_by_name
-from meshkit_chaos.indicators.indicator_tracker import drop_lost_points
-from meshkit_chaos.indicators.round_completeness import unavailable_during
-from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.guard_rail_state import GuardRailState, IndicatorReading
+from meshkit_chaos.indicators.good_bad_state_tracker import drop_lost_points
+from meshkit_chaos.indicators.scrape_completeness_checks import unavailable_during
+from meshkit_chaos.metric_collection.guard_rail_state import GuardRailState, IndicatorReading
+from meshkit_chaos.run_journal.sample_data_types import Round
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Indicator
 

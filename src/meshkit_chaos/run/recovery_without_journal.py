@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
-from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
-from meshkit_chaos.run.member_restoration import ready_timeout_ns, undo_timeout_ns
-from meshkit_chaos.run.recovery import RecoveryOptions, RecoveryResult, lease_for_recovery, mark_recovered
-from meshkit_chaos.run.undo_and_verification import describe_not_running, describe_not_serving, run_undo_calls
-from meshkit_chaos.scenario.kinds.registry import is_deployed
+from meshkit_chaos.run.fault_rollback_verification import describe_not_running, describe_not_serving, run_undo_calls
+from meshkit_chaos.run.member_state_restoration import ready_timeout_ns, undo_timeout_ns
+from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, RecoveryResult, lease_for_recovery, mark_recovered
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 
 _MANUAL_REPAIR_HINT: Final = "repair the members by hand, then run recover again"
 _POLL_INTERVAL_S: Final = 0.2

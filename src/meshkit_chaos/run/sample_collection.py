@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 from meshkit_chaos.errors import JournalUnwritable
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.sample_blocks import Block, encode_block
-from meshkit_chaos.journal.sample_recorder import Recorder
-from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.run.live_indicators import LiveIndicators
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.run_journal.sample_block_codec import Block, encode_block
+from meshkit_chaos.run_journal.sample_data_types import Round
 
 FLUSH_EVERY_S: Final = 1.0
 FLUSH_IN_VIRTUAL_TIME_S: Final = 60.0

@@ -18,10 +18,10 @@ from dataclasses import dataclass, field, replace
 from typing import Final, Literal
 
 from meshkit_chaos.faults import CATALOGUE, SWITCH, Fault
-from meshkit_chaos.journal import events as ev
 from meshkit_chaos.plan import AdjustNode, HoldNode, InjectNode, Node, OmittedFaultNode, Plan, RevertNode, UntilNode
 from meshkit_chaos.run import state_machine_messages as do
-from meshkit_chaos.run.observation_periods import converge_observation_end, earliest_settle_end, settle_phase_end
+from meshkit_chaos.run.required_observation_time import converge_observation_end, earliest_settle_end, settle_phase_end
+from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import PhaseName
 
 Stage = Literal[

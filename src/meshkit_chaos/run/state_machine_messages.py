@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from meshkit_chaos.journal import events as ev
+from meshkit_chaos.run_journal import events as ev
 
 
 class Write(Struct, frozen=True):

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.journal import events as ev
+from meshkit_chaos.run_journal import events as ev
 
 
 class DeathDetector:

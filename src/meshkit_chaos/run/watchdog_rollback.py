@@ -27,10 +27,16 @@ from meshkit_chaos.environments.state_directory import (
     save_state,
 )
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.run.recovery import RecoveryOptions, RecoveryResult, is_cleaned_up, resolve_environment_folder, undo_run
-from meshkit_chaos.run.retry_backoff import RetryStatus, retry_until_done
-from meshkit_chaos.scenario.kinds.registry import kind_of
+from meshkit_chaos.run.rollback_after_crash import (
+    RecoveryOptions,
+    RecoveryResult,
+    is_cleaned_up,
+    resolve_environment_folder,
+    undo_run,
+)
+from meshkit_chaos.run.rollback_retry_backoff import RetryStatus, retry_until_done
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 
 _JOURNAL_LOCK_TIMEOUT_NS: Final = 5 * 10**9
 _JOURNAL_LOCK_POLL_S: Final = 0.005

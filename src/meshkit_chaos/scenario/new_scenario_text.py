@@ -15,13 +15,13 @@ from typing import Final, get_args
 from msgspec import Struct
 
 from meshkit_chaos import promql
-from meshkit_chaos.config.field_types import IDENTIFIER
-from meshkit_chaos.config.name_suggestions import close_names
-from meshkit_chaos.config.yaml_insertion import quote_if_needed
 from meshkit_chaos.faults import CATALOGUE, nearest
 from meshkit_chaos.faults.catalogue import plugin_error
-from meshkit_chaos.scenario.grammar.objectives import ObservedPhase
+from meshkit_chaos.scenario.yaml_schema.objectives import ObservedPhase
 from meshkit_chaos.slo import Band, Duration, Form, Ratio
+from meshkit_chaos.yaml_loading.field_types import IDENTIFIER
+from meshkit_chaos.yaml_loading.name_suggestions import close_names
+from meshkit_chaos.yaml_loading.yaml_insertion import quote_if_needed
 
 _OBJECTIVE_PATTERN: Final = re.compile(
     r"(?s)(?P<what>.+?)\s+(?:within\s+(?P<within>\S+)(?P<revert>\s+of\s+the\s+revert)?|during\s+(?P<phase>\S+))\s*"

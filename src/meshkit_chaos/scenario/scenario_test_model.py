@@ -11,7 +11,7 @@ from typing import Literal
 from msgspec import Struct
 
 from meshkit_chaos.promql import Labels
-from meshkit_chaos.scenario.environment import LeaderLease
+from meshkit_chaos.scenario.environment_file_model import LeaderLease
 from meshkit_chaos.slo import Duration
 
 TimeOrigin = Literal["fault", "revert", "start"]

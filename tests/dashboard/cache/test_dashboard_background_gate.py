@@ -8,8 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 from gate_builders import make_history, make_result
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.cache.background_gate import SCENARIOS_PER_QUERY, BackgroundGate, RenderTracker, YieldingReader
-from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.dashboard.cache.background_gate_evaluation import (
+    SCENARIOS_PER_QUERY,
+    BackgroundGate,
+    RenderTracker,
+    YieldingReader,
+)
+from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.history.data_model import ResultQuery
 
 TIMEOUT_S = 60.0

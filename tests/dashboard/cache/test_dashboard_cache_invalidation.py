@@ -20,18 +20,18 @@ from postgres_server import run_postgres
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.page_router import PAGES, Site
-from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint
-from meshkit_chaos.history import index_writes
-from meshkit_chaos.history.change_tracking import changed_since, is_visible_in_snapshot
+from meshkit_chaos.dashboard.server.json_api_endpoints import ENDPOINTS, Api, call_endpoint
+from meshkit_chaos.history import index_locks_and_writes
+from meshkit_chaos.history.changed_invocation_tracking import changed_since, is_visible_in_snapshot
 from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastScenario, ResultCell, ResultQuery
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.location_parser import open_history_at
+from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 from meshkit_chaos.history.run_invalidations import Mark
-from meshkit_chaos.history.summary_reader import DatabaseOverview
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.history.storage_url_opener import open_history_at
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from thoroughness import examples, thorough
 
 SCENARIOS = ("leader-killed", "network-cut", "disk-slow")
@@ -109,16 +109,16 @@ class CacheHarness:
     def do(self, act: HistoryChange) -> None:
         with self.writer.writing() as connection:
             if act.what == "ingest":
-                index_writes.put_invocation(connection, *build_ingested_invocation(act), bundle="b")
+                index_locks_and_writes.put_invocation(connection, *build_ingested_invocation(act), bundle="b")
             elif act.what == "prune":
-                index_writes.prune(connection, f"I{act.which}", at=NOW)
+                index_locks_and_writes.prune(connection, f"I{act.which}", at=NOW)
             elif act.what == "deliver":
                 connection.exec_driver_sql("INSERT INTO rates VALUES ('b', '', 1, 1) ON CONFLICT (bucket) DO NOTHING")
             else:
                 self._marks += 1
                 run, counts = f"R{act.which}{SCENARIOS[0]}0", act.what == "unmark"
                 mark = Mark(mark=f"M{self._marks:09}", run=run, at=NOW + self._marks, reason="r", by="b", counts=counts)
-                index_writes.put_mark(connection, mark)
+                index_locks_and_writes.put_mark(connection, mark)
 
 
 @contextmanager
@@ -279,7 +279,7 @@ def test_out_of_order_commit_is_not_missed(tmp_path: Path) -> None:
         held.reading.state()  # starts watching for changes
         before = changed_since(held.reading, None).moment
         with held.writer.writing() as slow:
-            index_writes.put_invocation(slow, *build_ingested_invocation(CHANGE_SEQUENCE[0]), bundle="b")
+            index_locks_and_writes.put_invocation(slow, *build_ingested_invocation(CHANGE_SEQUENCE[0]), bundle="b")
             held.do(CHANGE_SEQUENCE[1])
             between = changed_since(held.reading, before)
             assert between.invocations == {"I2"}

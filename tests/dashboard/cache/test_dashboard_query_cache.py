@@ -14,14 +14,14 @@ from gate_builders import make_decision, make_history, make_result
 from history_builder import START, TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.cache.background_gate import REFRESH_FACTOR, BackgroundGate
-from meshkit_chaos.dashboard.cache.history_versions import HistoryVersions, assume_all_changed
+from meshkit_chaos.dashboard.cache.background_gate_evaluation import REFRESH_FACTOR, BackgroundGate
+from meshkit_chaos.dashboard.cache.history_change_tracking import HistoryVersions, assume_all_changed
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader, VersionedCache
-from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.history.change_tracking import changed_since
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.history.changed_invocation_tracking import changed_since
 from meshkit_chaos.history.data_model import ResultCell, ResultQuery
-from meshkit_chaos.history.location_parser import open_history_at
-from meshkit_chaos.history.summary_reader import DatabaseOverview
+from meshkit_chaos.history.result_overview_queries import DatabaseOverview
+from meshkit_chaos.history.storage_url_opener import open_history_at
 
 TIMEOUT_S = 60.0
 DECISION = make_decision(make_history(make_result("pass")))

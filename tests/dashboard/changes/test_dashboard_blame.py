@@ -5,10 +5,14 @@ from __future__ import annotations
 from gate_builders import make_result, make_run
 from msgspec import structs
 
-from meshkit_chaos.dashboard.change_detection.lasting_changes import describe_suspects, find_lasting_changes, runs_oldest_first
+from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import (
+    describe_suspects,
+    find_lasting_changes,
+    runs_oldest_first,
+)
 from meshkit_chaos.dashboard.change_detection.suspect_builds import explain_failure
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.non_code_changes import describe_other_changes
+from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
 
 SETTING = "the scenario, its environment or a variable"
 

@@ -18,7 +18,7 @@ from meshkit_chaos.dashboard.change_detection.change_points import (
     gehan_scores,
     score_sum_p_value,
 )
-from meshkit_chaos.dashboard.change_detection.exact_p_value import exact_series_p_value
+from meshkit_chaos.dashboard.change_detection.failure_clustering_p_value import exact_series_p_value
 from meshkit_chaos.demo_history.simulated_nights import GRADUAL_CHANGE_BUILD, STEP_CHANGE_BUILD, build_world, list_nights
 from meshkit_chaos.gate.exact_statistics import TimeInterval, fisher_p_value, is_certainly_longer
 from thoroughness import examples

@@ -16,14 +16,14 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.compare.release_comparison import ReleaseResults, compare_releases, find_best_release
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.releases import Release
+from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard.shared.release_grouping import Release
 from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.result_summaries import summarise_as_cell
-from meshkit_chaos.history.summary_reader import DatabaseOverview
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.history.overview_table_cells import summarise_as_cell
+from meshkit_chaos.history.result_overview_queries import DatabaseOverview
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 
 def make_nightly_result(
@@ -39,7 +39,7 @@ def render_compare_text(held: MemoryHistory, parameters: Mapping[str, str] | Non
     """Render the comparison page and return its main text without markup."""
     settings = DashboardSettings(project="mesh", served=served)
     page = Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(
-        paths.COMPARE, parameters or {}
+        page_url_paths.COMPARE, parameters or {}
     )
     assert page is not None
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", page.partition("<main")[2].partition("<footer")[0]))
@@ -182,7 +182,7 @@ def test_two_runs_are_shown_with_their_timelines(tmp_path: Path) -> None:
             clock=ManualClock(wall_ns=NOW),
             evidence=lambda invocation: open_stored_results(held.database, held.store, invocation),
         )
-        page = Site(made_of).page(paths.COMPARE, {"before": f"run:{runs[1]}", "after": f"run:{runs[0]}"}) or ""
+        page = Site(made_of).page(page_url_paths.COMPARE, {"before": f"run:{runs[1]}", "after": f"run:{runs[0]}"}) or ""
         assert page.count("Times are in seconds from") == 2
         assert "Two runs" in page
         ids = re.findall(r' id="([^"]*)"', page)
@@ -260,5 +260,5 @@ def test_form_preselects_the_compared_invocations() -> None:
     between = make_result("pass", hours=3, subject={**own, "branch": "release", "commit": "r"}, invocation="B")
     settings = DashboardSettings(project="mesh", served=True)
     made = DataSources(reader=make_history(*nights, between), settings=settings, clock=ManualClock(wall_ns=NOW))
-    page = Site(made).page(paths.COMPARE) or ""
+    page = Site(made).page(page_url_paths.COMPARE) or ""
     assert re.findall(r'<option value="([^"]*)" selected', page) == ["M1", "M0"]

@@ -10,9 +10,9 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.coverage.page import CoverageMatrix, build_coverage_matrix
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.slo import Duration
 
 KINDS = ("kill", "pause", "partition")
@@ -94,7 +94,7 @@ def test_coverage_ignores_other_environment_classes(wanted: str) -> None:
     def page(one: PastScenario) -> str:
         settings = DashboardSettings(project="mesh", policy=rules)
         made_of = DataSources(reader=make_history(one), settings=settings, clock=ManualClock(wall_ns=NOW))
-        return Site(made_of).page(paths.COVERAGE) or ""
+        return Site(made_of).page(page_url_paths.COVERAGE) or ""
 
     assert f"in an environment of class {wanted}" in page(laptop)
     assert 'href="scenario/leadership-kill.html"' in page(alike)

@@ -9,8 +9,8 @@ from gate_builders import HOUR, NOW, make_history, make_result
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.deliveries.page import STATE_MEANINGS, build_deliveries_page
-from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
+from meshkit_chaos.dashboard.notification_status.page import STATE_MEANINGS, build_deliveries_page
 from meshkit_chaos.notify.delivery_types import DROPPED, Delivery, DeliveryState, NotifyAction, Receipt
 from meshkit_chaos.notify.message_content import Message
 

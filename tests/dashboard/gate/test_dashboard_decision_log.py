@@ -14,9 +14,9 @@ from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources,
 from meshkit_chaos.dashboard.gate.decision_log import MAX_ENTRIES, build_decision_log
 from meshkit_chaos.dashboard.gate.page import build_gate_page
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry, verify_log
-from meshkit_chaos.gate.overrides import Overrides
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.json_codec import encode
 
@@ -57,7 +57,7 @@ def render_gate_page(log: bytes | None, held: MemoryHistory | None = None) -> st
     made_of = DataSources(
         reader=held or make_history(make_result("fail")), settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files
     )
-    return Site(made_of).page(paths.GATE) or ""
+    return Site(made_of).page(page_url_paths.GATE) or ""
 
 
 def test_decisions_are_counted_by_month(golden) -> None:
@@ -147,7 +147,7 @@ def test_override_shows_whether_gate_used_it(golden) -> None:
         here,
         None,
         now=NOW,
-        page_path=paths.GATE,
+        page_path=page_url_paths.GATE,
         known=frozenset(),
     )
     assert shown.overrides[0].use == golden
@@ -168,7 +168,7 @@ def test_comparisons_are_a_table() -> None:
     ]
     held = make_history(make_result("pass"), *earlier)
     made_of = DataSources(reader=held, settings=DashboardSettings(project="mesh", policy=rules), clock=ManualClock(wall_ns=NOW))
-    shown = Site(made_of).page(paths.GATE) or ""
+    shown = Site(made_of).page(page_url_paths.GATE) or ""
     assert "Compared with earlier releases: 2 comparisons" in shown
     assert "converge-one-leader, time" in shown
 
@@ -184,8 +184,8 @@ def test_no_page_trusts_an_altered_log() -> None:
                 reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW), gate_files=files
             )
         )
-        grid, line = made.page(paths.GRID) or "", made.page(paths.scenario_page("leader-killed")) or ""
+        grid, line = made.page(page_url_paths.GRID) or "", made.page(page_url_paths.scenario_page("leader-killed")) or ""
         assert (">waived<" in grid) is believed
         assert ('<span class="tag">gate</span>' in line) is believed
-        for rendered in (line, grid, made.page(paths.READINESS) or ""):
+        for rendered in (line, grid, made.page(page_url_paths.READINESS) or ""):
             assert ("log was altered" in rendered) is not believed

@@ -10,8 +10,8 @@ from test_gate_situations import POLICIES, history_for_row, load_rows, overrides
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.override_data_model import Overrides
 
 
 def test_dashboard_agrees_with_gate_in_every_situation() -> None:

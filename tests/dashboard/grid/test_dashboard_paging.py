@@ -16,13 +16,13 @@ from meshkit_chaos.dashboard.cache.query_cache import CachedReader
 from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RESULTS
 from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DashboardSettings, DataSources
 from meshkit_chaos.dashboard.gate.page import MAX_ITEMS
-from meshkit_chaos.dashboard.grid.page import render_all_grid_subpages
 from meshkit_chaos.dashboard.page_router import PAGES, Site
+from meshkit_chaos.dashboard.results_grid.page import render_all_grid_subpages
 from meshkit_chaos.dashboard.scenario.page import render_all_older_results_pages
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.pagination import find_page_span, find_page_starts, paginate_rows
 from meshkit_chaos.dashboard.static_export import export_site
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import OverviewReader, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 
@@ -103,7 +103,7 @@ def find_link(page: str, name: str) -> str | None:
 def test_older_and_newer_links_reach_every_night(served: bool) -> None:
     """Each of a hundred nightly runs is on one page, and the links lead there and back."""
     made = make_site(make_nightly_history(100), served=served)
-    path, seen, way = paths.GRID, [], []
+    path, seen, way = page_url_paths.GRID, [], []
     while True:
         page = made.page(path) or ""
         seen += extract_columns(page)
@@ -122,7 +122,7 @@ def test_all_grid_pages_are_rendered_and_linked() -> None:
     """Each scenario appears once for each page of nightly runs, and no grid link is broken."""
     names = tuple(f"scenario-{number:03d}" for number in range(60))
     made = make_sources(make_nightly_history(40, names))
-    pages = {paths.GRID: Site(made).page(paths.GRID) or "", **dict(render_all_grid_subpages(made))}
+    pages = {page_url_paths.GRID: Site(made).page(page_url_paths.GRID) or "", **dict(render_all_grid_subpages(made))}
     assert len(pages) >= 4
     rows = [row for page in pages.values() for row in re.findall(r'<tr data-search="([\w-]+)', page)]
     assert sorted(rows) == sorted(2 * names)
@@ -135,7 +135,7 @@ def test_all_grid_pages_are_rendered_and_linked() -> None:
 def test_export_includes_older_nights(tmp_path: Path) -> None:
     """The export writes pages for older nightly runs, and the newest page links to them."""
     export_site(make_site(make_nightly_history(35)), tmp_path / "site", progress=lambda _: None)
-    older = find_link((tmp_path / "site" / paths.GRID).read_text(), "Older runs") or ""
+    older = find_link((tmp_path / "site" / page_url_paths.GRID).read_text(), "Older runs") or ""
     assert extract_columns((tmp_path / "site" / older).read_text()) == [f"I{night:04d}" for night in range(GRID_COLUMNS, 35)]
 
 
@@ -143,12 +143,12 @@ def test_server_filters_grid_by_time_and_text() -> None:
     """``?before=`` and ``?q=`` filter across all grid pages. An invalid ``before`` falls back to the newest page."""
     names = tuple(f"scenario-{number:03d}" for number in range(60))
     made = make_site(make_nightly_history(40, names), served=True)
-    assert extract_columns(made.page(paths.GRID, {"before": str(NOW - 24 * HOUR)}))[0] == "I0001"
-    found = made.page(paths.GRID, {"q": "scenario-059 pass"}) or ""
+    assert extract_columns(made.page(page_url_paths.GRID, {"before": str(NOW - 24 * HOUR)}))[0] == "I0001"
+    found = made.page(page_url_paths.GRID, {"q": "scenario-059 pass"}) or ""
     assert re.findall(r'<tr data-search="([\w-]+)', found) == ["scenario-059"]
     assert 'value="scenario-059 pass"' in found
     for senseless in ("-1", "0", "x", "9" * 40, str(2**63)):
-        assert extract_columns(made.page(paths.GRID, {"before": senseless}))[0] == "I0000"
+        assert extract_columns(made.page(page_url_paths.GRID, {"before": senseless}))[0] == "I0000"
     assert made.page("grid/before-0.html") is None
     assert made.page("grid/newest-1.html") is None  # the first page has a different path
     assert made.page("grid/newest-99.html") is None
@@ -157,7 +157,7 @@ def test_server_filters_grid_by_time_and_text() -> None:
 
 def test_filter_without_matches_shows_no_rows() -> None:
     """The page still renders, with a count of zero and the escaped search text."""
-    page = make_site(make_nightly_history(3), served=True).page(paths.GRID, {"q": "<script>no"}) or ""
+    page = make_site(make_nightly_history(3), served=True).page(page_url_paths.GRID, {"q": "<script>no"}) or ""
     assert "<tr data-search" not in page
     assert 'value="&lt;script&gt;no"' in page
     assert "0 of 0 scenarios" in page
@@ -194,10 +194,10 @@ def test_no_page_is_large_with_two_thousand_scenarios(large: CachedReader, serve
     made = make_site(large, served=served)
     pages = [
         *PAGES,
-        paths.grid_page(None, 40),
-        paths.invocation_page("I0000"),
-        paths.scenario_page(FAILING_SCENARIO),
-        paths.run_page("R0-7-1"),
+        page_url_paths.grid_page(None, 40),
+        page_url_paths.invocation_page("I0000"),
+        page_url_paths.scenario_page(FAILING_SCENARIO),
+        page_url_paths.run_page("R0-7-1"),
     ]
     texts = {path: made.page(path) for path in pages}
     # The default page is already by version.
@@ -207,14 +207,14 @@ def test_no_page_is_large_with_two_thousand_scenarios(large: CachedReader, serve
 
 def test_gate_page_stays_small_with_many_scenarios() -> None:
     """The gate page shows the first items and reports how many it omits."""
-    page = Site(make_sources(make_large_history(1), rules=make_policy(POLICY))).page(paths.GATE) or ""
+    page = Site(make_sources(make_large_history(1), rules=make_policy(POLICY))).page(page_url_paths.GATE) or ""
     assert len(page.encode()) < MAX_PAGE_BYTES
     assert f"{SCENARIO_COUNT - MAX_ITEMS} more are not shown" in page
 
 
 def test_large_grid_lists_failures_first(large: CachedReader) -> None:
     """The first page of a grid with two thousand scenarios shows the failures without a filter."""
-    rows = re.findall(r'<tr data-search="([^"]*)', make_site(large).page(paths.GRID) or "")
+    rows = re.findall(r'<tr data-search="([^"]*)', make_site(large).page(page_url_paths.GRID) or "")
     assert len(rows) >= 20
     assert all(" fail" in row for row in rows)
 
@@ -222,7 +222,7 @@ def test_large_grid_lists_failures_first(large: CachedReader) -> None:
 def test_older_links_reach_every_result_of_a_scenario() -> None:
     """The links from a scenario's page reach all its results, and the export renders the same pages."""
     made, count = make_sources(make_nightly_history(520)), 520
-    path, seen, way = paths.scenario_page("leader-killed"), set(), []
+    path, seen, way = page_url_paths.scenario_page("leader-killed"), set(), []
     while True:
         page = Site(made).page(path) or ""
         assert len(page) < MAX_PAGE_BYTES
@@ -242,7 +242,7 @@ def test_simultaneous_results_are_not_lost_between_pages() -> None:
     for number in range(450):
         one = make_result("pass", invocation=f"I{number:04d}", hours=2 + 24 * (number // 3))
         held.add(make_invocation([one]), [one])
-    pages = [Site(make_sources(held)).page(paths.scenario_page("leader-killed")) or ""]
+    pages = [Site(make_sources(held)).page(page_url_paths.scenario_page("leader-killed")) or ""]
     pages += [
         text for _, text in render_all_older_results_pages(make_sources(held), "leader-killed", page_size=SCENARIO_RESULTS)
     ]
@@ -256,7 +256,8 @@ def test_older_results_work_for_hostile_scenario_name() -> None:
     name = "a~41.5 <script>alert(1)</script>/..\u202e"
     held = make_nightly_history(SCENARIO_RESULTS + 3, (name,))
     path = urljoin(
-        paths.scenario_page(name), find_link(make_site(held).page(paths.scenario_page(name)) or "", "Older results") or ""
+        page_url_paths.scenario_page(name),
+        find_link(make_site(held).page(page_url_paths.scenario_page(name)) or "", "Older results") or "",
     )
     page = make_site(held).page(path) or ""
     assert f"I{SCENARIO_RESULTS + 2:04d}" in page
@@ -279,7 +280,7 @@ def test_readiness_shows_worst_modules_and_counts_the_rest() -> None:
     several = [make_nightly_result(f"s{number:03d}", 0, modules=(f"m{number:03d}",)) for number in range(400)]
     several[390] = make_result("fail", scenario="s390", invocation="I0000", subject=make_subject(0), modules=("m390",))
     held.add(make_invocation(several), several)
-    page = make_site(held).page(paths.READINESS) or ""
+    page = make_site(held).page(page_url_paths.READINESS) or ""
     assert len(page.encode()) < MAX_PAGE_BYTES
     assert re.findall(r">(m\d+)</a></th>", page)[0] == "m390"
     assert "And 150 more modules" in page

@@ -25,8 +25,8 @@ from test_dashboard_pages import HOSTILE, NIGHTLY_POLICY
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.monitoring.alert_rules import render_alert_rules
-from meshkit_chaos.dashboard.monitoring.grafana import build_grafana_dashboard
-from meshkit_chaos.history.location_parser import open_history_at
+from meshkit_chaos.dashboard.monitoring.grafana_json_generator import build_grafana_dashboard
+from meshkit_chaos.history.storage_url_opener import open_history_at
 
 pytestmark = [
     pytest.mark.slow,

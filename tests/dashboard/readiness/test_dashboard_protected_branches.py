@@ -12,11 +12,11 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.monitoring.badges import render_release_badge
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.readiness.page import load_readiness
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.release_readiness.page import load_readiness
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.scenario_renames import RenamingReader, current_ids
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 MAIN, OLD = ("main", "1.3"), ("release/1.2", "1.2")
 
@@ -41,7 +41,7 @@ def render_page_text(made: DataSources, path: str) -> str:
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", page.partition("<main")[2].partition("<footer")[0]))
 
 
-def extract_headline(made: DataSources, path: str = paths.READINESS) -> tuple[str, str]:
+def extract_headline(made: DataSources, path: str = page_url_paths.READINESS) -> tuple[str, str]:
     """Return the status symbol and the text of a page's headline."""
     top = (Site(made).page(path) or "").partition("<h1>")[2].partition("</h1>")[0]
     sign = re.search(r'href="#sign-([\w-]+)"', top)
@@ -52,7 +52,7 @@ def test_lucky_pass_does_not_make_main_ready() -> None:
     """The headline reports three failures in the last ten nightly runs and the passing streak, and the badge is not green."""
     made = make_sources([make_branch_result(MAIN, number, "fail" if number in (2, 5, 8) else "pass") for number in range(12)])
     expected = "main is flaky: it passed its last 2 nightly runs, but 3 of its last 10 nightly runs failed."
-    assert extract_headline(made, paths.BY_BRANCH) == ("inconclusive", expected)
+    assert extract_headline(made, page_url_paths.BY_BRANCH) == ("inconclusive", expected)
     assert "3 of its last 10 nightly runs failed" in render_release_badge(load_readiness(made))
     assert "#1a6b34" not in render_release_badge(load_readiness(made))
     assert not load_readiness(made).ready
@@ -85,7 +85,7 @@ def test_headline_describes_protected_branch(golden) -> None:
     made = make_sources([*later, make_branch_result(MAIN, 0), make_branch_result(OLD, 1)])
     assert extract_headline(made)[0] == "pass"
     assert extract_headline(made)[1] == golden
-    assert extract_headline(made, paths.BY_BRANCH)[1] == golden
+    assert extract_headline(made, page_url_paths.BY_BRANCH)[1] == golden
 
 
 def test_old_version_uses_results_of_its_current_branch(golden) -> None:
@@ -131,7 +131,7 @@ def test_pull_requests_do_not_hide_supported_branches() -> None:
     made = make_sources([*changes, make_branch_result(MAIN, 1.5), *kept])
     names = [name for name, _ in load_readiness(made, by="branch").releases]
     assert names == ["main", *(f"release/1.{number}" for number in range(7))]
-    first = render_page_text(made, paths.READINESS).partition("Modules by")[0]
+    first = render_page_text(made, page_url_paths.READINESS).partition("Modules by")[0]
     assert all(name in first for name in names)
 
 
@@ -139,10 +139,10 @@ def test_the_grid_marks_branch_and_environment() -> None:
     """Column headers show the branch and environment class only if they differ between columns."""
     here = make_branch_result(MAIN, 0, environment_class="lab-1")
     there = make_branch_result(OLD, 1, environment_class="staging")
-    heads = (Site(make_sources([here, there])).page(paths.GRID) or "").partition("<thead>")[2].partition("</thead>")[0]
+    heads = (Site(make_sources([here, there])).page(page_url_paths.GRID) or "").partition("<thead>")[2].partition("</thead>")[0]
     assert all(f">{word}</span>" in heads for word in ("main", "release/1.2", "lab-1", "staging"))
     alike = (
-        (Site(make_sources([here, make_branch_result(MAIN, 1)])).page(paths.GRID) or "")
+        (Site(make_sources([here, make_branch_result(MAIN, 1)])).page(page_url_paths.GRID) or "")
         .partition("<thead>")[2]
         .partition("</thead>")[0]
     )
@@ -177,14 +177,14 @@ def test_renamed_scenario_keeps_its_history() -> None:
         make_branch_result(OLD, 0.5, scenario="shard-lost"),
     ]
     made = make_sources(results)
-    assert re.findall(r'<tr data-search="([\w-]+)', Site(made).page(paths.GRID) or "") == ["shard-gone"]
+    assert re.findall(r'<tr data-search="([\w-]+)', Site(made).page(page_url_paths.GRID) or "") == ["shard-gone"]
     for name in ("shard-gone", "shard-lost"):
-        text = render_page_text(made, paths.scenario_page(name))
+        text = render_page_text(made, page_url_paths.scenario_page(name))
         assert "fails 1 in 2" in text
         assert "release/1.2" in text
     assert load_readiness(made).rows[0].cells[0].status == "pass"
     written = dict(Site(made).every())
-    assert {paths.scenario_page("shard-gone"), paths.scenario_page("shard-lost")} <= written.keys()
+    assert {page_url_paths.scenario_page("shard-gone"), page_url_paths.scenario_page("shard-lost")} <= written.keys()
 
 
 def test_rename_chains_are_followed() -> None:

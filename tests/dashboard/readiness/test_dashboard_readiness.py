@@ -25,18 +25,29 @@ from msgspec import json, structs
 
 from meshkit_chaos.dashboard.gate.page import build_gate_page
 from meshkit_chaos.dashboard.monitoring.badges import render_release_badge
-from meshkit_chaos.dashboard.readiness.median_times import compare_median_times
-from meshkit_chaos.dashboard.readiness.overridden_failures import NO_WAIVERS, Waiver, Waivers, find_waivers
-from meshkit_chaos.dashboard.readiness.readiness_table import NO_MODULE, Readiness, RetiredCheck, build_readiness, never_retired
-from meshkit_chaos.dashboard.readiness.release_status import NON_BLOCKING, STATUS_MEANINGS, WORST_FIRST, ScenarioStatus
-from meshkit_chaos.dashboard.shared.releases import find_release_key, group_releases, make_branch_ranker, rank_all_equal
+from meshkit_chaos.dashboard.release_readiness.median_recovery_comparison import compare_median_times
+from meshkit_chaos.dashboard.release_readiness.overridden_failures import NO_WAIVERS, Waiver, Waivers, find_waivers
+from meshkit_chaos.dashboard.release_readiness.per_scenario_status import (
+    NON_BLOCKING,
+    STATUS_MEANINGS,
+    WORST_FIRST,
+    ScenarioStatus,
+)
+from meshkit_chaos.dashboard.release_readiness.readiness_table import (
+    NO_MODULE,
+    Readiness,
+    RetiredCheck,
+    build_readiness,
+    never_retired,
+)
+from meshkit_chaos.dashboard.shared.release_grouping import find_release_key, group_releases, make_branch_ranker, rank_all_equal
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, VerifiedLog, seal_entry
-from meshkit_chaos.gate.overrides import Overrides
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.result_summaries import summarise_as_cell
+from meshkit_chaos.history.overview_table_cells import summarise_as_cell
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
 
@@ -502,7 +513,7 @@ def test_green_needs_a_pass_of_that_release(whole: list[PastScenario]) -> None:
 
 def test_required_modules_exclude_globs() -> None:
     """Globs in a policy require no module, because they only match modules that exist."""
-    from meshkit_chaos.dashboard.readiness.readiness_table import required_modules  # noqa: PLC0415  # only here
+    from meshkit_chaos.dashboard.release_readiness.readiness_table import required_modules  # noqa: PLC0415  # only here
 
     rules = make_policy(
         'version: 1\nmatch: commit\nrequirements: [{id: a, modules: [leadership, "sh*"]}]\nexercised_within: {gossip: 7d}\n'

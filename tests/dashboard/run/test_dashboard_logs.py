@@ -22,13 +22,13 @@ from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.run.log_volume_chart import MAX_LANES, Lane, draw_log_lanes
 from meshkit_chaos.dashboard.run.member_logs import _distance_to_fault
-from meshkit_chaos.dashboard.shared.downloads import load_download
+from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download
 from meshkit_chaos.dashboard.static_export import collect_evidence_files, export_site
 from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.history_store import History
-from meshkit_chaos.history.member_logs import read_logs, unpack_logs
-from meshkit_chaos.history.summary_reader import DatabaseOverview
+from meshkit_chaos.history.member_log_archives import read_logs, unpack_logs
+from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.report.chart_axes import TimeAxis
 

@@ -12,7 +12,7 @@ from gate_builders import HOUR, NOW, SECOND, make_history, make_overrides, make_
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.change_detection.lasting_changes import (
+from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import (
     RunWithResult,
     describe_suspects,
     find_lasting_changes,
@@ -22,16 +22,16 @@ from meshkit_chaos.dashboard.change_detection.suspect_builds import explain_fail
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.scenario.gate_statistical_power import estimate_gate_power
-from meshkit_chaos.dashboard.scenario.release_times import summarize_release_times
+from meshkit_chaos.dashboard.scenario.override_and_notification_events import MAX_EVENTS, collect_scenario_events
+from meshkit_chaos.dashboard.scenario.recovery_times_per_release import summarize_release_times
 from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, describe_repeats
-from meshkit_chaos.dashboard.scenario.scenario_events import MAX_EVENTS, collect_scenario_events
 from meshkit_chaos.dashboard.scenario.trend_chart import EventMark, TimedRun, collect_timed_runs, draw_trend_chart
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import build_compare_url, format_failure_rate
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 COMPARE_URL = "https://forge/c/{last}...{first}"
 WITH_REGRESSION = b"""version: 1
@@ -66,7 +66,7 @@ def render_scenario_page(results: Sequence[PastScenario], **changes: Any) -> str
         project="mesh", compare=COMPARE_URL, policy=changes.pop("rules", None), served=changes.pop("served", False)
     )
     made_of = DataSources(reader=make_history(*results), settings=settings, clock=ManualClock(wall_ns=NOW), **changes)
-    return Site(made_of).page(paths.scenario_page("leader-killed")) or ""
+    return Site(made_of).page(page_url_paths.scenario_page("leader-killed")) or ""
 
 
 def extract_main_text(page: str) -> str:
@@ -400,7 +400,7 @@ def test_scenario_and_readiness_pages_name_same_suspects() -> None:
         settings=DashboardSettings(project="mesh", compare=COMPARE_URL),
         clock=ManualClock(wall_ns=NOW),
     )
-    first = Site(made_of).page(paths.READINESS) or ""
+    first = Site(made_of).page(page_url_paths.READINESS) or ""
     whom = explain_failure(results, branch="main", compare=COMPARE_URL)
     assert whom is not None
     assert "c025" in whom.suspicion

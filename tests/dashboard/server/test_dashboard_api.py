@@ -9,8 +9,8 @@ from gate_builders import NOW, make_history, make_result
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, no_evidence
-from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
-from meshkit_chaos.dashboard.server.api import (
+from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
+from meshkit_chaos.dashboard.server.json_api_endpoints import (
     API_ROOT,
     DEFAULT_ITEMS,
     ENDPOINTS,

@@ -13,8 +13,8 @@ from history_builder import START, TWO_SCENARIOS, evidence_of, make_variant, wri
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.history_store import History
-from meshkit_chaos.history.location_parser import open_history_at
+from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.storage_url_opener import open_history_at
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 READERS = 200

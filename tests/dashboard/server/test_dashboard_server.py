@@ -19,7 +19,7 @@ from jsonschema import Draft202012Validator
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.evidence_archives import unpack_bundle
-from meshkit_chaos.history.history_store import History
+from meshkit_chaos.history.result_import_and_storage import History
 
 PAGES = ("/", "/grid.html", "/coverage.html", "/compare.html", "/gate.html", "/deliveries.html", "/binaries.html")
 

@@ -2,11 +2,11 @@
 
 from msgspec import structs
 
-from meshkit_chaos.config.field_defaults import build_value
-from meshkit_chaos.config.field_types import Line, optional_key
 from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.scenario.build.members import build_members, lint_members
-from meshkit_chaos.scenario.grammar.environment import EnvironmentText, KindFileFormat
+from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import EnvironmentText, KindFileFormat
+from meshkit_chaos.scenario.yaml_to_model.environment_members import build_members, lint_members
+from meshkit_chaos.yaml_loading.field_types import Line, optional_key
+from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 
 from .kind import ThreadSettings
 

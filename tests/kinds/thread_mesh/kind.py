@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from meshkit_chaos.scenario.kinds.kind import EnvironmentKind
+from meshkit_chaos.scenario.environment_kinds.kind import EnvironmentKind
 
 
 class ThreadSettings(Struct, frozen=True, kw_only=True):

@@ -15,7 +15,7 @@ from meshkit_chaos.dashboard.binaries.size_chart import (
     relative_size_change,
 )
 from meshkit_chaos.dashboard.data_sources import RECENT_INVOCATIONS, DataSources
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_day, format_minute, short_build_name, short_subject_name
 from meshkit_chaos.history.data_model import DeployedExecutable
 from meshkit_chaos.report.text_escaping import one_line
@@ -74,7 +74,10 @@ def _build_section(number: int, name: str, builds: Sequence[DeployedExecutable],
     changed = [
         one for one, older in zip(builds, (*builds[1:], None), strict=True) if older is None or older.digest != one.digest
     ]
-    href = {one.invocation: paths.relative(paths.invocation_page(one.invocation), page_path=page_path) for one in builds}
+    href = {
+        one.invocation: page_url_paths.relative(page_url_paths.invocation_page(one.invocation), page_path=page_path)
+        for one in builds
+    }
     display_name = one_line(name) or "(unnamed)"
     return BinarySection(
         number=number,

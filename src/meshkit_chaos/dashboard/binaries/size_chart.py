@@ -13,8 +13,8 @@ from markupsafe import Markup
 
 from meshkit_chaos.dashboard.shared.display_formats import format_day, short_build_name
 from meshkit_chaos.history.data_model import DeployedExecutable
-from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.report import svg
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.chart_axes import ValueAxis, fit_value_axis
 from meshkit_chaos.text_formatting import format_count
 
@@ -59,8 +59,8 @@ def draw_size_chart(builds: Sequence[DeployedExecutable], *, name: str, href: di
         part
         for value in (min(one.size for one in builds), max(one.size for one in builds))
         for part in (
-            svg.horizontal_line(0, 100, y=axis.at(value), class_="grid"),
-            svg.text(format_byte_size(value), x=0, y=axis.at(value) - 4, class_="tick"),
+            svg_elements.horizontal_line(0, 100, y=axis.at(value), class_="grid"),
+            svg_elements.text(format_byte_size(value), x=0, y=axis.at(value) - 4, class_="tick"),
         )
     ]
     steps = [
@@ -75,7 +75,7 @@ def draw_size_chart(builds: Sequence[DeployedExecutable], *, name: str, href: di
         )
         for index, (one, older) in enumerate(pairs)
     ]
-    return svg.drawing(
+    return svg_elements.drawing(
         *grid,
         *steps,
         *_draw_date_labels(builds),
@@ -101,29 +101,33 @@ def _draw_step(
     tone: VerdictName = "inconclusive" if abs(share) >= SIZE_JUMP else "not-run"
     tooltip = f"{format_day(build.at)}, {short_build_name(build.subject)}: {format_byte_size(build.size)}"
     parts = [
-        svg.element("title", tooltip + (f", {format_percent_change(share)}" if share else "")),
+        svg_elements.element("title", tooltip + (f", {format_percent_change(share)}" if share else "")),
         _draw_level(x, width, y, tone),
     ]
     if previous is not None and previous.digest != build.digest:
         between = sorted((axis.at(previous.size), y))
-        parts.append(svg.vertical_line(x, top=between[0] - 3, bottom=between[1] + 3, class_=f"mark stem {tone}"))
+        parts.append(svg_elements.vertical_line(x, top=between[0] - 3, bottom=between[1] + 3, class_=f"mark stem {tone}"))
     if with_label:
         anchor = "end" if x > 80 else "start"
         label = f"{format_percent_change(share)} {short_build_name(build.subject)}"
-        parts.append(svg.text(label, x=x + width / 2, y=max(y - 8, 12), anchor=anchor, class_=f"mark-label {tone}"))
-    group = svg.group(*parts)
-    return svg.element("a", group, href=href) if href else group
+        parts.append(svg_elements.text(label, x=x + width / 2, y=max(y - 8, 12), anchor=anchor, class_=f"mark-label {tone}"))
+    group = svg_elements.group(*parts)
+    return svg_elements.element("a", group, href=href) if href else group
 
 
 def _draw_level(x: float, width: float, y: float, tone: VerdictName) -> Markup:
     """Draw the horizontal bar that marks one build's binary size in the SVG size chart, in the colour of ``tone``."""
-    return svg.rect(x, width, y=y - 2, height=4, class_=f"mark {tone} block")
+    return svg_elements.rect(x, width, y=y - 2, height=4, class_=f"mark {tone} block")
 
 
 def _draw_date_labels(builds: Sequence[DeployedExecutable]) -> list[Markup]:
     """Draw the dates of the first and the last build below the chart."""
-    last = [svg.text(format_day(builds[-1].at), x=100, y=HEIGHT - 8, anchor="end", class_="tick")] if len(builds) > 1 else []
-    return [svg.text(format_day(builds[0].at), x=0, y=HEIGHT - 8, class_="tick"), *last]
+    last = (
+        [svg_elements.text(format_day(builds[-1].at), x=100, y=HEIGHT - 8, anchor="end", class_="tick")]
+        if len(builds) > 1
+        else []
+    )
+    return [svg_elements.text(format_day(builds[0].at), x=0, y=HEIGHT - 8, class_="tick"), *last]
 
 
 def _describe_chart(builds: Sequence[DeployedExecutable], name: str) -> str:

@@ -11,8 +11,8 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, Final, Generic, TypeVar
 
-from meshkit_chaos.dashboard.cache.history_versions import HistoryVersions, assume_all_changed
-from meshkit_chaos.history.change_tracking import ChangeCursor, ChangeSet
+from meshkit_chaos.dashboard.cache.history_change_tracking import HistoryVersions, assume_all_changed
+from meshkit_chaos.history.changed_invocation_tracking import ChangeCursor, ChangeSet
 from meshkit_chaos.history.data_model import (
     DeployedExecutable,
     InvocationResults,

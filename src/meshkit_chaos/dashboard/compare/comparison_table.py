@@ -8,12 +8,12 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_minute
 from meshkit_chaos.history.data_model import InvocationResults, PastInvocation, PastRun, PastScenario
 from meshkit_chaos.history.result_comparison import INVALIDATED_NOTE, ObjectiveDifference, compare_results
 from meshkit_chaos.history.result_comparison import ComparisonSide as Side
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.html_view_models import RunView
 from meshkit_chaos.text_formatting import format_measured_time
 
@@ -115,8 +115,8 @@ def compare_runs(before: ResultAndRun, after: ResultAndRun, charts: tuple[RunCha
         sentence=f"{changed} of {len(rows)} lines differ",
         before=_format_run_name(before),
         after=_format_run_name(after),
-        before_href=paths.relative(paths.run_page(before[1].run), page_path=page_path),
-        after_href=paths.relative(paths.run_page(after[1].run), page_path=page_path),
+        before_href=page_url_paths.relative(page_url_paths.run_page(before[1].run), page_path=page_path),
+        after_href=page_url_paths.relative(page_url_paths.run_page(after[1].run), page_path=page_path),
         rows=rows,
         drawings=charts,
     )
@@ -171,7 +171,7 @@ def _build_row(diff: ObjectiveDifference, *, page_path: str) -> CompareRow:
     """Build the table row for the difference in one objective."""
     return CompareRow(
         scenario=diff.scenario,
-        href=paths.relative(paths.scenario_page(diff.scenario), page_path=page_path),
+        href=page_url_paths.relative(page_url_paths.scenario_page(diff.scenario), page_path=page_path),
         objective=diff.objective,
         before=_format_side(diff.before),
         after=_format_side(diff.after),
@@ -198,7 +198,11 @@ def _format_run_name(entry: ResultAndRun) -> str:
 
 def _link_to_invocation(results: InvocationResults | None, *, page_path: str) -> str:
     """Return a relative link to the page of an invocation, or an empty string for None."""
-    return "" if results is None else paths.relative(paths.invocation_page(results[0].invocation), page_path=page_path)
+    return (
+        ""
+        if results is None
+        else page_url_paths.relative(page_url_paths.invocation_page(results[0].invocation), page_path=page_path)
+    )
 
 
 def _format_side(side: Side | None) -> ComparisonSide | None:

@@ -23,9 +23,9 @@ from meshkit_chaos.dashboard.compare.comparison_table import (
 from meshkit_chaos.dashboard.compare.release_comparison import ReleaseResults, compare_releases, find_best_release
 from meshkit_chaos.dashboard.data_sources import RECENT_INVOCATIONS, DataSources
 from meshkit_chaos.dashboard.run.page import build_run_page
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_minute
-from meshkit_chaos.dashboard.shared.releases import Release, group_releases
+from meshkit_chaos.dashboard.shared.release_grouping import Release, group_releases
 from meshkit_chaos.history.data_model import InvocationResults, PastInvocation
 
 RELEASE_PREFIX: Final = "release:"
@@ -197,7 +197,7 @@ def _load_run_chart(sources: DataSources, page_path: str, entry: ResultAndRun) -
         page = build_run_page(result, run, results, page_path=page_path, missing=missing)
     return RunChart(
         name=f"{page.title}, {page.when}",
-        href=paths.relative(paths.run_page(run.run), page_path=page_path),
+        href=page_url_paths.relative(page_url_paths.run_page(run.run), page_path=page_path),
         verdict=run.verdict,
         view=page.view,
         missing=page.missing,

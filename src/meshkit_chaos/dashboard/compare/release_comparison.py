@@ -14,9 +14,9 @@ from msgspec import Struct
 
 from meshkit_chaos.dashboard.change_detection.change_points import slowdown_p_value
 from meshkit_chaos.dashboard.compare.comparison_table import CompareRow, ComparisonSide, ComparisonTable
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_failure_rate, format_median_time
-from meshkit_chaos.dashboard.shared.releases import Release
+from meshkit_chaos.dashboard.shared.release_grouping import Release
 from meshkit_chaos.gate.exact_statistics import TimeInterval, count_slower_pairs, fisher_p_value
 from meshkit_chaos.history.data_model import ResultCell
 from meshkit_chaos.text_formatting import format_share
@@ -86,7 +86,9 @@ def _format_heading(results: ReleaseResults) -> str:
 
 def _link_to_release(results: ReleaseResults, *, page_path: str) -> str:
     """Return a relative link to the newest invocation of a release."""
-    return paths.relative(paths.invocation_page(results.release.invocations[0].invocation), page_path=page_path)
+    return page_url_paths.relative(
+        page_url_paths.invocation_page(results.release.invocations[0].invocation), page_path=page_path
+    )
 
 
 def _build_row(
@@ -101,7 +103,7 @@ def _build_row(
     missing = not old or not new
     return CompareRow(
         scenario=scenario,
-        href=paths.relative(paths.scenario_page(scenario), page_path=page_path),
+        href=page_url_paths.relative(page_url_paths.scenario_page(scenario), page_path=page_path),
         objective="",
         before=_summarize_side(old, before),
         after=_summarize_side(new, after),

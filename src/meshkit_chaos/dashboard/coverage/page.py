@@ -13,16 +13,16 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import DataSources
-from meshkit_chaos.dashboard.readiness.readiness_table import NO_MODULE
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.release_readiness.readiness_table import NO_MODULE
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
-from meshkit_chaos.gate.overrides import is_glob
+from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.scenario_selection import counts_as_exercise
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.scenario.name_comparison import first_spellings, name_key
+from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_key
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
 
@@ -172,7 +172,7 @@ def _build_cell(kind: str, result: PastScenario | None, *, now: int, page_path: 
         days=max(0, now // _DAY_NS - result.at // _DAY_NS),
         verdict=result.verdict,
         scenario=result.scenario,
-        href=paths.relative(paths.scenario_page(result.scenario), page_path=page_path),
+        href=page_url_paths.relative(page_url_paths.scenario_page(result.scenario), page_path=page_path),
     )
 
 

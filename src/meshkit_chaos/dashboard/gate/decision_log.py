@@ -11,13 +11,13 @@ from typing import Any, Final
 from markupsafe import Markup
 from msgspec import Struct, structs
 
-from meshkit_chaos.campaign.failure_statistics import confidence_interval
+from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval
 from meshkit_chaos.dashboard.shared.display_formats import format_minute, short_build_name
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
-from meshkit_chaos.gate.decision import PASSING_CODES, Decision
+from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Decision
 from meshkit_chaos.gate.stored_decisions import merge_stored_decisions
-from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.report import svg
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.text_formatting import format_count, format_share
 
@@ -139,7 +139,7 @@ def _summarize_month(name: str, entries: Sequence[LogEntry], max_count: int) -> 
     parts = ((opened - by_override, "pass"), (by_override, "invalid"), (len(entries) - opened, "fail"))
     bars, start = [], 0.0
     for count, tone in parts:
-        bars.append(svg.rect(start, 100 * count / max_count, y=3, height=12, class_=f"mark {tone} block"))
+        bars.append(svg_elements.rect(start, 100 * count / max_count, y=3, height=12, class_=f"mark {tone} block"))
         start += 100 * count / max_count
     label = f"{name}: {opened} open, {len(entries) - opened} blocked, {waived} with an override"
     return MonthSummary(
@@ -148,7 +148,7 @@ def _summarize_month(name: str, entries: Sequence[LogEntry], max_count: int) -> 
         opened=opened,
         waived=waived,
         share=f"{format_share(waived / len(entries))} ({format_share(low)} to {format_share(high)})",
-        drawing=svg.drawing(*bars, height=18, label=label, class_="plot"),
+        drawing=svg_elements.drawing(*bars, height=18, label=label, class_="plot"),
     )
 
 

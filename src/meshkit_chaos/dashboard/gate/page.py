@@ -10,13 +10,13 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.gate.decision_log import DecisionLog, build_decision_log
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
-from meshkit_chaos.gate.decision import FAILURE_CODES, PASSING_CODES, Comparison, Decision, Item, OverrideUse
-from meshkit_chaos.gate.overrides import Override, Overrides
+from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, PASSING_CODES, Comparison, Decision, Item, OverrideUse
+from meshkit_chaos.gate.override_data_model import Override, Overrides
 from meshkit_chaos.gate.stored_decisions import used_overrides
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.gate_wording import describe_candidate, format_headline, item_details, item_name, sort_items
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.text_formatting import format_share
@@ -151,7 +151,9 @@ def _build_item_row(item: Item, *, page_path: str, with_page: AbstractSet[str]) 
         tone = "invalid" if item.code == "waived" else "pass"
     return DecisionItemRow(
         about=item_name(item),
-        href=paths.relative(paths.scenario_page(item.scenario), page_path=page_path) if item.scenario in with_page else "",
+        href=page_url_paths.relative(page_url_paths.scenario_page(item.scenario), page_path=page_path)
+        if item.scenario in with_page
+        else "",
         tone=tone,
         code=item.code,
         sentence=one_line(item.sentence),
@@ -212,7 +214,7 @@ def _build_override_row(override: Override, uses: Mapping[str, OverrideUse], *, 
         expires=format_minute(override.expires),
         state="expired" if override.expires <= now else "active" if override.created <= now else "not active yet",
         use=_describe_override_use(use, read_from_ref=read_from_ref) if use is not None else "",
-        anchor=paths.override_anchor(override.digest),
+        anchor=page_url_paths.override_anchor(override.digest),
     )
 
 

@@ -9,11 +9,11 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import DataSources
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.history.data_model import InvocationResults, PastInvocation, PastObjective, PastRun, PastScenario
-from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.report.wording import ENVIRONMENT_STATES, SIMULATED_NOTE, URGENCY
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.report.shared_labels_and_formats import ENVIRONMENT_STATES, SIMULATED_NOTE, URGENCY
 from meshkit_chaos.text_formatting import format_duration, format_measured_time
 
 MAX_DETAILED_BYTES: Final = 120_000
@@ -124,9 +124,9 @@ def _estimate_section_bytes(result: PastScenario) -> int:
 def _build_scenario_section(result: PastScenario, *, page_path: str) -> ScenarioSection:
     """Build the section that shows one scenario's result and runs on the dashboard page of an invocation."""
     return ScenarioSection(
-        anchor=paths.scenario_anchor(result.scenario),
+        anchor=page_url_paths.scenario_anchor(result.scenario),
         scenario=result.scenario,
-        href=paths.relative(paths.scenario_page(result.scenario), page_path=page_path),
+        href=page_url_paths.relative(page_url_paths.scenario_page(result.scenario), page_path=page_path),
         title=result.title or result.scenario,
         verdict=result.verdict,
         sentence=result.sentence,
@@ -140,7 +140,7 @@ def _build_run_row(run: PastRun, *, page_path: str) -> RunRow:
     """Build the row that shows one run and its objectives on the dashboard page of an invocation."""
     return RunRow(
         run=run.run,
-        href=paths.relative(paths.run_page(run.run), page_path=page_path),
+        href=page_url_paths.relative(page_url_paths.run_page(run.run), page_path=page_path),
         verdict=run.verdict,
         outcome=run.outcome,
         environment=run.environment,
@@ -177,8 +177,8 @@ def render_invocation_page(sources: DataSources, page_path: str, name: str, para
 def render_loaded_invocation(sources: DataSources, page_path: str, results: InvocationResults) -> str:
     """Render the page of an invocation as HTML, from results that are already loaded."""
     view = build_invocation_page(*results, page_path=page_path)
-    grid_link = paths.relative(paths.GRID, page_path=page_path)
-    evidence_link = paths.evidence_url(results[0].invocation, page_path=page_path) if sources.settings.served else ""
+    grid_link = page_url_paths.relative(page_url_paths.GRID, page_path=page_path)
+    evidence_link = page_url_paths.evidence_url(results[0].invocation, page_path=page_path) if sources.settings.served else ""
     return sources.page(
         "invocation.html.j2", page_path=page_path, title=view.sentence, invocation=view, evidence=evidence_link, grid=grid_link
     )

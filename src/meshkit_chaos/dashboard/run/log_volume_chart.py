@@ -15,7 +15,7 @@ from typing import Final
 from markupsafe import Markup
 
 from meshkit_chaos.dashboard.run.log_line_parser import Level
-from meshkit_chaos.report import svg
+from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.indicator_plot import draw_time_labels
 from meshkit_chaos.report.text_escaping import one_line
@@ -68,9 +68,12 @@ def draw_log_lanes(lanes: Sequence[Lane], *, axis: TimeAxis, fault_periods: Sequ
     ]
     left_out = f" {len(lanes) - len(shown)} more members are not shown." if len(shown) < len(lanes) else ""
     summary = "; ".join(f"{one_line(lane.member)}: {lane.summary_text}" for lane in shown)
-    return svg.drawing(
-        *(svg.vertical_line(axis.at(t), top=0, bottom=height, class_="grid") for t, _ in axis.ticks()),
-        *(svg.rect(axis.at(a), axis.at(b) - axis.at(a), y=0, height=height, class_="in-force") for a, b in fault_periods),
+    return svg_elements.drawing(
+        *(svg_elements.vertical_line(axis.at(t), top=0, bottom=height, class_="grid") for t, _ in axis.ticks()),
+        *(
+            svg_elements.rect(axis.at(a), axis.at(b) - axis.at(a), y=0, height=height, class_="in-force")
+            for a, b in fault_periods
+        ),
         _draw_stretched_path(bars, height=height),
         *parts,
         *draw_time_labels(axis, y=height + 14),
@@ -116,9 +119,9 @@ def _bars_path(counts: Counter[int], *, columns: int, floor: float, max_count: i
 
 def _draw_stretched_path(path: str, *, height: float) -> Markup:
     """Wrap the path of the bars in a nested SVG element that stretches to the full width of the chart."""
-    bars = svg.element("path", d=path, class_="log-bar")
+    bars = svg_elements.element("path", d=path, class_="log-bar")
     box = f"0 0 {_VIEWBOX_WIDTH} {max(height, 1):g}"
-    return svg.element(
+    return svg_elements.element(
         "svg", bars, width="100%", height=f"{height:g}", viewBox=box, preserveAspectRatio="none", aria_hidden="true"
     )
 
@@ -135,10 +138,14 @@ def _draw_lane(lane: Lane, *, axis: TimeAxis, floor: float, symbols: int) -> lis
         if axis.contains(at) and level in _SYMBOLS and (column not in worst or (level == "error" != worst[column][0])):
             worst[column] = level, at
     return [
-        svg.text(f"{one_line(lane.member)} · {lane.summary_text}", x=0, y=floor - _BODY_HEIGHT - 2, class_="lane-name"),
-        svg.horizontal_line(0, 100, y=floor, class_="rail"),
+        svg_elements.text(
+            f"{one_line(lane.member)} · {lane.summary_text}", x=0, y=floor - _BODY_HEIGHT - 2, class_="lane-name"
+        ),
+        svg_elements.horizontal_line(0, 100, y=floor, class_="rail"),
         *(
-            svg.text(_SYMBOLS[level], x=axis.at(at), y=floor - _BAR_HEIGHT, anchor="middle", class_=f"log-sign {level}")
+            svg_elements.text(
+                _SYMBOLS[level], x=axis.at(at), y=floor - _BAR_HEIGHT, anchor="middle", class_=f"log-sign {level}"
+            )
             for level, at in worst.values()
         ),
     ]

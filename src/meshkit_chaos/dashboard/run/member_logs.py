@@ -16,13 +16,12 @@ from msgspec import Struct
 
 from meshkit_chaos.dashboard.run.log_alignment import LogLine, MemberLog, RunClock, parse_member_log
 from meshkit_chaos.dashboard.run.log_volume_chart import Lane, draw_log_lanes
-from meshkit_chaos.history.member_logs import LogArchive, LogFileInfo
-from meshkit_chaos.journal.run_record import Record, fault_windows, phase_spans
+from meshkit_chaos.history.member_log_archives import LogArchive, LogFileInfo
 from meshkit_chaos.report.chart_axes import TimeAxis
-from meshkit_chaos.report.event_descriptions import format_members
-from meshkit_chaos.report.event_descriptions import format_offset_fixed as since_zero
+from meshkit_chaos.report.event_descriptions import format_members, format_offset_fixed
 from meshkit_chaos.report.run_charts import build_time_axis
 from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
 from meshkit_chaos.text_formatting import format_count, format_list
 
 MAX_LINES: Final = 2_000
@@ -160,7 +159,7 @@ def _build_line_row(at: int | None, member: str, line: LogLine, axis: TimeAxis) 
     """Build the table row for one log line. ``at`` is None for a line without a timestamp."""
     return LogRow(
         at="" if at is None else _format_offset(at, axis),
-        when="" if at is None else since_zero(at, axis.zero),
+        when="" if at is None else format_offset_fixed(at, axis.zero),
         member=one_line(member),
         level=line.level,
         text=line.text,
@@ -181,7 +180,12 @@ def _build_event_rows(record: Record, axis: TimeAxis) -> list[tuple[tuple[int, i
         (
             (at, 0),
             LogRow(
-                at=_format_offset(at, axis), when=since_zero(at, axis.zero), member="", level="", text=one_line(text), mark=True
+                at=_format_offset(at, axis),
+                when=format_offset_fixed(at, axis.zero),
+                member="",
+                level="",
+                text=one_line(text),
+                mark=True,
             ),
         )
         for at, text in marks

@@ -11,17 +11,17 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.dashboard.data_sources import DataSources
-from meshkit_chaos.dashboard.run.evidence_files import EvidenceFile, list_evidence_files
 from meshkit_chaos.dashboard.run.member_logs import RunLogs, build_run_logs
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.run.stored_file_listing import EvidenceFile, list_evidence_files
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
 from meshkit_chaos.history.data_model import InvocationResults, PastRun, PastScenario
-from meshkit_chaos.history.member_logs import LogArchive
-from meshkit_chaos.journal.run_record import Record
-from meshkit_chaos.judge.verdict import Verdict
+from meshkit_chaos.history.member_log_archives import LogArchive
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.report.html_view_models import RunView, build_run_views
 from meshkit_chaos.report.report_data import InvocationReport, build_run_report
+from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.text_formatting import format_duration
 
 
@@ -85,10 +85,10 @@ def build_run_page(
         run=run.run,
         scenario=result.scenario,
         title=result.title or result.scenario,
-        scenario_href=paths.relative(paths.scenario_page(result.scenario), page_path=page_path),
-        invocation_href=paths.relative(paths.invocation_page(result.invocation), page_path=page_path)
+        scenario_href=page_url_paths.relative(page_url_paths.scenario_page(result.scenario), page_path=page_path),
+        invocation_href=page_url_paths.relative(page_url_paths.invocation_page(result.invocation), page_path=page_path)
         + "#"
-        + paths.scenario_anchor(result.scenario),
+        + page_url_paths.scenario_anchor(result.scenario),
         when=format_minute(result.at),
         verdict=run.verdict,
         subject=tuple(sorted(result.subject.items())),
@@ -180,10 +180,14 @@ def render_loaded_run(
     view = build_run_page(
         result, run, results, page_path=page_path, missing=missing, logs=member_logs[0], no_logs=member_logs[1], files=files
     )
-    what_if_url = paths.what_if_url(run.run, page_path=page_path) if sources.settings.served and results is not None else ""
+    what_if_url = (
+        page_url_paths.what_if_url(run.run, page_path=page_path) if sources.settings.served and results is not None else ""
+    )
     downloadable = (sources.settings.served or sources.settings.files) and results is not None
-    evidence = paths.evidence_url(result.invocation, page_path=page_path) if downloadable else ""
-    logs = paths.logs_url(result.invocation, page_path=page_path) if downloadable and member_logs[0] is not None else ""
+    evidence = page_url_paths.evidence_url(result.invocation, page_path=page_path) if downloadable else ""
+    logs = (
+        page_url_paths.logs_url(result.invocation, page_path=page_path) if downloadable and member_logs[0] is not None else ""
+    )
     return sources.page(
         "run.html.j2", page_path=page_path, title=view.title, page=view, ask=what_if_url, evidence=evidence, logs_href=logs
     )
@@ -197,13 +201,13 @@ def render_all_run_pages(
         member_logs = sources.load_member_logs(invocation[0].invocation) if results is not None else (None, "")
         for result in invocation[1]:
             for run in result.runs:
-                path = paths.run_page(run.run)
+                path = page_url_paths.run_page(run.run)
                 yield path, render_loaded_run(sources, path, (result, run), results, missing, member_logs)
 
 
 def render_live_page(sources: DataSources, page_path: str, runs: tuple[RunInProgress, ...]) -> str:
     """Render the page of the runs in progress as HTML."""
-    grid_link = paths.relative(paths.GRID, page_path=page_path)
+    grid_link = page_url_paths.relative(page_url_paths.GRID, page_path=page_path)
     return sources.page(
-        "live.html.j2", page_path=page_path, title="In progress", runs=runs, stream=paths.LIVE_STREAM, grid=grid_link
+        "live.html.j2", page_path=page_path, title="In progress", runs=runs, stream=page_url_paths.LIVE_STREAM, grid=grid_link
     )

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import Struct, structs
 
 from meshkit_chaos.gate.exact_statistics import TimeInterval, count_slower_pairs
-from meshkit_chaos.gate.policy import Policy, Regression
+from meshkit_chaos.gate.policy_data_model import Policy, Regression
 from meshkit_chaos.gate.release_comparison import (
     ObjectiveSample,
     baseline_sample,
@@ -24,7 +24,7 @@ from meshkit_chaos.gate.release_comparison import (
 )
 from meshkit_chaos.gate.scenario_selection import select_scenarios
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.injection_windows import distinct_windows, filter_by_window
+from meshkit_chaos.history.injection_window_grouping import distinct_windows, filter_by_window
 from meshkit_chaos.slo import Ratio
 from meshkit_chaos.text_formatting import format_count, format_share
 

@@ -14,12 +14,12 @@ from msgspec import Struct
 from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RESULTS
 from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
 from meshkit_chaos.dashboard.scenario.view_model import ScenarioContext, build_scenario_page
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_minute, format_time_suffix, short_subject_name
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
-from meshkit_chaos.history.result_summaries import summarise_as_cell
-from meshkit_chaos.history.results_by_cluster import with_failing_cluster
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.history.overview_table_cells import summarise_as_cell
+from meshkit_chaos.history.result_grouping_by_cluster import with_failing_cluster
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 OLDER_PER_PAGE: Final = 200
 """The number of results on each page of older results."""
@@ -88,13 +88,13 @@ def link_to_older_results(shown: Sequence[PastScenario], *, page_size: int, page
     """
     if len(shown) < page_size:
         return ""
-    return paths.relative(paths.older_results_page(shown[-1].scenario, shown[-1].at + 1), page_path=page_path)
+    return page_url_paths.relative(page_url_paths.older_results_page(shown[-1].scenario, shown[-1].at + 1), page_path=page_path)
 
 
 def render_older_results_page(sources: DataSources, page_path: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page with this file name in the ``older`` directory, or return None if there is none."""
     del parameters
-    parsed = paths.parse_older_results_name(name)
+    parsed = page_url_paths.parse_older_results_name(name)
     return None if parsed is None else _render_results_before(sources, page_path, *parsed)[0]
 
 
@@ -103,7 +103,7 @@ def render_all_older_results_pages(sources: DataSources, scenario: str, *, page_
     shown = sources.reader.results(ResultQuery(scenarios=(scenario,), newest=page_size, invalidated=True))
     before = shown[-1].at + 1 if len(shown) == page_size else None
     while before is not None:
-        path = paths.older_results_page(scenario, before)
+        path = page_url_paths.older_results_page(scenario, before)
         text, before = _render_results_before(sources, path, scenario, before)
         if text is not None:
             yield path, text
@@ -123,9 +123,9 @@ def _render_results_before(sources: DataSources, page_path: str, scenario: str, 
     page = OlderResultsPage(
         scenario=scenario,
         title=found[0].title or scenario,
-        href=paths.relative(paths.scenario_page(scenario), page_path=page_path),
+        href=page_url_paths.relative(page_url_paths.scenario_page(scenario), page_path=page_path),
         rows=tuple(_build_row(one, page_path=page_path) for one in shown),
-        older=paths.relative(paths.older_results_page(scenario, following), page_path=page_path)
+        older=page_url_paths.relative(page_url_paths.older_results_page(scenario, following), page_path=page_path)
         if following is not None
         else "",
     )
@@ -149,9 +149,9 @@ def _build_row(result: PastScenario, *, page_path: str) -> OlderResultRow:
     """Build the table row for one older result."""
     return OlderResultRow(
         when=format_minute(result.at),
-        href=paths.relative(paths.invocation_page(result.invocation), page_path=page_path)
+        href=page_url_paths.relative(page_url_paths.invocation_page(result.invocation), page_path=page_path)
         + "#"
-        + paths.scenario_anchor(result.scenario),
+        + page_url_paths.scenario_anchor(result.scenario),
         verdict=result.verdict,
         flaky=result.flaky,
         set_aside=not result.counts,

@@ -11,12 +11,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.branches import branch_of, format_branch_name
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_day, format_minute
+from meshkit_chaos.dashboard.shared.results_by_branch import branch_of, format_branch_name
 from meshkit_chaos.history.data_model import PastScenario, ResultCell
-from meshkit_chaos.history.result_summaries import summarise_as_cell
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.history.overview_table_cells import summarise_as_cell
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.text_formatting import format_count, format_measured_time
 
 MAX_RUN_LINKS: Final = 4
@@ -104,9 +104,9 @@ def _describe_passes(rows: Sequence[ResultRow]) -> str:
 def link_to_result(result: PastScenario, *, page_path: str) -> str:
     """Return a relative link to a result on the page of its invocation."""
     return (
-        paths.relative(paths.invocation_page(result.invocation), page_path=page_path)
+        page_url_paths.relative(page_url_paths.invocation_page(result.invocation), page_path=page_path)
         + "#"
-        + paths.scenario_anchor(result.scenario)
+        + page_url_paths.scenario_anchor(result.scenario)
     )
 
 
@@ -124,7 +124,11 @@ def _build_row(result: PastScenario, last_pass: str, *, page_path: str, branch: 
         set_aside=not result.counts,
         simulated=result.simulated,
         runs=tuple(
-            RunLink(number=run.number, verdict=run.verdict, href=paths.relative(paths.run_page(run.run), page_path=page_path))
+            RunLink(
+                number=run.number,
+                verdict=run.verdict,
+                href=page_url_paths.relative(page_url_paths.run_page(run.run), page_path=page_path),
+            )
             for run in sorted(
                 sorted(result.runs, key=lambda run: run.verdict == "pass")[:MAX_RUN_LINKS], key=lambda run: run.number
             )
@@ -155,7 +159,9 @@ def _link_to_comparison(result: PastScenario, last_pass: str, *, page_path: str)
     failed = next((run.run for run in result.runs if run.verdict == "fail"), "")
     url_safe = all(name.isascii() and name.isalnum() for name in (failed, last_pass))
     return (
-        paths.relative(paths.COMPARE, page_path=page_path) + f"?before=run:{last_pass}&after=run:{failed}" if url_safe else ""
+        page_url_paths.relative(page_url_paths.COMPARE, page_path=page_path) + f"?before=run:{last_pass}&after=run:{failed}"
+        if url_safe
+        else ""
     )
 
 

@@ -13,10 +13,10 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.lasting_changes import RunWithResult
+from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import RunWithResult
 from meshkit_chaos.dashboard.shared.display_formats import format_day
-from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.report import svg
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.chart_axes import ValueAxis, fit_value_axis, nice_step, nice_ticks, tick_label
 from meshkit_chaos.text_formatting import format_duration, format_interval, format_measured_time
 
@@ -126,7 +126,7 @@ def draw_trend_chart(
     axis = _build_axis(times)
     width = 100 / max(len(times), 1)
     typical = find_typical_range(times, changed_runs=[run for run, _ in changes])
-    return svg.element(
+    return svg_elements.element(
         "svg",
         *_draw_grid_lines(axis),
         *([] if typical is None else [_draw_typical_band(typical, axis)]),
@@ -157,8 +157,8 @@ def _draw_grid_lines(axis: ValueAxis) -> list[Markup]:
         part
         for value in nice_ticks(0, axis.high, max_parts=4)
         for part in (
-            svg.horizontal_line(0, 100, y=axis.at(value), class_="grid"),
-            svg.text(f"{tick_label(value, step)} s", x=0, y=axis.at(value) + 4, dx=-6, anchor="end", class_="tick"),
+            svg_elements.horizontal_line(0, 100, y=axis.at(value), class_="grid"),
+            svg_elements.text(f"{tick_label(value, step)} s", x=0, y=axis.at(value) + 4, dx=-6, anchor="end", class_="tick"),
         )
     ]
 
@@ -166,16 +166,16 @@ def _draw_grid_lines(axis: ValueAxis) -> list[Markup]:
 def _draw_typical_band(typical: tuple[int, int], axis: ValueAxis) -> Markup:
     """Draw the shaded band that marks the typical range of passing times."""
     top, bottom = axis.at(typical[1] / _SECOND), axis.at(typical[0] / _SECOND)
-    return svg.rect(
+    return svg_elements.rect(
         0, 100, y=top, height=max(bottom - top, 1), class_="band", title=f"passing runs: {format_interval(*typical)}"
     )
 
 
 def _draw_run(run: TimedRun, axis: ValueAxis, *, x: float, width: float) -> Markup:
     """Draw one run's time interval in the trend chart, with a tooltip, a link and, where needed, a verdict symbol."""
-    parts = [svg.element("title", run.words)]
+    parts = [svg_elements.element("title", run.words)]
     # Make the full height a pointer target, because a mark may be only a few pixels wide.
-    parts.append(svg.rect(x - width / 2, width, y=_TOP, height=_BOTTOM - _TOP + 18, class_="reach"))
+    parts.append(svg_elements.rect(x - width / 2, width, y=_TOP, height=_BOTTOM - _TOP + 18, class_="reach"))
     if run.lo is None:
         parts.append(_draw_verdict_symbol(run.verdict, x=x, y=_UNTIMED))
     else:
@@ -183,21 +183,21 @@ def _draw_run(run: TimedRun, axis: ValueAxis, *, x: float, width: float) -> Mark
         bottom = axis.at(run.lo / _SECOND)
         half = min(width * 0.36, 0.8)
         css_class = f"mark {run.verdict} block{'' if run.counts else ' aside'}{' endless' if run.hi is None else ''}"
-        parts.append(svg.rect(x - half, 2 * half, y=top, height=max(bottom - top, 4), class_=css_class))
+        parts.append(svg_elements.rect(x - half, 2 * half, y=top, height=max(bottom - top, 4), class_=css_class))
         if run.verdict != "pass":
             parts.append(_draw_verdict_symbol(run.verdict, x=x, y=_UNTIMED))
         if run.hi is None:
-            parts.append(svg.text("↑", x=x, y=_TOP + 10, anchor="middle", class_=f"mark-label {run.verdict}"))
+            parts.append(svg_elements.text("↑", x=x, y=_TOP + 10, anchor="middle", class_=f"mark-label {run.verdict}"))
     if run.href:
-        return svg.element("a", *parts, href=run.href, aria_label=run.words)
-    return svg.group(*parts)
+        return svg_elements.element("a", *parts, href=run.href, aria_label=run.words)
+    return svg_elements.group(*parts)
 
 
 def _draw_verdict_symbol(verdict: VerdictName, *, x: float, y: float) -> Markup:
     """Draw the symbol of a verdict. A nested SVG element gives it a position in percent and a size in pixels."""
     half = _SYMBOL_SIZE / 2
-    use = svg.element("use", href=f"#sign-{verdict}", x=-half, y=0, width=_SYMBOL_SIZE, height=_SYMBOL_SIZE)
-    return svg.element("svg", use, x=svg.percent(x), y=y, class_=f"sign {verdict}", overflow="visible")
+    use = svg_elements.element("use", href=f"#sign-{verdict}", x=-half, y=0, width=_SYMBOL_SIZE, height=_SYMBOL_SIZE)
+    return svg_elements.element("svg", use, x=svg_elements.percent(x), y=y, class_=f"sign {verdict}", overflow="visible")
 
 
 def _draw_limits(times: Sequence[TimedRun], axis: ValueAxis, width: float) -> list[Markup]:
@@ -209,11 +209,13 @@ def _draw_limits(times: Sequence[TimedRun], axis: ValueAxis, width: float) -> li
             current = times[start].limit
             if current is not None:
                 y = axis.at(current / _SECOND)
-                parts.append(svg.horizontal_line(start * width, index * width, y=y, class_="due"))
+                parts.append(svg_elements.horizontal_line(start * width, index * width, y=y, class_="due"))
                 label = f"limit {format_duration(current)}"
-                parts.append(svg.text(label, x=start * width, y=y - 4, dx=3, class_="tick due-label"))
+                parts.append(svg_elements.text(label, x=start * width, y=y - 4, dx=3, class_="tick due-label"))
                 if index == len(times):  # narrow screens start scrolled to the right
-                    parts.append(svg.text(label, x=100, y=y - 4, dx=-3, anchor="end", class_="tick due-label narrow-only"))
+                    parts.append(
+                        svg_elements.text(label, x=100, y=y - 4, dx=-3, anchor="end", class_="tick due-label narrow-only")
+                    )
             start = index
     return parts
 
@@ -229,9 +231,11 @@ def _draw_releases(times: Sequence[TimedRun], width: float) -> list[Markup]:
         if run.release and (index == 0 or run.release != times[index - 1].release):
             x = index * width
             if index:
-                parts.append(svg.vertical_line(x, top=4, bottom=_BOTTOM, class_="release"))
+                parts.append(svg_elements.vertical_line(x, top=4, bottom=_BOTTOM, class_="release"))
             if x - last_label_x > 2 * _MIN_LABEL_GAP:
-                parts.append(svg.text(_truncate_name(run.release), x=x, y=12, dx=4 if index else 0, class_="tick release-name"))
+                parts.append(
+                    svg_elements.text(_truncate_name(run.release), x=x, y=12, dx=4 if index else 0, class_="tick release-name")
+                )
                 last_label_x = x
     return parts
 
@@ -245,9 +249,9 @@ def _draw_changes(times: Sequence[TimedRun], changes: Sequence[tuple[str, str]],
     ):
         x = positions[run] * width
         side = "end" if x > 60 else "start"
-        parts.append(svg.vertical_line(x, top=20, bottom=_BOTTOM, class_="change"))
+        parts.append(svg_elements.vertical_line(x, top=20, bottom=_BOTTOM, class_="change"))
         y = 26 + 13 * (row % 2)
-        parts.append(svg.text(label, x=x, y=y, dx=-5 if side == "end" else 5, anchor=side, class_="change-label"))
+        parts.append(svg_elements.text(label, x=x, y=y, dx=-5 if side == "end" else 5, anchor=side, class_="change-label"))
     return parts
 
 
@@ -260,10 +264,10 @@ def _draw_events(times: Sequence[TimedRun], events: Sequence[EventMark], width: 
         near = next((position for position in groups if abs(position - x) < _MIN_LABEL_GAP), x)
         groups.setdefault(near, []).append(event)
     return [
-        svg.group(
-            svg.element("title", "; ".join(event.words for event in marks)),
-            svg.element("circle", cx=svg.percent(x), cy=_BESIDE, r=9, class_="happened"),
-            svg.text(_format_event_label(marks), x=x, y=_BESIDE + 4, anchor="middle", class_="happened-label"),
+        svg_elements.group(
+            svg_elements.element("title", "; ".join(event.words for event in marks)),
+            svg_elements.element("circle", cx=svg_elements.percent(x), cy=_BESIDE, r=9, class_="happened"),
+            svg_elements.text(_format_event_label(marks), x=x, y=_BESIDE + 4, anchor="middle", class_="happened-label"),
         )
         for x, marks in groups.items()
     ]
@@ -280,7 +284,7 @@ def _draw_date_labels(times: Sequence[TimedRun], width: float) -> list[Markup]:
         return []
     step = max(1, len(times) // 6)
     return [
-        svg.text(
+        svg_elements.text(
             format_day(one.at)[5:],
             x=(index + 0.5) * width,
             y=_DAYS,

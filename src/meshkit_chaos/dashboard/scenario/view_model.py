@@ -8,7 +8,7 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.lasting_changes import (
+from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import (
     LastingChange,
     RunWithResult,
     describe_suspects,
@@ -17,7 +17,8 @@ from meshkit_chaos.dashboard.change_detection.lasting_changes import (
 )
 from meshkit_chaos.dashboard.change_detection.suspect_builds import find_explaining_change, find_failure_streak
 from meshkit_chaos.dashboard.scenario.gate_statistical_power import GatePower, estimate_gate_power
-from meshkit_chaos.dashboard.scenario.release_times import (
+from meshkit_chaos.dashboard.scenario.override_and_notification_events import ScenarioEvent, collect_scenario_events
+from meshkit_chaos.dashboard.scenario.recovery_times_per_release import (
     ReleaseTimes,
     choose_release_key,
     draw_time_scale,
@@ -25,7 +26,6 @@ from meshkit_chaos.dashboard.scenario.release_times import (
     summarize_release_times,
 )
 from meshkit_chaos.dashboard.scenario.result_rows import RowGroup, build_result_rows, describe_repeats, link_to_result
-from meshkit_chaos.dashboard.scenario.scenario_events import ScenarioEvent, collect_scenario_events
 from meshkit_chaos.dashboard.scenario.trend_chart import (
     EventMark,
     TimedRun,
@@ -33,24 +33,24 @@ from meshkit_chaos.dashboard.scenario.trend_chart import (
     draw_trend_chart,
     timed_objective_names,
 )
-from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.branches import (
+from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_day, format_failure_rate, format_minute
+from meshkit_chaos.dashboard.shared.release_grouping import TRUNK, make_branch_ranker
+from meshkit_chaos.dashboard.shared.results_by_branch import (
     BranchResults,
     branch_of,
     format_branch_name,
     group_by_branch,
     run_failure_flags,
 )
-from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_day, format_failure_rate, format_minute
-from meshkit_chaos.dashboard.shared.releases import TRUNK, make_branch_ranker
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
-from meshkit_chaos.gate.overrides import Override
-from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.override_data_model import Override
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.injection_windows import describe_offsets, offset_coverage
-from meshkit_chaos.history.results_by_cluster import cluster_series, deciding_result, prefix_with_cluster
-from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.history.injection_window_grouping import describe_offsets, offset_coverage
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_series, deciding_result, prefix_with_cluster
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
 from meshkit_chaos.slo import Duration
@@ -369,6 +369,6 @@ def _collect_times(
     runs: Sequence[RunWithResult], objective: str, releases: Mapping[str, str], *, page_path: str
 ) -> tuple[TimedRun, ...]:
     """Return each run's time for an objective, with its link, build name and release name."""
-    href = {run.run: paths.relative(paths.run_page(run.run), page_path=page_path) for _, run in runs}
+    href = {run.run: page_url_paths.relative(page_url_paths.run_page(run.run), page_path=page_path) for _, run in runs}
     builds = {result.invocation: format_build_name(result.subject) for result, _ in runs}
     return collect_timed_runs(runs, objective, href=href, builds=builds, releases=releases)

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.report.text_escaping import one_line, truncate
-from meshkit_chaos.scenario.name_comparison import name_key
+from meshkit_chaos.scenario.owner_and_tag_matching import name_key
 
 MAX_MATCHES: Final = 200
 """The maximum number of search results of one kind."""

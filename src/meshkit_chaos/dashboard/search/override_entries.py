@@ -11,21 +11,21 @@ from fnmatch import fnmatchcase
 
 from meshkit_chaos.dashboard.gate.decision_log import MAX_ENTRIES, LogEntryRow, build_entry_row
 from meshkit_chaos.dashboard.search.entries import SearchEntry, join_details, shorten_text
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.gate.audit_log import LogEntry
-from meshkit_chaos.gate.overrides import Override
+from meshkit_chaos.gate.override_data_model import Override
 
 
 def build_override_entries(overrides: Iterable[Override], *, page_path: str) -> Iterator[SearchEntry]:
     """Yield a search entry for each override, linking to its row on the Gate page."""
-    gate = paths.relative(paths.GATE, page_path=page_path)
+    gate = page_url_paths.relative(page_url_paths.GATE, page_path=page_path)
     for override in overrides:
         terms = f"accepted {override.accept}, until {format_day(override.expires)}"
         people = f"{override.author}, approved by {override.approver}"
         yield SearchEntry(
             title=shorten_text(f"{override.ticket}: {override.scenario}, {override.objective}"),
-            href=f"{gate}#{paths.override_anchor(override.digest)}",
+            href=f"{gate}#{page_url_paths.override_anchor(override.digest)}",
             detail=join_details((terms, override.reason, people, override.id, *override.subject.values())),
         )
 
@@ -35,13 +35,13 @@ def build_decision_entries(log: Sequence[LogEntry], *, page_path: str) -> Iterat
 
     Only the newest log entries have an anchor on the Gate page.
     """
-    gate = paths.relative(paths.GATE, page_path=page_path)
+    gate = page_url_paths.relative(page_url_paths.GATE, page_path=page_path)
     listed = {entry.seq for entry in log[-MAX_ENTRIES:]}
     for entry in reversed(log):
         details = _describe_overrides(entry)
         if details:
             row = build_entry_row(entry)
-            href = f"{gate}#{paths.entry_anchor(entry.seq)}" if entry.seq in listed else gate
+            href = f"{gate}#{page_url_paths.entry_anchor(entry.seq)}" if entry.seq in listed else gate
             yield SearchEntry(title=_format_title(row), href=href, detail=join_details((*details, row.build, row.sentence)))
 
 

@@ -13,7 +13,7 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
-from meshkit_chaos.dashboard.deliveries.page import NEWEST_DELIVERIES
+from meshkit_chaos.dashboard.notification_status.page import NEWEST_DELIVERIES
 from meshkit_chaos.dashboard.search.entries import (
     SearchEntry,
     SearchGroup,
@@ -28,14 +28,14 @@ from meshkit_chaos.dashboard.search.override_entries import (
     collect_override_tickets,
     tickets_for_scenario,
 )
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.gate.audit_log import LogEntry
-from meshkit_chaos.gate.overrides import Override
+from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.scenario.name_comparison import first_spellings, name_key
+from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_key
 from meshkit_chaos.text_formatting import format_count
 
 BUILDS_SEARCHED: Final = 500
@@ -109,13 +109,13 @@ def _scenario_entry(result: PastScenario, tickets: Iterable[str], *, page_path: 
         result.verdict,
     )
     details = (*parts, *(f"override {ticket}" for ticket in tickets))
-    href = paths.relative(paths.scenario_page(result.scenario), page_path=page_path)
+    href = page_url_paths.relative(page_url_paths.scenario_page(result.scenario), page_path=page_path)
     return SearchEntry(title=shorten_text(result.title or result.scenario), href=href, detail=join_details(details))
 
 
 def _grid_filter_entries(names: Iterable[str], *, page_path: str) -> Iterator[SearchEntry]:
     """Yield search entries for module or owner names, which have no page and link to the filtered Grid page."""
-    grid = paths.relative(paths.GRID, page_path=page_path)
+    grid = page_url_paths.relative(page_url_paths.GRID, page_path=page_path)
     for name in sorted(first_spellings(names).values()):
         yield SearchEntry(title=shorten_text(name), href=f"{grid}#filter={quote(name.encode('utf-8', 'replace'), safe='')}")
 
@@ -125,7 +125,7 @@ def _invocation_entry(invocation: PastInvocation, *, page_path: str) -> SearchEn
     parts = [f"{key} {value}" for key, value in sorted(invocation.subject.items())]
     return SearchEntry(
         title=format_minute(invocation.at),
-        href=paths.relative(paths.invocation_page(invocation.invocation), page_path=page_path),
+        href=page_url_paths.relative(page_url_paths.invocation_page(invocation.invocation), page_path=page_path),
         detail=join_details((*parts, invocation.verdict, invocation.invocation)),
     )
 
@@ -136,7 +136,7 @@ def _run_entries(results: Iterable[PastScenario], *, page_path: str) -> Iterator
         for run in result.runs:
             yield SearchEntry(
                 title=shorten_text(run.run),
-                href=paths.relative(paths.run_page(run.run), page_path=page_path),
+                href=page_url_paths.relative(page_url_paths.run_page(run.run), page_path=page_path),
                 detail=join_details((result.scenario, format_minute(result.at), run.verdict)),
             )
 
@@ -147,7 +147,11 @@ def _delivery_entry(delivery: Delivery, *, page_path: str) -> SearchEntry:
     Its link comes from a remote server, so only http and https links are used.
     """
     url = delivery.receipt.url if delivery.receipt is not None else ""
-    href = url if url.startswith(("https://", "http://")) else paths.relative(paths.DELIVERIES, page_path=page_path)
+    href = (
+        url
+        if url.startswith(("https://", "http://"))
+        else page_url_paths.relative(page_url_paths.DELIVERIES, page_path=page_path)
+    )
     outcome = delivery.receipt.did if delivery.receipt is not None else ""
     details = (delivery.action.channel, delivery.action.occasion, delivery.display_state, outcome)
     return SearchEntry(title=shorten_text(delivery.action.message.title), href=href, detail=join_details(details))

@@ -27,11 +27,11 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from meshkit_chaos.dashboard.cache.background_gate import RenderTracker
-from meshkit_chaos.dashboard.monitoring import badges, metrics
-from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.cache.background_gate_evaluation import RenderTracker
+from meshkit_chaos.dashboard.monitoring import badges, prometheus_exposition
+from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.server.api import (
+from meshkit_chaos.dashboard.server.json_api_endpoints import (
     API_ROOT,
     ENDPOINTS,
     OPENAPI_PATH,
@@ -41,8 +41,8 @@ from meshkit_chaos.dashboard.server.api import (
     build_openapi_document,
     call_endpoint,
 )
-from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.downloads import Download
+from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard.shared.evidence_file_downloads import Download
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher, format_server_sent_events
 from meshkit_chaos.dashboard.shared.template_renderer import content_security_policy
 from meshkit_chaos.errors import ChaosError, UsageError
@@ -133,7 +133,9 @@ def create_app(components: ServerComponents) -> Starlette:
         Route("/api/{path:path}", _wrap_handler(components, limits, lambda *_: None), methods=["GET"]),
     ]
     if components.watch is not None:
-        routes.append(Route(f"/{paths.LIVE_STREAM}", partial(_handle_live_stream, components.watch, limits), methods=["GET"]))
+        routes.append(
+            Route(f"/{page_url_paths.LIVE_STREAM}", partial(_handle_live_stream, components.watch, limits), methods=["GET"])
+        )
     return Starlette(
         routes=[*routes, Route("/{path:path}", _wrap_handler(components, limits, _handle_page), methods=["GET"])],
         exception_handlers={
@@ -149,7 +151,7 @@ def _handle_page(
     components: ServerComponents, path_params: Mapping[str, str], query: Mapping[str, str]
 ) -> ResponseContent | None:
     """Respond with the HTML page at the requested path, or return None if it does not exist."""
-    text = components.site.page(path_params["path"] or paths.READINESS, query)
+    text = components.site.page(path_params["path"] or page_url_paths.READINESS, query)
     return None if text is None else ResponseContent(body=text.encode(), kind="text/html; charset=utf-8", policy=_page_csp())
 
 
@@ -161,7 +163,7 @@ def _page_csp() -> str:
 def _handle_metrics(components: ServerComponents, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent:
     """Respond with the metrics in the Prometheus text format."""
     del path_params, query
-    return ResponseContent(body=components.feeds.metrics().encode(), kind=metrics.CONTENT_TYPE)
+    return ResponseContent(body=components.feeds.metrics().encode(), kind=prometheus_exposition.CONTENT_TYPE)
 
 
 def _handle_badge(

@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.dashboard.source_factory import build_sources
+from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.history.project_history import open_project_history
+from meshkit_chaos.history.project_store_opener import open_project_history
 from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
     from meshkit_chaos.dashboard.server.app import ServerComponents
-    from meshkit_chaos.history.history_store import History
+    from meshkit_chaos.history.result_import_and_storage import History
 
 GC_THRESHOLDS: Final = (100_000, 50, 100)
 """The garbage collector's thresholds.
@@ -92,12 +92,12 @@ def build_server_parts(
 
     ``names`` are the host names that it accepts in addition to loopback and ``host``.
     """
-    from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.page_router import Site  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.server.api import Api  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.server.app import LOOPBACK_HOSTS, ServerComponents  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.server.thread_safety import preload_msgspec_types  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.shared.downloads import load_download  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.server.json_api_endpoints import Api  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import preload_msgspec_types  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # start-up time
 
     preload_msgspec_types()

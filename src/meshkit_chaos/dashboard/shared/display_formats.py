@@ -7,7 +7,7 @@ from functools import lru_cache
 from math import inf
 from typing import Final
 
-from meshkit_chaos.campaign.failure_statistics import confidence_interval
+from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
 from meshkit_chaos.history.data_model import ResultCell

@@ -11,8 +11,8 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.nightly_schedule import last_due_time
-from meshkit_chaos.gate.policy import Nightly
+from meshkit_chaos.gate.nightly_due_times import last_due_time
+from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.history.data_model import PastInvocation
 from meshkit_chaos.slo import Duration
 

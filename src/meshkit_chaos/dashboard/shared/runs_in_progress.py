@@ -15,14 +15,14 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.campaign.invocation_log import LOG
+from meshkit_chaos.campaign.invocation_event_log import LOG
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.store import JOURNAL, parse_lines
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.report.event_descriptions import describe_event, describe_targets
-from meshkit_chaos.report.run_progress import Progress, apply_entry
+from meshkit_chaos.report.live_progress_state import Progress, apply_entry
 from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, parse_lines
 from meshkit_chaos.slo import Duration
 
 MAX_RUNS: Final = 50

@@ -15,9 +15,9 @@ from typing import Any
 from jinja2 import ChoiceLoader, Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
-from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.report.shared_labels_and_formats import VERDICT_LABELS, VERDICT_MEANINGS
 from meshkit_chaos.report.text_escaping import escape_unprintable
-from meshkit_chaos.report.wording import VERDICT_LABELS, VERDICT_MEANINGS
 
 
 def render_template(
@@ -36,7 +36,8 @@ def render_template(
     holds additional navigation entries.
     """
     links = [
-        (paths.relative(path, page_path=page_path), name, path == page_path) for path, name in (*paths.NAVIGATION, *extra_pages)
+        (page_url_paths.relative(path, page_path=page_path), name, path == page_path)
+        for path, name in (*page_url_paths.NAVIGATION, *extra_pages)
     ]
     text = (
         _jinja_environment()
@@ -47,7 +48,7 @@ def render_template(
             project=project,
             made=generated_at,
             links=links,
-            home=paths.relative(paths.READINESS, page_path=page_path),
+            home=page_url_paths.relative(page_url_paths.READINESS, page_path=page_path),
             words=VERDICT_LABELS,
             meanings=VERDICT_MEANINGS,
             css=load_styles(),

@@ -15,9 +15,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments import marked_processes
-from meshkit_chaos.environments.actions.interface import ActionContext
-from meshkit_chaos.environments.marked_processes import MarkedProcess, signal_took_effect
+from meshkit_chaos.environments import process_lookup_by_marker
+from meshkit_chaos.environments.actions.one_off_handler_interface import ActionContext
+from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, signal_took_effect
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import ProcessHit
 from meshkit_chaos.faults.measurement_names import Figure
@@ -76,7 +76,7 @@ class ProcessHitHandler:
             lambda: _is_restarted(context.running(), condition), _RESTART_TIMEOUT, every_s=_SCAN_INTERVAL_S
         ):
             for process in context.running():
-                marked_processes.signal_process(process, signal.SIGKILL)
+                process_lookup_by_marker.signal_process(process, signal.SIGKILL)
             await _wait_until(lambda: not context.running(), _SIGNAL_TIMEOUT, every_s=_SCAN_INTERVAL_S)
 
     async def measure(self, context: ActionContext, condition: ProcessHit, *, undone: bool) -> Mapping[Figure, float] | None:
@@ -125,7 +125,7 @@ def _select_process(context: ActionContext, running: Sequence[MarkedProcess], co
         )
     if len(matching) > 1:
         matches = "; ".join(
-            f"{process.pid}: {' '.join(marked_processes.read_argv(process.pid))[:80]}" for process in matching[:5]
+            f"{process.pid}: {' '.join(process_lookup_by_marker.read_argv(process.pid))[:80]}" for process in matching[:5]
         )
         hint = "add `arguments`, with a pattern that matches the command line of only one of them"
         raise EnvironmentProblem(f"{len(matching)} processes of {name} match {criteria} ({matches})", hint=hint)
@@ -147,7 +147,8 @@ def _matches(process: MarkedProcess, condition: ProcessHit) -> bool:
     if condition.program and condition.program not in _program_names(process):
         return False
     return (
-        not condition.arguments or re.search(condition.arguments, " ".join(marked_processes.read_argv(process.pid))) is not None
+        not condition.arguments
+        or re.search(condition.arguments, " ".join(process_lookup_by_marker.read_argv(process.pid))) is not None
     )
 
 
@@ -164,7 +165,7 @@ def _program_names(process: MarkedProcess) -> frozenset[str]:
 
 def _program_name(process: MarkedProcess) -> str:
     """Return the base name of a process's ``argv[0]``, or "?" if it is unknown."""
-    return next((Path(word).name for word in marked_processes.read_argv(process.pid)[:1]), "?")
+    return next((Path(word).name for word in process_lookup_by_marker.read_argv(process.pid)[:1]), "?")
 
 
 def _process_tree(root: MarkedProcess, running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
@@ -175,7 +176,7 @@ def _process_tree(root: MarkedProcess, running: Sequence[MarkedProcess]) -> tupl
 def _with_descendants(parents: Iterable[MarkedProcess], running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
     """Return the given processes followed by all their descendants among ``running``."""
     family = list(parents)
-    parent_of = {process.pid: marked_processes.parent_pid(process.pid) for process in running}
+    parent_of = {process.pid: process_lookup_by_marker.parent_pid(process.pid) for process in running}
     for parent in family:  # the list grows during iteration
         known = {other.pid for other in family}
         family += [process for process in running if parent_of[process.pid] == parent.pid and process.pid not in known]
@@ -192,7 +193,7 @@ def _still_alive(targets: Iterable[MarkedProcess]) -> list[MarkedProcess]:
 
     Only these are read, because scanning all processes is slow.
     """
-    seen = ((process, marked_processes.read_process_stat(process.pid)) for process in targets)
+    seen = ((process, process_lookup_by_marker.read_process_stat(process.pid)) for process in targets)
     now = (replace(process, state=stat[0]) for process, stat in seen if stat is not None and stat[1] == process.started)
     return [process for process in now if process.alive]
 
@@ -221,7 +222,7 @@ async def _signal_and_wait(context: ActionContext, targets: Sequence[MarkedProce
     def signal_pending() -> bool:
         pending = [process for process in _still_alive(targets) if not signal_took_effect(process, signum)]
         for process in pending:
-            marked_processes.signal_process(process, signum)
+            process_lookup_by_marker.signal_process(process, signum)
         return not pending
 
     if not await _wait_until(signal_pending, _SIGNAL_TIMEOUT):
@@ -231,7 +232,7 @@ async def _signal_and_wait(context: ActionContext, targets: Sequence[MarkedProce
 async def _terminate(context: ActionContext, targets: Sequence[MarkedProcess]) -> None:
     """Send SIGTERM to the first target, as its supervisor would, and wait for all targets to exit."""
     for process in _still_alive(targets[:1]):
-        marked_processes.signal_process(process, signal.SIGTERM)
+        process_lookup_by_marker.signal_process(process, signal.SIGTERM)
     within = context.description.stop_within
     if not await _wait_until(lambda: not _still_alive(targets), within):
         hint = "raise `stop_within`, or use the fault kill"

@@ -14,14 +14,14 @@ from typing import Any, Protocol, cast
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, PluginError, UsageError
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.registry import KINDS, packages_of_kind
+from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import KINDS, packages_of_kind
 from meshkit_chaos.scenario.model import Scenario
 
 

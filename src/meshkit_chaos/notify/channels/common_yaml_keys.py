@@ -12,14 +12,14 @@ from typing import Annotated, Any, Final
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.field_annotations import AfterValidator, BeforeValidator, Field
-from meshkit_chaos.config.field_types import Line, PositiveDuration, optional_key
-from meshkit_chaos.config.problem_collector import Location
-from meshkit_chaos.config.strict_model import StrictModel
-from meshkit_chaos.notify.channels.channel_settings import Channel
-from meshkit_chaos.notify.channels.connection_settings import DEFAULT_TIMEOUT, ServerReach
-from meshkit_chaos.scenario.grammar.metrics import ReferenceText, TlsText
-from meshkit_chaos.scenario.metric_sources import SecretRef, TlsFiles
+from meshkit_chaos.notify.channels.settings_base_class import Channel
+from meshkit_chaos.notify.channels.timeout_and_tls_settings import DEFAULT_TIMEOUT, ServerReach
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef, TlsFiles
+from meshkit_chaos.scenario.yaml_schema.metric_sources import ReferenceText, TlsText
+from meshkit_chaos.yaml_loading.field_types import Line, PositiveDuration, optional_key
+from meshkit_chaos.yaml_loading.field_validator_annotations import AfterValidator, BeforeValidator, Field
+from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 _USERINFO: Final = re.compile(r"[a-zA-Z][a-zA-Z0-9+.-]*://[^/?#]*@")
 _HTTP_URL: Final = re.compile(r"(?P<scheme>https?)://(?P<host>\[[0-9a-fA-F:.]+\]|[^/?#:@\s]+)(:[0-9]+)?([/?#]\S*)?$")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from meshkit_chaos.config.field_types import Line, optional_key
-from meshkit_chaos.config.problem_collector import Location
-from meshkit_chaos.config.strict_model import StrictModel
-from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.channels.mail.sender import Email
 from meshkit_chaos.notify.channels.mail.settings import lint_mail_address
-from meshkit_chaos.notify.owner import Owner
+from meshkit_chaos.notify.channels.settings_base_class import Channel
+from meshkit_chaos.notify.scenario_owner_handles import Owner
+from meshkit_chaos.yaml_loading.field_types import Line, optional_key
+from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 
 class OwnerText(StrictModel):

@@ -8,7 +8,7 @@ from typing import ClassVar, Final, Literal
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.delivery_types import Delivery, LookupFailed, LookupResult, NotifyAction
 from meshkit_chaos.notify.http_client import host_of
-from meshkit_chaos.scenario.metric_sources import SecretRef
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 _MIN_SECRET_LENGTH: Final = 9

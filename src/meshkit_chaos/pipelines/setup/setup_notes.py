@@ -13,8 +13,8 @@ from msgspec import structs
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
-from meshkit_chaos.pipelines.setup.requirements import describe_unmet_needs
-from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.pipelines.setup.unmet_environment_requirements import describe_unmet_needs
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 from meshkit_chaos.text_formatting import format_list
 
 

@@ -5,12 +5,12 @@ Both are warnings, because such queries are valid PromQL.
 
 from __future__ import annotations
 
-from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.promql import Matcher, Query
 from meshkit_chaos.promql.grafana_variables import find_variables
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries
-from meshkit_chaos.scenario.scrape_labels import scrape_config_of
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
+from meshkit_chaos.scenario.prometheus_target_labels import scrape_config_of
+from meshkit_chaos.yaml_loading.problem_collector import Location
 
 
 def lint_matchers(

@@ -7,11 +7,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import assert_never
 
-from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.scenario.build.scenarios import LocatedStep, ScenarioDraft
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.lint.step_sequences import lint_ramp, lint_repeat, lint_rolling_fault, lint_step_count
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.lint.ramp_repeat_rolling_steps import lint_ramp, lint_repeat, lint_rolling_fault, lint_step_count
 from meshkit_chaos.scenario.model import (
     BlastRadius,
     FaultStep,
@@ -24,7 +22,9 @@ from meshkit_chaos.scenario.model import (
     UntilStep,
     WaitStep,
 )
+from meshkit_chaos.scenario.yaml_to_model.scenarios import LocatedStep, ScenarioDraft
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.yaml_loading.problem_collector import Location
 
 
 def lint_steps(draft: ScenarioDraft, environment: EnvironmentDescription | None) -> None:

@@ -18,17 +18,17 @@ from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.actions.member_actions import MemberActions
+from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
+from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
-from meshkit_chaos.environments.command_execution import CommandResult, Ledger, find_program, kill_orphaned_commands
-from meshkit_chaos.environments.command_runner import CommandRunner
-from meshkit_chaos.environments.kinds.attached.member_specs import resolve_attached
-from meshkit_chaos.environments.member_checks import command_result, run_redacted_check
+from meshkit_chaos.environments.http_tcp_command_checks import command_result, run_redacted_check
+from meshkit_chaos.environments.kinds.attached.member_spec_resolution import resolve_attached
 from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.secrets import Secrets, with_absolute_paths
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets, with_absolute_paths
+from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, save_state
+from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, find_program, kill_orphaned_commands
 from meshkit_chaos.environments.template_substitution import render
-from meshkit_chaos.environments.template_values import with_variables
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
     Impose,
@@ -48,10 +48,10 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.journal.events import MemberUp
-from meshkit_chaos.network.http_clients import member_client
+from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.plan import Capabilities, capabilities_of
-from meshkit_chaos.scenario.environment import EnvironmentDescription, ObserveSettings, StateCheck
+from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ObserveSettings, StateCheck
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
 _ROLE_TIMEOUT: Final = Duration(2 * 10**9)

@@ -19,12 +19,12 @@ from urllib.parse import urlsplit
 import httpx2
 
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers, to_member_name
-from meshkit_chaos.environments.kinds.compose.docker_cli import find_engine_address
+from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import find_engine_address
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.network_vantage_point import HostLocation
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.network.isolated_network import Streams
-from meshkit_chaos.network.request_timeout import pause_stopwatch, register_relay, report_tool_failure
+from meshkit_chaos.network.namespace_control_client import Streams
+from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
 
 ENGINE: Final = "the Docker Engine"
 _LOOPBACK: Final = "127.0.0.1"

@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from meshkit_chaos.environments.drain_request import RunCheck
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE_OR_BUSY
 from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
-from meshkit_chaos.environments.secrets import Redactor
+from meshkit_chaos.environments.member_draining import RunCheck
+from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 

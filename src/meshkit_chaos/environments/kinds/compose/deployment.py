@@ -7,20 +7,20 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.compose.compose_commands import ComposeProject
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE
-from meshkit_chaos.environments.kinds.compose.environment_state import binaries_directory
+from meshkit_chaos.environments.kinds.compose.initial_state_builder import binaries_directory
+from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_isolation import ServiceOverrides, external_names
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
-from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of
 from meshkit_chaos.environments.template_substitution import render
-from meshkit_chaos.journal.executable_info import BinaryFacts
-from meshkit_chaos.native.verified_copy import copy_and_verify, open_verified_copy
-from meshkit_chaos.native.verify import host_platform
+from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
+from meshkit_chaos.native_binaries.verified_copy import copy_and_verify, open_verified_copy
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
 
 QUIET_S: Final = 1.0
 """How long the Engine may go on creating resources that a killed Compose process had requested."""

@@ -10,19 +10,22 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.kinds.compose.compose_commands import ComposeProject
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
-from meshkit_chaos.environments.kinds.compose.container_conflicts import (
+from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
+from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S
+from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import detect_engine
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
+from meshkit_chaos.environments.kinds.compose.hostname_and_data_conflicts import (
     describe_shared_data,
     list_running_containers,
     reject_host_name_conflicts,
 )
-from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
-from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S
-from meshkit_chaos.environments.kinds.compose.docker_cli import detect_engine
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
-from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
-from meshkit_chaos.environments.kinds.compose.environment_state import project_name_for_marker, project_name_of, resolve_state
+from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
+    project_name_for_marker,
+    project_name_of,
+    resolve_state,
+)
 from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
 from meshkit_chaos.environments.kinds.compose.network_fault_requirements import (
     describe_unsupported_faults,
@@ -31,6 +34,7 @@ from meshkit_chaos.environments.kinds.compose.network_fault_requirements import 
     list_network_faults,
 )
 from meshkit_chaos.environments.kinds.compose.network_faults import describe_shared_network
+from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_isolation import (
     ComposeModel,
     ServiceOverrides,
@@ -39,15 +43,15 @@ from meshkit_chaos.environments.kinds.compose.project_isolation import (
 )
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
-from meshkit_chaos.environments.marked_processes import kill_all
-from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.process_lookup_by_marker import kill_all
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.compose.kind import compose_settings_of
-from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
+from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
+from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 
 T = TypeVar("T")
 

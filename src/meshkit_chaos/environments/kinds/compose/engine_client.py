@@ -18,10 +18,10 @@ from typing import Any, Final
 import httpcore2
 import httpx2
 
-from meshkit_chaos.environments.kinds.compose.docker_cli import build_docker_env
+from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.network.http_clients import MemberTransport
-from meshkit_chaos.network.isolated_network import Streams
+from meshkit_chaos.network.member_http_clients import MemberTransport
+from meshkit_chaos.network.namespace_control_client import Streams
 
 GONE: Final = (HTTPStatus.NOT_FOUND,)
 GONE_OR_BUSY: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)

@@ -15,29 +15,29 @@ from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.actions.member_actions import MemberActions
+from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
+from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import Allowlist
-from meshkit_chaos.environments.command_execution import CommandResult, Ledger, kill_orphaned_commands
-from meshkit_chaos.environments.command_runner import CommandRunner
-from meshkit_chaos.environments.drain_request import drain
-from meshkit_chaos.environments.kinds.compose.compose_commands import ComposeProject
+from meshkit_chaos.environments.http_tcp_command_checks import run_redacted_check
 from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
 from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, timeout_for_check
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment, require_unchanged_binary
-from meshkit_chaos.environments.kinds.compose.docker_cli import build_docker_env
+from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
+from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
-from meshkit_chaos.environments.kinds.compose.environment_state import project_name_of, saved_engine_variables
-from meshkit_chaos.environments.kinds.compose.limited_resources import RESOURCES
+from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_of, saved_engine_variables
 from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
+from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
-from meshkit_chaos.environments.marked_processes import MARKER_VARIABLE
-from meshkit_chaos.environments.member_checks import run_redacted_check
-from meshkit_chaos.environments.membership import MembershipClient
+from meshkit_chaos.environments.member_draining import drain
+from meshkit_chaos.environments.membership_api_client import MembershipClient
+from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of, save_state
+from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -58,10 +58,10 @@ from meshkit_chaos.faults import (
     condition_name,
     lever_name,
 )
-from meshkit_chaos.journal.events import MemberUp
-from meshkit_chaos.network.http_clients import member_client
+from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.plan import Capabilities, capabilities_of
-from meshkit_chaos.scenario.kinds.compose.kind import compose_settings_of
+from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
 

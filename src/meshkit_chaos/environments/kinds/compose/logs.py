@@ -10,12 +10,12 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, strip_frame_headers
-from meshkit_chaos.environments.marked_processes import log_name
-from meshkit_chaos.environments.member_logs import LOGS
+from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.environments.output_tail import output_tail
-from meshkit_chaos.environments.secrets import Redactor
+from meshkit_chaos.environments.process_lookup_by_marker import log_name
+from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.journal.events import LogCollected, ProblemNoted
+from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 
 _MAX_LINES: Final = 20_000
 _MAX_BYTES: Final = 5 * 1024 * 1024

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from meshkit_chaos.environments.external_tools import capture_output
-from meshkit_chaos.environments.kinds.compose.compose_commands import IMAGE_TIMEOUT_S
-from meshkit_chaos.environments.kinds.compose.docker_cli import build_docker_env
+from meshkit_chaos.environments.external_tool_runner import capture_output
+from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.network_helper_containers import HELPER_BUILD_CONTEXT
+from meshkit_chaos.environments.kinds.compose.project_command_runner import IMAGE_TIMEOUT_S
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import InjectNode, Plan
-from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
+from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 
 _FEATURE_TESTS: Final = {
     "nftables": "nft add table inet trial",

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.network_helper_containers import LinkHelpers, helper_name
-from meshkit_chaos.environments.kinds.compose.network_rules import (
+from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import (
     InstalledRules,
     LinkEndpoint,
     LinkLayer,
@@ -28,7 +28,7 @@ from meshkit_chaos.environments.kinds.compose.network_rules import (
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
-from meshkit_chaos.scenario.kinds.compose.kind import container_policy_limitation
+from meshkit_chaos.scenario.environment_kinds.compose.kind import container_policy_limitation
 
 _IDLE_HELPER_LIFETIME_S: Final = 600
 _ZERO_COUNTS: Final = PacketCounts(seen=0, dropped=0)

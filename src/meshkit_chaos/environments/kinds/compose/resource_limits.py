@@ -14,12 +14,8 @@ from msgspec import Struct
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
-from meshkit_chaos.environments.kinds.compose.limited_resources import (
-    LIMIT_SETTINGS,
-    RESOURCES,
-    ResourceUsage,
-)
-from meshkit_chaos.environments.kinds.compose.network_rules import layer_key
+from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import LIMIT_SETTINGS, RESOURCES, ResourceUsage
+from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import layer_key
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, ConditionName, Reading, condition_name

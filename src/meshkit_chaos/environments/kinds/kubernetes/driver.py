@@ -13,28 +13,28 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import load_context
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
-from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import LIMIT_NEEDS, find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.environment_state import build_state, resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.logs import collect_pod_logs
-from meshkit_chaos.environments.kinds.kubernetes.manifests import load_validated_manifests, read_manifests
+from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests, read_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import build_state, resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.preflight import (
     explain_cannot_meter,
     find_cluster_problems,
     find_running_workload_problems,
 )
-from meshkit_chaos.environments.kinds.kubernetes.rbac import build_rbac_manifests, right_to_create
+from meshkit_chaos.environments.kinds.kubernetes.rbac_manifest_generator import build_rbac_manifests, right_to_create
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import LIMIT_NEEDS, find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace
-from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
-from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings, invalid_namespace_reason
+from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings, invalid_namespace_reason
 from meshkit_chaos.scenario.model import Scenario
 
 

@@ -14,29 +14,29 @@ from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.actions.member_actions import MemberActions
-from meshkit_chaos.environments.command_execution import kill_orphaned_commands
-from meshkit_chaos.environments.drain_request import drain
+from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_dispatch import PodLevers
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import find_cluster_needs
-from meshkit_chaos.environments.kinds.kubernetes.environment_state import load_pinned_context, resolve_settings
-from meshkit_chaos.environments.kinds.kubernetes.lease import NamespaceLease
-from meshkit_chaos.environments.kinds.kubernetes.manifests import load_validated_manifests
+from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
-from meshkit_chaos.environments.kinds.kubernetes.pod_checks import PodChecker
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
+from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import load_pinned_context, resolve_settings
+from meshkit_chaos.environments.kinds.kubernetes.pod_health_check_runner import PodChecker
 from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
 from meshkit_chaos.environments.kinds.kubernetes.preflight import find_cluster_problems, find_running_workload_problems
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
     create_namespace,
     delete_abandoned_namespaces,
     delete_namespace,
     fetch_latest_warning,
 )
+from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
+from meshkit_chaos.environments.subprocess_with_timeout import kill_orphaned_commands
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
     Impose,
@@ -51,8 +51,8 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.journal.events import MemberUp
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
+from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
 _REQUEST_TIMEOUT: Final = Duration(2 * 10**9)

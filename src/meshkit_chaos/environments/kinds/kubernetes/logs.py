@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import EVENTS, PODS, KubeObject, dig
-from meshkit_chaos.environments.member_logs import LOGS
-from meshkit_chaos.environments.secrets import Redactor
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import EVENTS, PODS, KubeObject, dig
+from meshkit_chaos.environments.member_log_collection import LOGS
+from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.journal.events import LogCollected, ProblemNoted
+from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.slo import Duration
 
 _MAX_LINES: Final = 10_000

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, WORKLOADS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, WORKLOADS, KubeObject, dig, name_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 
 DOWN: Final = MemberState(up=False, paused=False)
 _SLOTS_FILE: Final = "slots.json"

@@ -21,11 +21,11 @@ from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import Port
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
 from meshkit_chaos.environments.network_vantage_point import HostLocation
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.network.http_clients import member_client
-from meshkit_chaos.network.isolated_network import Streams
-from meshkit_chaos.network.request_timeout import pause_stopwatch, register_relay, report_tool_failure
-from meshkit_chaos.scenario.kinds.kubernetes.settings import ConnectionMethod, KubernetesSettings
-from meshkit_chaos.scenario.metric_sources import TlsFiles
+from meshkit_chaos.network.member_http_clients import member_client
+from meshkit_chaos.network.namespace_control_client import Streams
+from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import ConnectionMethod, KubernetesSettings
+from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
 from meshkit_chaos.slo import Duration
 
 API_SERVER: Final = "the API server"

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import dig
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 
 _SECOND: Final = 10**9

@@ -10,7 +10,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.pause import build_paus
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import NO_IMAGE_MESSAGE, build_meter_pod
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     ACCESS_REVIEWS,
     NETWORK_CHAOS,
     POD_CHAOS,
@@ -19,14 +19,14 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     KubeObject,
     dig,
 )
-from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import (
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import (
     CHAOS_MESH_NEEDS,
     AccessRight,
     ClusterNeed,
     rights_for,
 )
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
-from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 
 
 async def find_cluster_problems(api: KubeApi, mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> list[str]:

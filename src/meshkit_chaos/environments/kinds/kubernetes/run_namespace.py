@@ -9,7 +9,7 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import LABEL_PREFIX, fail_after, read_metadata
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     EVENTS,
     LEASES,
     NAMESPACES,
@@ -18,7 +18,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     name_of,
     parse_timestamp,
 )
-from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S, LEASE_NAME, seconds_until_expiry
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_DURATION_S, LEASE_NAME, seconds_until_expiry
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 

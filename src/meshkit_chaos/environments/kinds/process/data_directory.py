@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from meshkit_chaos.environments.kinds.process.member_disk import has_disk, make_disk, unmount_disks
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import has_disk, make_disk, unmount_disks
 from meshkit_chaos.errors import CannotRun
 
 Owner = tuple[int, int]

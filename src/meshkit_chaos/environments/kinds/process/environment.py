@@ -20,16 +20,13 @@ import httpx2
 from msgspec import structs
 
 from meshkit_chaos.clock import boot_id
-from meshkit_chaos.config.field_defaults import field_default
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
-from meshkit_chaos.environments.command_execution import CommandResult, Ledger, kill_orphaned_commands
-from meshkit_chaos.environments.drain_request import drain
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
-from meshkit_chaos.environments.kinds.process.conditions import MemberConditions
-from meshkit_chaos.environments.kinds.process.conditions.member_conditions import SIGNAL_GRACE_S
+from meshkit_chaos.environments.kinds.process.check_and_command_runner import MemberChecker
 from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder, reset_member_folder
-from meshkit_chaos.environments.kinds.process.member_checker import MemberChecker
+from meshkit_chaos.environments.kinds.process.member_impairments import MemberConditions
+from meshkit_chaos.environments.kinds.process.member_impairments.apply_and_revert_lifecycle import SIGNAL_GRACE_S
 from meshkit_chaos.environments.kinds.process.member_launcher import (
     build_member_state,
     build_member_up,
@@ -37,21 +34,23 @@ from meshkit_chaos.environments.kinds.process.member_launcher import (
     marker_variables,
     spawn,
 )
-from meshkit_chaos.environments.kinds.process.member_processes import MemberProcesses
-from meshkit_chaos.environments.kinds.process.readiness import (
+from meshkit_chaos.environments.kinds.process.member_readiness_wait import (
     NO_TIME,
     wait_for_client_exit,
     wait_until_ready,
     wait_until_visible,
 )
+from meshkit_chaos.environments.kinds.process.pid_lookup_and_signals import MemberProcesses
+from meshkit_chaos.environments.kinds.process.run_as_user_lookup import account_to_switch_to
 from meshkit_chaos.environments.kinds.process.startup_order import StartSteps, start_in_order
-from meshkit_chaos.environments.kinds.process.users import account_to_switch_to
 from meshkit_chaos.environments.kinds.process.verified_binaries import install_binary, verify_running_binaries
-from meshkit_chaos.environments.marked_processes import DATA_PREFIX, log_name
-from meshkit_chaos.environments.membership import MembershipClient
+from meshkit_chaos.environments.member_draining import drain
+from meshkit_chaos.environments.membership_api_client import MembershipClient
+from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, log_name
 from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
+from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
     SWITCH,
@@ -70,11 +69,12 @@ from meshkit_chaos.faults import (
     Stop,
     Unshape,
 )
-from meshkit_chaos.journal.events import MemberUp
-from meshkit_chaos.network.isolated_network import IsolatedNetwork, Streams
+from meshkit_chaos.network.namespace_control_client import IsolatedNetwork, Streams
 from meshkit_chaos.plan import Capabilities, capabilities_of
-from meshkit_chaos.scenario.environment import EnvironmentDescription, ReadinessCheck
+from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ReadinessCheck
 from meshkit_chaos.slo import Check, CheckResult, Duration
+from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
 
 
 async def fetch_link_layers(
@@ -139,7 +139,7 @@ class ProcessEnvironment:
         environment = cls(marker=marker, data=data, description=description, may_run=may_run)
 
         def resolve() -> EnvironmentState:
-            from meshkit_chaos.environments.kinds.process.member_specs import resolve_state  # noqa: PLC0415  # the watchdog never needs it
+            from meshkit_chaos.environments.kinds.process.member_spec_resolution import resolve_state  # noqa: PLC0415  # the watchdog never needs it
 
             state = resolve_state(description, environment_id=environment_id, marker=marker, overrides=overrides, data=data)
             save_state(folder, state)

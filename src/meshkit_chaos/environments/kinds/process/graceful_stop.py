@@ -14,8 +14,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments import marked_processes
-from meshkit_chaos.environments.marked_processes import MarkedProcess
+from meshkit_chaos.environments import process_lookup_by_marker
+from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
@@ -51,7 +51,7 @@ async def _terminate_main_process(list_processes: ListProcesses) -> None:
     """Send SIGTERM to a member's main process and wait for it to exit."""
     if running := list_processes():
         main = running[0]
-        marked_processes.signal_process(main, signal.SIGTERM)
+        process_lookup_by_marker.signal_process(main, signal.SIGTERM)
         await _wait_until(lambda: main.identity not in {process.identity for process in list_processes()})
 
 
@@ -61,7 +61,7 @@ async def _terminate_remaining(list_processes: ListProcesses) -> None:
     while remaining := list_processes():
         for process in remaining:
             if process.identity not in signalled:
-                marked_processes.signal_process(process, signal.SIGTERM)
+                process_lookup_by_marker.signal_process(process, signal.SIGTERM)
         signalled |= {process.identity for process in remaining}
         await asyncio.sleep(_POLL_INTERVAL_S)
 
@@ -83,11 +83,11 @@ def terminate_top_down(running: Callable[[], Sequence[MarkedProcess]], *, within
     while (found := running()) and (now := clock.monotonic_ns()) < deadline:
         pids = {process.pid for process in found}
         for process in found:
-            if process.identity not in signalled_at and marked_processes.parent_pid(process.pid) not in pids:
+            if process.identity not in signalled_at and process_lookup_by_marker.parent_pid(process.pid) not in pids:
                 signalled_at[process.identity] = now
-                marked_processes.signal_process(process, signal.SIGTERM)
+                process_lookup_by_marker.signal_process(process, signal.SIGTERM)
             elif now - signalled_at.get(process.identity, now) >= grace_ns:
-                marked_processes.signal_process(process, signal.SIGKILL)
+                process_lookup_by_marker.signal_process(process, signal.SIGKILL)
             if process.stopped:
-                marked_processes.signal_process(process, signal.SIGCONT)
+                process_lookup_by_marker.signal_process(process, signal.SIGCONT)
         time.sleep(_TEARDOWN_POLL_INTERVAL_S)

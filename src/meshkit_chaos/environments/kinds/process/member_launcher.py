@@ -7,25 +7,25 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from meshkit_chaos.environments import marked_processes
+from meshkit_chaos.environments import process_lookup_by_marker
 from meshkit_chaos.environments.kinds.process.data_directory import make_member_folder, open_log
-from meshkit_chaos.environments.kinds.process.launch_records import LaunchRecords
-from meshkit_chaos.environments.kinds.process.users import access_hint, account_to_switch_to
+from meshkit_chaos.environments.kinds.process.launch_argument_store import LaunchRecords
+from meshkit_chaos.environments.kinds.process.run_as_user_lookup import access_hint, account_to_switch_to
 from meshkit_chaos.environments.kinds.process.verified_binaries import open_program
-from meshkit_chaos.environments.marked_processes import MarkedProcess
 from meshkit_chaos.environments.output_tail import output_tail
-from meshkit_chaos.environments.secrets import Redactor, Secrets
+from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
+from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor, Secrets
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import Membership, MemberState, PacketCounts
-from meshkit_chaos.journal.events import MemberUp
-from meshkit_chaos.journal.executable_info import BinaryFacts
-from meshkit_chaos.network.isolated_network import LaunchPrefix
+from meshkit_chaos.network.namespace_control_client import LaunchPrefix
+from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
 
 
 def marker_variables(marker: str, member: str) -> dict[str, str]:
     """Return the environment variables that tag a process with its environment and member, so it can be found later."""
-    return {marked_processes.MARKER_VARIABLE: marker, marked_processes.MEMBER_VARIABLE: member}
+    return {process_lookup_by_marker.MARKER_VARIABLE: marker, process_lookup_by_marker.MEMBER_VARIABLE: member}
 
 
 def spawn(
@@ -94,7 +94,7 @@ def build_member_state(
         up=True,
         paused=main.stopped,
         identity=main.identity,
-        binary_digest=marked_processes.binary_digest(main.pid),
+        binary_digest=process_lookup_by_marker.binary_digest(main.pid),
         configuration_digest=launches.configuration_digest(main),
         layers=names,
         counts=counts,
@@ -110,7 +110,7 @@ def build_member_up(
         name=spec.name,
         pid=running[0].pid if running else 0,
         binary=Path(spec.argv[0]).name,
-        binary_digest=marked_processes.binary_digest(running[0].pid) if running else "",
+        binary_digest=process_lookup_by_marker.binary_digest(running[0].pid) if running else "",
         configuration_digest=launches.configuration_digest(running[0]) if running else "",
         metrics=spec.metrics,
         executable=binaries.get(spec.binary),

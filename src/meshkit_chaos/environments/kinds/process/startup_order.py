@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from meshkit_chaos.environments.kinds.process.readiness import NO_TIME
+from meshkit_chaos.environments.kinds.process.member_readiness_wait import NO_TIME
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration

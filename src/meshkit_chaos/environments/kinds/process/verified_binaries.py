@@ -15,10 +15,10 @@ from typing import Final
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.journal.events import MemberUp
-from meshkit_chaos.journal.executable_info import BinaryFacts
-from meshkit_chaos.native.verified_copy import binary_copy_path, copy_and_verify, open_verified_copy
-from meshkit_chaos.native.verify import host_platform
+from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
+from meshkit_chaos.native_binaries.verified_copy import binary_copy_path, copy_and_verify, open_verified_copy
+from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
 
 
 @dataclass(frozen=True, slots=True)

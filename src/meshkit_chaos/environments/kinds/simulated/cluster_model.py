@@ -12,9 +12,9 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.simulated.certificates import can_communicate
 from meshkit_chaos.environments.kinds.simulated.clocks import SimulatedClock
-from meshkit_chaos.environments.kinds.simulated.conditions import Effect, can_write, effect_of_condition
 from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
 from meshkit_chaos.environments.kinds.simulated.links import SimulatedLinks
+from meshkit_chaos.environments.kinds.simulated.resource_fault_effects import Effect, can_write, effect_of_condition
 from meshkit_chaos.faults import (
     Condition,
     Impose,
@@ -30,7 +30,7 @@ from meshkit_chaos.faults import (
     Stop,
     Unshape,
 )
-from meshkit_chaos.scenario.environment import NamedLeverDescription
+from meshkit_chaos.scenario.environment_file_model import NamedLeverDescription
 
 _STALE_LEADER_NS: Final = 150 * 10**6  # how long a resumed leader still believes that it leads
 

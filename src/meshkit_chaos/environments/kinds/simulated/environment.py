@@ -15,15 +15,15 @@ from typing import Final, Literal
 import httpx2
 
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.http_tcp_command_checks import run_check
 from meshkit_chaos.environments.kinds.simulated.certificates import certificate_failure
 from meshkit_chaos.environments.kinds.simulated.cluster_model import Mesh, SimulatedMember
-from meshkit_chaos.environments.kinds.simulated.conditions import request_delay_s, simulated_readings, write_delay_s
+from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import PUT_PATH, build_response
 from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttpClient
-from meshkit_chaos.environments.kinds.simulated.http_responses import PUT_PATH, build_response
 from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
 from meshkit_chaos.environments.kinds.simulated.links import check_port_name
-from meshkit_chaos.environments.member_checks import run_check
-from meshkit_chaos.environments.secrets import secret_reference
+from meshkit_chaos.environments.kinds.simulated.resource_fault_effects import request_delay_s, simulated_readings, write_delay_s
+from meshkit_chaos.environments.secret_resolution_and_redaction import secret_reference
 from meshkit_chaos.environments.template_substitution import render, render_check
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -41,12 +41,12 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.journal.events import MemberUp
-from meshkit_chaos.journal.executable_info import SIMULATED
 from meshkit_chaos.plan import Capabilities
-from meshkit_chaos.scenario.certificates import certificate_templates
-from meshkit_chaos.scenario.environment import EnvironmentDescription, SimulatedMesh
-from meshkit_chaos.scenario.lint.template_names import address_templates
+from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.run_journal.executable_info import SIMULATED
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SimulatedMesh
+from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
+from meshkit_chaos.scenario.tls_certificate_settings import certificate_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 
 _RESPONSE_TIME_S: Final = 0.001

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from meshkit_chaos.scenario.environment import LeaderLease
+from meshkit_chaos.scenario.environment_file_model import LeaderLease
 
 
 @dataclass(slots=True)

@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
 from meshkit_chaos.clock import format_iso
-from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender
 from meshkit_chaos.notify.channels.sender_context import SenderContext
+from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     Delivery,
@@ -33,7 +33,7 @@ from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
 from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
 from meshkit_chaos.notify.sparkline import sparkline
 from meshkit_chaos.notify.text_sanitisation import sanitise_line, utf16_length
-from meshkit_chaos.scenario.metric_sources import SecretRef
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 LASTING: Final = "36h"

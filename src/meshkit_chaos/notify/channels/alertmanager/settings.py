@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.config.field_types import Line, PositiveDuration, optional_key, required_key
-from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.notify.channels.alertmanager.sender import LASTING, Alertmanager
 from meshkit_chaos.notify.channels.common_yaml_keys import (
     ChannelKeys,
@@ -15,6 +13,8 @@ from meshkit_chaos.notify.channels.common_yaml_keys import (
     to_secret_ref,
 )
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.yaml_loading.field_types import Line, PositiveDuration, optional_key, required_key
+from meshkit_chaos.yaml_loading.problem_collector import Location
 
 
 class AlertmanagerText(ChannelKeys):

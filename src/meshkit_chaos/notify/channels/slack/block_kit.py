@@ -16,10 +16,10 @@ from msgspec import Struct
 
 from meshkit_chaos.notify.message_content import Link, Message, Point, Section, Tone
 from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
-from meshkit_chaos.notify.owner import Owner
+from meshkit_chaos.notify.scenario_owner_handles import Owner
 from meshkit_chaos.notify.sparkline import format_trend_values
 from meshkit_chaos.notify.text_sanitisation import sanitise_line, truncate_utf16, utf16_length
-from meshkit_chaos.scenario.name_comparison import name_key
+from meshkit_chaos.scenario.owner_and_tag_matching import name_key
 
 MAX_CHARS: Final = 12_000
 MARKS: Final[dict[Tone, str]] = {"good": "✅", "bad": "❌", "unsure": "❔", "neutral": "▪️"}

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
 
-from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.channels.sender_context import SenderContext
+from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.channels.slack.block_kit import MAX_CHARS, build_mentions, render_slack_message
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
@@ -31,9 +31,9 @@ from meshkit_chaos.notify.delivery_types import (
     SendOutcome,
 )
 from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply
-from meshkit_chaos.notify.owner import Owner
+from meshkit_chaos.notify.scenario_owner_handles import Owner
 from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
-from meshkit_chaos.scenario.metric_sources import SecretRef
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 API: Final = "https://slack.com/api"

@@ -18,10 +18,10 @@ from msgspec import Struct, structs
 from meshkit_chaos.notify.channels.mail_address import strip_display_name
 from meshkit_chaos.notify.message_content import Message, Point, Section, Tone
 from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
-from meshkit_chaos.notify.owner import Owner
+from meshkit_chaos.notify.scenario_owner_handles import Owner
 from meshkit_chaos.notify.sparkline import format_trend_values
 from meshkit_chaos.notify.text_sanitisation import sanitise_line
-from meshkit_chaos.scenario.name_comparison import name_key
+from meshkit_chaos.scenario.owner_and_tag_matching import name_key
 
 MAX_BYTES: Final = 20_000
 CARD_VERSION: Final = "1.4"

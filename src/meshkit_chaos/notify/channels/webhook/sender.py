@@ -16,9 +16,9 @@ from typing import Any, ClassVar, Final, Literal
 import msgspec
 
 from meshkit_chaos.clock import format_iso
-from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender, read_secret_url
 from meshkit_chaos.notify.channels.sender_context import SenderContext
+from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     Delivery,
@@ -35,7 +35,7 @@ from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
 from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
 from meshkit_chaos.notify.signing import HEADER, signature
 from meshkit_chaos.notify.text_sanitisation import sanitise_line, sanitise_text
-from meshkit_chaos.scenario.metric_sources import SecretRef
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 

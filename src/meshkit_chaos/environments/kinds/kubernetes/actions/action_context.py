@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.lease import NamespaceLease
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 from meshkit_chaos.slo import Duration
 
 LABEL_PREFIX: Final = "meshkit-chaos/"

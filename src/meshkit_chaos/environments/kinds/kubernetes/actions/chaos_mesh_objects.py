@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, read_metadata
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, ApiResource, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, ApiResource, KubeObject, dig, name_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 

@@ -17,7 +17,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects impo
     format_whole_seconds,
 )
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, PODS, WORKLOADS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, PODS, WORKLOADS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration

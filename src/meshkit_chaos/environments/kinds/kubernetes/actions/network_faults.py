@@ -16,11 +16,17 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects impo
     build_pod_selector,
     format_whole_seconds,
 )
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import NETWORK_CHAOS, POD_NETWORKS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+    NETWORK_CHAOS,
+    POD_NETWORKS,
+    KubeObject,
+    dig,
+    name_of,
+)
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LinkPolicy, Shape
-from meshkit_chaos.scenario.kinds.kubernetes.kind import chaos_mesh_limitation
+from meshkit_chaos.scenario.environment_kinds.kubernetes.kind import chaos_mesh_limitation
 from meshkit_chaos.slo import Duration, Ratio
 
 _LARGEST_PACKET: Final = 9216

@@ -19,7 +19,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
     gather_all,
     read_metadata,
 )
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration

@@ -18,7 +18,7 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import MeteredSpan, PodMeter, PodMeters
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_METRICS, PODS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_METRICS, PODS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CpuLimit, MemoryLimit, Reading

@@ -19,7 +19,7 @@ from typing import Final
 import httpx2
 import msgspec
 
-from meshkit_chaos.environments.external_tools import capture_output
+from meshkit_chaos.environments.external_tool_runner import capture_output
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, ExecPlugin, KubeContext
 from meshkit_chaos.environments.syscalls import memfd_create
 from meshkit_chaos.errors import EnvironmentProblem

@@ -13,10 +13,10 @@ from typing import Final
 import httpx2
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import parse_status_message
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
 from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.network.request_timeout import report_tool_failure
+from meshkit_chaos.network.pausable_request_timeout import report_tool_failure
 
 _HOP_BY_HOP_HEADERS: Final = frozenset({"host", "connection", "content-length", "transfer-encoding"})
 _API_SERVER_STATUSES: Final = frozenset({401, 403, 429, 504})

@@ -21,11 +21,11 @@ from wsproto.connection import Connection
 from wsproto.events import BytesMessage, CloseConnection, Ping
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
 from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.network.isolated_network import Streams
-from meshkit_chaos.network.request_timeout import pause_stopwatch, report_tool_failure
+from meshkit_chaos.network.namespace_control_client import Streams
+from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, report_tool_failure
 
 PROTOCOL: Final = "v4.channel.k8s.io"
 DATA_CHANNEL: Final = b"\0"

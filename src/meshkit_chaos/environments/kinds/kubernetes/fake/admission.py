@@ -14,10 +14,10 @@ import jsonschema
 import msgspec
 from msgspec import Meta, Struct
 
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import AccessRight
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.fake.cluster_settings import ClusterBehaviour
 from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, StatusFailure
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import AccessRight
 from meshkit_chaos.errors import CannotRun
 
 ADMINISTRATOR: Final = "admin"

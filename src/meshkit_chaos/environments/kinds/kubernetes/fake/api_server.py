@@ -8,14 +8,14 @@ import re
 from collections.abc import AsyncIterator
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.client import resources
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import ApiResource, KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import AccessRight
+from meshkit_chaos.environments.kinds.kubernetes.client import api_resource_types
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import ApiResource, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import ADMINISTRATOR, check_admission, check_schema, is_allowed
 from meshkit_chaos.environments.kinds.kubernetes.fake.http_exchange import ApiExchange
 from meshkit_chaos.environments.kinds.kubernetes.fake.kubelet_and_controllers import MEMORY_IN_USE, FakeNode
 from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, StatusFailure
 from meshkit_chaos.environments.kinds.kubernetes.fake.subresources import FakeSubresources
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import AccessRight
 
 _PATH: Final = re.compile(
     r"/(?:api/|apis/(?P<group>[^/]+)/)(?P<version>[^/]+)(?:/namespaces/(?P<namespace>[^/]+)(?=/))?"
@@ -29,8 +29,8 @@ _STORED_ONLY_KINDS: Final = {
     "admissionregistration.k8s.io/v1": ("ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"),
 }
 _RESOURCES: Final = (
-    *(one for one in vars(resources).values() if isinstance(one, ApiResource)),
-    *resources.WORKLOADS.values(),
+    *(one for one in vars(api_resource_types).values() if isinstance(one, ApiResource)),
+    *api_resource_types.WORKLOADS.values(),
     *(
         ApiResource(version, kind, re.sub("y$", "ie", kind.lower()) + "s")
         for version, kinds in _STORED_ONLY_KINDS.items()
@@ -114,13 +114,13 @@ class FakeApiServer:
     def _served_resources(self, version: str) -> dict[str, ApiResource]:
         """Return the resource types that the fake cluster serves for an API version, by plural name."""
         installed = {
-            resources.POD_CHAOS.version: self._behaviour.chaos_mesh != "absent",
-            resources.POD_METRICS.version: self._behaviour.metrics_server,
+            api_resource_types.POD_CHAOS.version: self._behaviour.chaos_mesh != "absent",
+            api_resource_types.POD_METRICS.version: self._behaviour.metrics_server,
         }
         served = {
             resource.plural: resource for resource in _RESOURCES if resource.version == version and installed.get(version, True)
         }
-        return served | ({"pods/resize": resources.PODS} if version == "v1" and self._behaviour.resizes else {})
+        return served | ({"pods/resize": api_resource_types.PODS} if version == "v1" and self._behaviour.resizes else {})
 
     async def _create(self, exchange: ApiExchange, namespace: str, user: str) -> KubeObject:
         """Handle a create request: validate and store the object, or evaluate an access review."""
@@ -128,7 +128,7 @@ class FakeApiServer:
         if namespace and obj["metadata"].setdefault("namespace", namespace) != namespace:
             raise StatusFailure(400, "BadRequest", "the namespace of the object does not match that of the request")
         await check_admission(obj, self._behaviour)
-        if obj["kind"] == resources.ACCESS_REVIEWS.kind:
+        if obj["kind"] == api_resource_types.ACCESS_REVIEWS.kind:
             attributes = obj["spec"]["resourceAttributes"]
             attributes["resource"] = f"{attributes['resource']}/{attributes.get('subresource', '')}".rstrip("/")
             right = AccessRight(*(attributes.get(key, "") for key in AccessRight._fields))
@@ -141,7 +141,7 @@ class FakeApiServer:
         if right.verb == "list":
             items = [obj for obj in objects.all(resource.kind, right.namespace) if _matches_selectors(obj, exchange)]
             return {"kind": f"{resource.kind}List", "metadata": {"resourceVersion": str(len(objects.changes))}, "items": items}
-        if resource is resources.POD_METRICS:
+        if resource is api_resource_types.POD_METRICS:
             containers = objects.get("Pod", right.namespace, right.name)["spec"]["containers"]
             return {"containers": [{"name": obj["name"], "usage": {"memory": MEMORY_IN_USE}} for obj in containers]}
         obj = objects.get(resource.kind, right.namespace, right.name)

@@ -9,7 +9,13 @@ from __future__ import annotations
 import asyncio
 import math
 
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_NETWORKS, KubeObject, dig, name_of, parse_timestamp
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+    POD_NETWORKS,
+    KubeObject,
+    dig,
+    name_of,
+    parse_timestamp,
+)
 from meshkit_chaos.environments.kinds.kubernetes.fake.kubelet_and_controllers import FOREVER, PAUSE_IMAGE, FakeNode
 from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, owned_by
 from meshkit_chaos.faults import LinkPolicy, Shape, Unshape

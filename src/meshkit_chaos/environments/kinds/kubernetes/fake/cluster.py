@@ -14,7 +14,7 @@ from pathlib import Path
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import is_meter_pod
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import NAMESPACES, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NAMESPACES, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import ADMINISTRATOR, check_schema
 from meshkit_chaos.environments.kinds.kubernetes.fake.api_server import CLUSTER_SCOPED_PREFIXES, FakeApiServer
 from meshkit_chaos.environments.kinds.kubernetes.fake.chaos_mesh import FakeChaosMesh
@@ -30,7 +30,7 @@ from meshkit_chaos.environments.kinds.process.certificates.authority import (
 )
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 
 class FakeCluster:

@@ -15,7 +15,7 @@ from typing import Final
 from meshkit_chaos.environments.kinds.kubernetes.actions.pause import FROZEN, THAWED
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import is_meter_pod
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     EVENTS,
     PODS,
     KubeObject,

@@ -9,14 +9,14 @@ from pathlib import Path
 import httpx2
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import parse_quantity
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import check_schema
 from meshkit_chaos.environments.kinds.kubernetes.fake.http_exchange import ApiExchange
 from meshkit_chaos.environments.kinds.kubernetes.fake.kubelet_and_controllers import FakeNode, first_container_status
 from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, StatusFailure
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.state_directory import MemberSpec, ports_of
-from meshkit_chaos.network.isolated_network import Streams
+from meshkit_chaos.network.namespace_control_client import Streams
 
 
 class FakeSubresources:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from meshkit_chaos.scenario.certificates import KeyKind
+from meshkit_chaos.scenario.tls_certificate_settings import KeyKind
 
 if TYPE_CHECKING:
     from cryptography import x509

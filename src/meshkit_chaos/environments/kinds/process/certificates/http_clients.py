@@ -14,9 +14,9 @@ from typing import Final
 import httpx2
 
 from meshkit_chaos.environments.kinds.process.certificates.store import CertificateStore
-from meshkit_chaos.network.http_clients import member_client
-from meshkit_chaos.network.http_transport import Connect
-from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.network.http_connection_pool import Connect
+from meshkit_chaos.network.member_http_clients import member_client
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 _NO_KEEP_ALIVE: Final = httpx2.Limits(max_connections=1000, max_keepalive_connections=0)
 

@@ -22,9 +22,9 @@ from meshkit_chaos.environments.kinds.process.certificates.authority import (
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.scenario.certificates import AUTHORITY, CERT, KEY, CertificateSettings
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.metric_sources import TlsFiles
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
+from meshkit_chaos.scenario.tls_certificate_settings import AUTHORITY, CERT, KEY, CertificateSettings
 
 _FOLDER: Final = ".certificates"
 _OBSERVER: Final = ".observer"

@@ -14,8 +14,8 @@ from typing import Final
 from meshkit_chaos.environments.kinds.process.clocks import libfaketime
 from meshkit_chaos.environments.kinds.process.clocks.faketime_offset_file import ClockShift
 from meshkit_chaos.environments.kinds.process.procfs import read_memory_mappings, read_proc_text, status_numbers
-from meshkit_chaos.environments.kinds.process.users import Account, can_reach_path
-from meshkit_chaos.environments.marked_processes import MarkedProcess
+from meshkit_chaos.environments.kinds.process.run_as_user_lookup import Account, can_reach_path
+from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 
 _OFFSET: Final = re.compile(rb"([+-]\d+)e-9\0")
 """An offset as ``ClockFile`` writes it. libfaketime keeps the text that it read last in a static buffer."""
@@ -100,6 +100,6 @@ def _bypasses_libc(pid: int) -> bool:
 @cache
 def _is_faketime_incompatible(program: Path, _inode: int) -> bool:
     """Return whether ``libfaketime`` cannot affect a program. ``_inode`` only serves as part of the cache key."""
-    from meshkit_chaos.environments.kinds.process.clocks.faketime_support import faketime_incompatibility  # noqa: PLC0415  # too heavy for the watchdog's start
+    from meshkit_chaos.environments.kinds.process.clocks.faketime_compatibility_check import faketime_incompatibility  # noqa: PLC0415  # too heavy for the watchdog's start
 
     return bool(faketime_incompatibility(program, preloads=True))

@@ -15,7 +15,7 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.process.data_directory import Owner
 from meshkit_chaos.environments.state_directory import MemberSpec
-from meshkit_chaos.scenario.environment import ClockScope
+from meshkit_chaos.scenario.environment_file_model import ClockScope
 
 LIBRARY_NAME: Final = "libfaketimeMT.so.1"
 _SHM_DIR: Final = Path("/dev/shm")  # noqa: S108  # where libc keeps named shared objects

@@ -1,0 +1,225 @@
+"""Lint files of any type. The keys or the name of a file determine its type."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.errors import DocumentError, Problem, UsageError
+from meshkit_chaos.input_files import MODULES, OVERRIDES, POLICY, ROUTES, SCENARIOS, TESTS, load_sibling_labels, read_document
+from meshkit_chaos.logs import logger
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.text_files import plain_utf8
+from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
+
+if TYPE_CHECKING:
+    from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+    from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
+    from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
+    from meshkit_chaos.scenario.model import ScenarioFile
+
+_ENVIRONMENT_KEYS: Final = frozenset({"members", "command", "ports", "joined", "roles"})
+_FOREIGN_KEYS: Final = {b"services": "a compose file", b"apiVersion": "a Kubernetes manifest"}
+_OWN_KEYS: Final = frozenset({b"scenarios", b"members", b"tests", b"routes", b"requirements", b"overrides", b"clusters"})
+
+
+def lint_files(
+    files: Sequence[Path], *, environment: str | None, exposition: Path | None, live: str | None, target: bool
+) -> tuple[list[Problem], dict[str, bytes]]:
+    """Lint the files, and return their problems and the content of every file that was read, by path.
+
+    PromQL queries are checked against the metrics in a saved file (``exposition``), at a URL (``live``), or of the
+    environment's members (if ``target`` is set).
+    """
+    problems: list[Problem] = []
+    sources: dict[str, bytes] = {}
+    exported = _load_exported_metrics(exposition, live, environment if target else None)
+    from meshkit_chaos.environments.static_feasibility import find_static_rejections  # noqa: PLC0415  # start-up time
+
+    context = _LintContext(
+        environment_file=_resolve_environment_file(environment), exported=exported, check_plan=find_static_rejections
+    )
+    if target and environment is None:
+        raise UsageError("--target needs an environment whose members it can query", hint="add --env ENV")
+    for file in files or _find_default_files():
+        data = read_document(file)
+        if file_type := _detect_foreign_file_type(data):
+            logger.warning(f"{file} is {file_type}: skipped")
+        else:
+            problems += _lint_file(file, data, context, sources)
+    if not sources:
+        raise UsageError("none of the files is a meshkit-chaos file", hint="pass a scenario file or an environment file")
+    problems = list(dict.fromkeys(_downgrade_cannot_run_errors(problems) if target else problems))
+    return problems, sources
+
+
+def _downgrade_cannot_run_errors(problems: list[Problem]) -> list[Problem]:
+    """Downgrade MC134 (the scenario cannot run in this environment) to a warning.
+
+    An environment that is only queried for its metrics need not be able to run the scenarios.
+    """
+    return [dataclasses.replace(one, severity="warning") if one.rule == "MC134" else one for one in problems]
+
+
+def _find_default_files() -> tuple[Path, ...]:
+    """Return the files to lint by default: the standard scenario file, and its test file if that exists."""
+    tests = Path(TESTS)
+    return (Path(SCENARIOS), tests) if tests.is_file() else (Path(SCENARIOS),)
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class _LintContext:
+    """The inputs that the linter checks scenario files against.
+
+    ``environment_file`` overrides the environment that a file names, ``exported`` holds the metrics that exist, and
+    ``check_plan`` finds reasons why a scenario cannot run in the environment.
+    """
+
+    environment_file: Path | None
+    exported: ExportedSeries | None
+    check_plan: RejectionFinder | None = None
+
+
+def _resolve_environment_file(environment: str | None) -> Path | None:
+    """Return the path of an environment's file, given that path or the id of a running environment."""
+    if environment is None or Path(environment).exists():
+        return Path(environment) if environment else None
+    from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
+
+    state = load_state(environment_folder(environment)) if environment in list_environment_ids() else None
+    return Path(state.description.path) if state is not None else Path(environment)
+
+
+def _load_exported_metrics(exposition: Path | None, live: str | None, target: str | None) -> ExportedSeries | None:
+    """Load metrics from a saved file, a live URL or an environment's members. Return None if no source is given.
+
+    Raises UsageError if more than one source is given.
+    """
+    given = [
+        name for name, value in (("--exposition", exposition), ("--live", live), ("--target", target)) if value is not None
+    ]
+    if len(given) > 1:
+        raise UsageError(f"{' and '.join(given)} cannot be used together", hint="use only one of them")
+    if not given:
+        return None
+    from meshkit_chaos.authoring.metrics_loader_for_lint import fetch_member_metrics, fetch_metrics, read_saved_metrics  # noqa: PLC0415  # start-up time
+
+    if target is not None:
+        return fetch_member_metrics(target)
+    return read_saved_metrics(exposition) if exposition is not None else fetch_metrics(str(live))
+
+
+def _detect_foreign_file_type(data: bytes) -> str:
+    """Describe a YAML file that belongs to another tool, such as "a compose file". Return "" for any other file.
+
+    The keys are found with a regular expression, because other tools allow YAML that this tool's parser rejects.
+    """
+    keys = set(re.findall(rb"^(\w+):", plain_utf8(data), re.MULTILINE))
+    return "" if keys & _OWN_KEYS else next((file_type for key, file_type in _FOREIGN_KEYS.items() if key in keys), "")
+
+
+def _lint_file(file: Path, data: bytes, context: _LintContext, sources: dict[str, bytes]) -> tuple[Problem, ...]:
+    """Detect the type of one file and return its lint problems. Every file that is read is added to ``sources``."""
+    sources[str(file)] = data
+    if file.name == MODULES:
+        return _lint_module_table(file, data)
+    keys = _read_top_level_keys(file, data)
+    if keys & {"requirements", "overrides"} or file.name in (POLICY, OVERRIDES):
+        return _lint_gate_file(file, data)
+    if "routes" in keys or file.name == ROUTES:
+        from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
+
+        return load_routing(data, path=str(file), labels=load_sibling_labels(file)).problems
+    if "clusters" in keys:
+        from meshkit_chaos.pipelines.cluster_matrix_loader import load_matrix  # noqa: PLC0415  # start-up time
+
+        return load_matrix(data, path=str(file)).problems
+    if "tests" in keys:
+        return _lint_tests(file, data, context, sources)
+    if keys & _ENVIRONMENT_KEYS:
+        return load_environment(data, path=str(file)).problems
+    return _lint_scenarios(file, data, context, sources)[0]
+
+
+def _read_top_level_keys(file: Path, data: bytes) -> frozenset[str]:
+    """Return the top-level keys of a YAML file, which determine its type. The set is empty if it cannot be parsed."""
+    root = parse_yaml(data, path=str(file)).root
+    return frozenset(root.keys or ()) if root is not None else frozenset()
+
+
+def _lint_module_table(file: Path, data: bytes) -> tuple[Problem, ...]:
+    """Return the problems of the file that maps source files to scenarios."""
+    from meshkit_chaos.bisect.affected_scenarios import parse_module_table  # noqa: PLC0415  # start-up time
+
+    labels = load_sibling_labels(file)
+    try:
+        parse_module_table(data, path=str(file), modules=labels.modules if labels else None)
+    except DocumentError as error:
+        return error.problems
+    return ()
+
+
+def _lint_gate_file(file: Path, data: bytes) -> tuple[Problem, ...]:
+    """Return the problems of a gate policy or an overrides file, which are distinguished by their keys or names."""
+    from meshkit_chaos.gate.policy_loader import load_overrides, load_policy  # noqa: PLC0415  # start-up time
+
+    keys = _read_top_level_keys(file, data)
+    if "overrides" in keys or (file.name == OVERRIDES and "requirements" not in keys):
+        return load_overrides(data, path=str(file), now=SystemClock().wall_ns()).problems
+    return load_policy(data, path=str(file), labels=load_sibling_labels(file)).problems
+
+
+def _lint_scenarios(
+    file: Path, data: bytes, context: _LintContext, sources: dict[str, bytes]
+) -> tuple[tuple[Problem, ...], ScenarioFile | None, EnvironmentDescription | None]:
+    """Lint a scenario file and its environment, and return the problems, the scenarios and the environment.
+
+    Every file that is read is added to ``sources``.
+    """
+    standalone = load_scenarios(data, path=str(file))
+    named = standalone.value.environment if standalone.value else None
+    environment_file = context.environment_file or (file.parent / named if named else None)
+    exported = context.exported
+    if environment_file is None:
+        standalone = load_scenarios(data, path=str(file), exported=exported) if exported is not None else standalone
+        return standalone.problems, standalone.value, None
+    sources[str(environment_file)] = read_document(environment_file)
+    environment = load_environment(sources[str(environment_file)], path=str(environment_file))
+    if (
+        exported is None
+        and environment.value is not None
+        and environment.value.metrics
+        and environment.value.metrics.exposition
+    ):
+        from meshkit_chaos.authoring.metrics_loader_for_lint import read_configured_metrics  # noqa: PLC0415  # start-up time
+
+        exported = read_configured_metrics(environment.value)
+    checked = load_scenarios(
+        data, path=str(file), environment=environment.value, exported=exported, find_rejections=context.check_plan
+    )
+    return (*environment.problems, *checked.problems), checked.value, environment.value
+
+
+def _lint_tests(file: Path, data: bytes, context: _LintContext, sources: dict[str, bytes]) -> tuple[Problem, ...]:
+    """Return the problems of a test file, and of the scenario and environment files that it refers to."""
+    from meshkit_chaos.scenario.scenario_test_loader import load_tests  # noqa: PLC0415  # start-up time
+
+    standalone = load_tests(data, path=str(file))
+    if standalone.value is None:
+        return standalone.problems
+    scenario_path = file.parent / standalone.value.scenarios
+    environment_path = file.parent / standalone.value.environment if standalone.value.environment else None
+    sources[str(scenario_path)] = read_document(scenario_path)
+    # A simulation supports every fault, so an environment that is only used for tests needs no actions.
+    test_context = dataclasses.replace(
+        context,
+        environment_file=context.environment_file or environment_path,
+        check_plan=None if environment_path else context.check_plan,
+    )
+    problems, scenarios, description = _lint_scenarios(scenario_path, sources[str(scenario_path)], test_context, sources)
+    return (*problems, *load_tests(data, path=str(file), scenarios=scenarios, environment=description).problems)

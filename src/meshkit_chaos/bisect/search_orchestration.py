@@ -1,0 +1,179 @@
+"""Set up a bisect from its options and the history, run it, and write its result files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from meshkit_chaos.bisect.commit_range import Commit
+from meshkit_chaos.bisect.commit_run_results import InjectionPoint
+from meshkit_chaos.bisect.commit_run_store import TrialStore
+from meshkit_chaos.bisect.inputs_from_history import RecordedFailure
+from meshkit_chaos.bisect.result_json_types import BisectResult
+from meshkit_chaos.bisect.search_algorithm import SearchSettings
+from meshkit_chaos.bisect.search_loop import Bisection
+from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, open_commit_runner, this_machine
+from meshkit_chaos.campaign.scenario_loop import write_derived
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.environment_per_run import compute_environment_class
+from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.input_files import load_scenarios_and_environment
+from meshkit_chaos.json_codec import encode_pretty
+from meshkit_chaos.logs import logger
+from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count, format_list
+
+RESULT, PAGE = "bisect.json", "bisect.html"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BisectOptions:
+    """The command-line options that control a bisect's search."""
+
+    name: str | None
+    good: str | None
+    bad: str | None
+    objective: str | None
+    limit: Duration | None
+    seed: int | None
+    moment: Duration | None
+    spread: Duration
+    certainty: float
+    runs: int
+    time_budget: Duration | None
+    share: str | None
+
+
+def find_failed_night(
+    options: CommitOptions, name: str | None, *, history: str, branch: str | None, new: bool
+) -> RecordedFailure | None:
+    """Find a failed nightly run in the history whose cause can be searched with bisect, or return None.
+
+    With ``new``, only a failure that directly follows a pass counts. A scenario that is requested by ``name`` may have passed
+    since, because a rare failure does not occur in every nightly run.
+    """
+    from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures  # noqa: PLC0415  # only needed with a history
+
+    scenarios, environment, _ = load_scenarios_and_environment(options.file, options.environment)
+    ids = [scenario.id for scenario in select_scenarios(scenarios.scenarios, patterns=[name] if name else [], tags=[])]
+    with open_history(history) as opened_history:
+        found = find_recorded_failures(
+            opened_history, scenarios=ids, environment_class=compute_environment_class(environment), branch=branch
+        )
+    nights = [night for night in found if (night.first if new else night.current or name)]
+    if len(nights) > 1:
+        logger.info(f"also failing, but not part of this search: {format_list(night.failed.scenario for night in nights[1:])}")
+    return next(iter(nights), None)
+
+
+def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedFailure | None) -> BisectResult:
+    """Search for the commit that made a scenario fail, resuming an earlier search, and write the result files.
+
+    ``failure`` is a failed nightly run from the history, which provides defaults such as the good and the bad commit.
+    """
+    from meshkit_chaos.bisect.html_report import render_bisect_page  # noqa: PLC0415  # start-up time
+
+    good_ref = search.good or (failure.good if failure else "")
+    if not good_ref:
+        raise UsageError(
+            "the history has no earlier commit on which the scenario always passed", hint="specify one with --good"
+        )
+    repository = options.repository()
+    good, bad = repository.commit(good_ref), repository.commit(search.bad or (failure.bad if failure else "HEAD"))
+    history = repository.load_range(good, bad)
+    with open_commit_runner(options, repository, documents_of=bad) as runner:
+        scenario = _select_scenario(runner, failure.failed.scenario if failure else search.name)
+        settings = _build_search_settings(scenario, search, failure)
+        runner.check_permitted([scenario])
+        question = (bad.id, scenario.id, runner.scenarios.digest, runner.environment.digest, sorted(options.variables.items()))
+        log = TrialStore(options.out / "trials", question=question, commits=history.position)
+        known = f"; resuming after {format_count(len(log.trials), 'run')}" if log.trials else ""
+        logger.info(
+            f"{scenario.id}: {format_count(history.bad, 'commit')} from {good.short} (good) to {bad.short} (bad){known}"
+        )
+        for name in (RESULT, PAGE):  # remove an earlier search's result files
+            (options.out / name).unlink(missing_ok=True)
+        bisection = Bisection(
+            runner=runner,
+            scenario=scenario,
+            history=history,
+            settings=settings,
+            log=log,
+            share=search.share,
+            limit=search.limit,
+        )
+        try:
+            stopped = bisection.run_search(runs=search.runs, time_budget=search.time_budget)
+        except KeyboardInterrupt:
+            stopped = "The search was interrupted."
+        edits = repository.commits_touching(good, bad, runner.documents)
+        branch = failure.failed.subject.get("branch", "") if failure else ""
+        result = bisection.result(
+            branch=branch, notes=list(_result_notes(edits, failure, stopped)), documents_changed=bool(edits)
+        )
+        write_derived(options.out / RESULT, encode_pretty(result))
+        write_derived(options.out / PAGE, render_bisect_page(result).encode())
+    return result
+
+
+def _select_scenario(runner: CommitRunner, name: str | None) -> Scenario:
+    """Return the one scenario that ``name`` selects. Raises UsageError unless exactly one matches."""
+    chosen = select_scenarios(runner.scenarios.scenarios, patterns=[name] if name else [], tags=[])
+    if len(chosen) != 1:
+        known = format_list(scenario.id for scenario in chosen or runner.scenarios.scenarios)
+        raise UsageError(f"bisect needs exactly one scenario, but {len(chosen)} are selected", hint=f"choose one of {known}")
+    return chosen[0]
+
+
+def _build_search_settings(scenario: Scenario, options: BisectOptions, failure: RecordedFailure | None) -> SearchSettings:
+    """Build the settings of a bisect search from the command line, the scenario and the recorded failure, in that order.
+
+    Raises UsageError if the objective is unknown, or if a limit is given and the objective is ambiguous.
+    """
+    objective_ids = [objective.id for objective in scenario.objectives if not objective.informational]
+    if options.objective is not None and options.objective not in objective_ids:
+        raise UsageError(
+            f"{scenario.id} has no objective {options.objective!r} that counts towards its verdict",
+            hint=f"available: {', '.join(objective_ids)}",
+        )
+    if options.limit is not None and options.objective is None and len(objective_ids) > 1:
+        raise UsageError(
+            "--limit (--slower-than) applies to one objective, but the scenario has several",
+            hint=f"choose one with --objective: {', '.join(objective_ids)}",
+        )
+    spread = Duration(options.spread.ns or scenario.spread.ns or (failure.window if failure else 0))
+    injection_points = failure.aims if failure else ()
+    if options.seed is not None or options.moment is not None:
+        seed = options.seed or 0
+        injection_points = (
+            InjectionPoint(
+                seed=seed, moment=(seeded_injection_offset(spread, seed=seed) if options.moment is None else options.moment).ns
+            ),
+        )
+    return SearchSettings(
+        certainty=options.certainty,
+        objective=options.objective or (failure.objective if failure and failure.objective in objective_ids else ""),
+        aims=injection_points,
+        window=spread,
+        machine=this_machine(),
+    )
+
+
+def _result_notes(yaml_commits: Sequence[Commit], failure: RecordedFailure | None, stop_reason: str) -> Iterator[str]:
+    """Yield caveats to show with the result of a bisect search.
+
+    They name the commits that changed the scenario or environment file, what else changed before the failed nightly run, and
+    why the search stopped early.
+    """
+    if yaml_commits:
+        yield (
+            f"The scenario file or its environment changed in {format_list(map(str, yaml_commits))}. Every build ran "
+            "with the newest version."
+        )
+    elif failure is not None and failure.besides:
+        yield f"Between the last passing nightly run and the failing one, {format_list(failure.besides)} also changed."
+    if stop_reason:
+        yield f"{stop_reason} Run the same command again to resume."

@@ -1,0 +1,194 @@
+"""Build two commits, run scenarios on them alternately, and write the comparison."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from meshkit_chaos.bisect.affected_scenarios import parse_module_table, select_affected_scenarios
+from meshkit_chaos.bisect.build_comparison_text import format_comparison_markdown, summarize_differences
+from meshkit_chaos.bisect.commit_range import Commit
+from meshkit_chaos.bisect.commit_run_results import InjectionPoint
+from meshkit_chaos.bisect.git_repository import SourceRepository
+from meshkit_chaos.bisect.paired_build_statistics import TrialPair, default_pair_count, find_differences
+from meshkit_chaos.bisect.result_json_types import CompareResult
+from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, describe_trial, open_commit_runner
+from meshkit_chaos.campaign.scenario_loop import write_derived
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError
+from meshkit_chaos.input_files import MODULES, read_document
+from meshkit_chaos.json_codec import encode_pretty
+from meshkit_chaos.logs import logger
+from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
+from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count, format_list
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CompareOptions:
+    """The options for comparing two builds: their commits, the budget of runs and time, and when to inject faults."""
+
+    base: Commit
+    head: Commit
+    runs: int | None
+    time_budget: Duration | None
+    seed: int
+    moment: Duration | None
+    spread: Duration
+
+    def choose_injection(self, scenario: Scenario, number: int) -> InjectionPoint:
+        """Return the seed and the injection offset that both builds use in the pair of runs with this number."""
+        if self.moment is not None:
+            return InjectionPoint(seed=self.seed, moment=self.moment.ns)
+        spread = scenario.spread if scenario.spread.ns else self.spread
+        return InjectionPoint(seed=self.seed + number, moment=seeded_injection_offset(spread, seed=self.seed + number).ns)
+
+
+def run_comparison(
+    options: CommitOptions,
+    comparison: CompareOptions,
+    *,
+    files_from: str,
+    selection: Sequence[str],
+    tags: Sequence[str],
+    changed: bool,
+) -> CompareResult:
+    """Compare the two commits with the scenario files of the commit ``files_from``, and write the result files.
+
+    With ``changed``, only the scenarios of the modules that differ between the commits run.
+    """
+    repository, out = options.repository(), options.out
+    try:
+        with open_commit_runner(options, repository, documents_of=repository.commit(files_from)) as runner:
+            _write_result(out, _unfinished_result(comparison, "the comparison did not finish"))
+            chosen = select_scenarios(runner.scenarios.scenarios, patterns=selection, tags=tags)
+            if not chosen:
+                raise UsageError(
+                    f"the selection matches none of {format_list(scenario.id for scenario in runner.scenarios.scenarios)}"
+                )
+            if changed:
+                chosen = _affected_scenarios(runner, chosen, repository.changed_paths(comparison.base, comparison.head))
+            result = _compare_builds(
+                runner, chosen, comparison, notes=tuple(_comparison_notes(repository, comparison, runner.documents))
+            )
+            _write_result(out, result)
+    except ChaosError as error:
+        if out.is_dir() and not isinstance(error, EnvironmentBusy):  # replace the previous push's pull request comment
+            _write_result(out, _unfinished_result(comparison, error.message))
+        raise
+    return result
+
+
+def _comparison_notes(repository: SourceRepository, comparison: CompareOptions, documents: Sequence[Path]) -> Iterator[str]:
+    """Yield warnings that a comparison of two commits may not test exactly the change that the user intends.
+
+    They cover changes to the scenario or environment files (``documents``), new commits on the base branch, and uncommitted
+    changes.
+    """
+    if repository.commits_touching(comparison.base, comparison.head, documents):
+        yield (
+            "The scenario file or its environment also changed. Apart from the build commands, those changes are not compared."
+        )
+    with suppress(UsageError):  # a shallow clone has no merge base; a new branch has no commit
+        if (fork := repository.merge_base(comparison.base, comparison.head)) not in (comparison.base.id, comparison.head.id):
+            yield (
+                "The comparison includes commits that the base gained since the branches diverged. To test only your "
+                f"change, compare with {fork[:10]}."
+            )
+        if comparison.head == repository.commit("HEAD") and (files := repository.uncommitted_paths()):
+            yield f"These uncommitted changes are not compared: {format_list(map(one_line, files))}."
+
+
+def _affected_scenarios(
+    runner: CommitRunner, scenarios: Sequence[Scenario], changed_paths: Sequence[str]
+) -> tuple[Scenario, ...]:
+    """Return the scenarios whose modules contain a changed path, or all of them if there is no modules file."""
+    file = runner.options.file.with_name(MODULES)
+    if not file.exists():
+        logger.warning(f"running every scenario, because there is no {file} to map paths to modules")
+        return tuple(scenarios)
+    modules = {module for scenario in runner.scenarios.scenarios for module in scenario.modules}
+    return select_affected_scenarios(
+        scenarios, parse_module_table(read_document(file), path=str(file), modules=modules), changed_paths
+    )
+
+
+def _compare_builds(
+    runner: CommitRunner, scenarios: Sequence[Scenario], comparison: CompareOptions, *, notes: tuple[str, ...]
+) -> CompareResult:
+    """Build both commits, run the scenarios on each, and return the comparison.
+
+    Passes without any run if there are no scenarios or the binaries are identical.
+    """
+
+    def nothing_to_run(reason: str) -> CompareResult:
+        """Return a passing comparison result which states the ``reason`` why no run was needed."""
+        return CompareResult(
+            base=comparison.base, head=comparison.head, verdict="pass", sentence=f"Nothing to run: {reason}", notes=notes
+        )
+
+    if not scenarios:
+        return nothing_to_run("the change does not touch the modules of any scenario")
+    runner.check_permitted(scenarios)
+    if runner.builds.require_build(comparison.head).identity == runner.builds.require_build(comparison.base).identity:
+        return nothing_to_run("both commits produce identical binaries")
+    trials, stopped = _run_pairs(runner, scenarios, comparison)
+    found = find_differences(trials)
+    verdict, sentence = summarize_differences(found)
+    notes += (stopped,) if stopped else ()
+    return CompareResult(
+        base=comparison.base, head=comparison.head, verdict=verdict, sentence=sentence, differences=found, notes=notes
+    )
+
+
+def _run_pairs(
+    runner: CommitRunner, scenarios: Sequence[Scenario], comparison: CompareOptions
+) -> tuple[dict[str, list[TrialPair]], str]:
+    """Run each scenario in pairs on both builds. Return the pairs by scenario, and any reason for stopping early.
+
+    The order within a pair is random, so that drift over time favours neither build.
+    """
+    pair_count = comparison.runs or default_pair_count(
+        sum(not item.informational for scenario in scenarios for item in scenario.objectives)
+    )
+    logger.info(
+        f"{format_list(item.id for item in scenarios)}: {format_count(pair_count, 'run')} of each build, seed {comparison.seed}"
+    )
+    trials: dict[str, list[TrialPair]] = {scenario.id: [] for scenario in scenarios}
+    clock, rng = SystemClock(), random.Random(comparison.seed)  # noqa: S311  # not used for security
+    start_ns = clock.monotonic_ns()
+    for number in range(pair_count):
+        for scenario in scenarios:
+            if comparison.time_budget is not None and clock.monotonic_ns() - start_ns >= comparison.time_budget.ns:
+                return (
+                    trials,
+                    f"The budget of {comparison.time_budget} was used up after {number} of {pair_count} pairs of runs.",
+                )
+            injection_point, order = (
+                comparison.choose_injection(scenario, number),
+                rng.sample([comparison.base, comparison.head], 2),
+            )
+            by_commit = {commit: runner.run(scenario, commit, aim=injection_point, purpose="compare") for commit in order}
+            base, head = by_commit[comparison.base], by_commit[comparison.head]
+            trials[scenario.id].append((base, head))
+            logger.info(f"{scenario.id} {number + 1} of {pair_count}: base {describe_trial(base)}; head {describe_trial(head)}")
+    return trials, ""
+
+
+def _unfinished_result(comparison: CompareOptions, reason: str) -> CompareResult:
+    """Return an inconclusive result for a comparison that did not finish."""
+    return CompareResult(
+        base=comparison.base, head=comparison.head, verdict="inconclusive", sentence="Not compared", notes=(reason,)
+    )
+
+
+def _write_result(out: Path, result: CompareResult) -> None:
+    """Write ``compare.json`` and ``compare.md`` to the directory ``out``."""
+    write_derived(out / "compare.json", encode_pretty(result))
+    write_derived(out / "compare.md", format_comparison_markdown(result).encode())

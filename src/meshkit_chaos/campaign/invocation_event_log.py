@@ -1,0 +1,134 @@
+"""The append-only log of an invocation, ``invocation.jsonl``.
+
+Scenarios and runs are logged before they start, so that any that never ran can be reported as missing.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from meshkit_chaos.campaign.json_lines_writer import JsonLinesWriter
+from meshkit_chaos.errors import JournalDamaged
+from meshkit_chaos.json_codec import convert, encode
+from meshkit_chaos.scenario.model import Repeats
+
+LOG: Final = "invocation.jsonl"
+
+
+class AnnouncedScenario(Struct, frozen=True, kw_only=True):
+    """A scenario that an invocation plans to run, as listed at the start of its log.
+
+    ``was``: the scenario's previous id, or empty if it was never renamed. ``sought``: the invocation searches for the worst
+    injection offset. Every run of such a search counts, and ``repeats`` is only the maximum number of runs.
+    """
+
+    id: str
+    title: str
+    repeats: Repeats
+    severity: str = "medium"
+    owner: str = ""
+    modules: tuple[str, ...] = ()
+    tags: tuple[str, ...] = ()
+    was: str = ""
+    sought: bool = False
+
+
+class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag="invocation.started"):
+    """The first line of an invocation.
+
+    ``selection``: the scenario selection as the user gave it. ``scenarios``: the selected scenarios, all of which are expected
+    to run. ``lease``: the name of the lock on a shared environment, or empty. ``fencing``: that lock's fencing token, or 0.
+    ``options``: the options besides ``--file`` that are needed to repeat the invocation; None if they were not recorded.
+    ``built_from``: the environment file that declares the binaries, if ``--built`` supplied them. ``ci_run``: the URL of the CI
+    run.
+    """
+
+    schema: int = 1
+    invocation: str
+    tool: str
+    file: str
+    file_digest: str
+    environment: str
+    seed: int
+    subject: dict[str, str]
+    selection: tuple[str, ...]
+    scenarios: tuple[AnnouncedScenario, ...]
+    wall_ns: int
+    environment_class: str = ""
+    lease: str = ""
+    fencing: int = 0
+    options: tuple[str, ...] | None = None
+    built_from: str = ""
+    ci_run: str = ""
+
+
+class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):
+    """The invocation log's line for a run that is about to start.
+
+    ``folder`` is the run's directory, relative to the invocation's directory.
+    """
+
+    scenario: str
+    number: int
+    run: str
+    folder: str
+
+
+class ScenarioRefused(Struct, frozen=True, kw_only=True, tag_field="kind", tag="scenario.refused"):
+    """The invocation log's line for a scenario that cannot run in this environment. Nothing was changed."""
+
+    scenario: str
+    reason: str
+
+
+class RunEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.ended"):
+    """The log line for a finished run, with its outcome."""
+
+    scenario: str
+    number: int
+    outcome: str
+
+
+class InvocationEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="invocation.ended"):
+    """The last line of an invocation. ``reason`` is why it ended early, or empty if it handled every announced run."""
+
+    reason: str = ""
+
+
+Line = InvocationStarted | RunAnnounced | ScenarioRefused | RunEnded | InvocationEnded
+
+
+class InvocationLog:
+    """The writer of ``invocation.jsonl``. Every line is on disk when ``append`` returns."""
+
+    def __init__(self, folder: Path) -> None:
+        self._lines = JsonLinesWriter(folder / LOG)
+
+    def append(self, line: Line) -> None:
+        self._lines.append(encode(line))
+
+    def close(self) -> None:
+        self._lines.close()
+
+
+def read_invocation_log(folder: Path) -> tuple[Line, ...]:
+    """Return the lines of the invocation log in ``folder``, up to the first incomplete or unreadable one.
+
+    Raises JournalDamaged if the log is missing or does not start with ``invocation.started``.
+    """
+    path = folder / LOG
+    if not path.is_file():
+        raise JournalDamaged(f"{folder} contains no {LOG}", hint="pass the directory that you used as --out")
+    lines: list[Line] = []
+    for raw in path.read_bytes().splitlines():
+        try:
+            lines.append(convert(msgspec.json.decode(raw), Line))
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            break
+    if not lines or not isinstance(lines[0], InvocationStarted):
+        raise JournalDamaged(f"{path} does not begin with invocation.started")
+    return tuple(lines)

@@ -1,0 +1,192 @@
+"""Execute and log the runs that `shrink` needs to minimise a failing scenario.
+
+Each run is a separate invocation below one directory, and a log records its purpose. A run counts as failed only if the chosen
+objective failed, so an inconclusive, invalid or not-run verdict does not count. Runs are recorded as usual, and can be
+evaluated, reported and recovered. A resumed search replays the earlier outcomes in order, without repeating their runs.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import deque
+from dataclasses import replace
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+from msgspec import Struct
+
+from meshkit_chaos.campaign.invocation_event_log import InvocationEnded, read_invocation_log
+from meshkit_chaos.campaign.json_lines_writer import JsonLinesWriter
+from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
+from meshkit_chaos.campaign.scenario_shrinker import Stopped
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.errors import JournalDamaged, JournalUnwritable, UsageError
+from meshkit_chaos.json_codec import convert, encode
+from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Duration
+
+LOG: Final = "shrink.jsonl"
+TRIES: Final = "tries"
+Purpose = Literal["search", "confirm"]
+
+
+class ShrinkStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag="search.started"):
+    """The first line of a shrink log, which identifies the search.
+
+    ``run`` is the id of the failed run. A search can be resumed only if all fields are equal.
+    """
+
+    schema: int = 1
+    run: str
+    scenario: str
+    objective: str
+    seed: int
+    environment: str
+    error: float
+
+
+class AttemptEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="attempt.ended"):
+    """The log line for one finished run of a shrink search.
+
+    ``form`` is the digest of the scenario that was run. ``folder`` is relative to the search's directory.
+    """
+
+    form: str
+    purpose: Purpose
+    folder: str
+    verdict: str
+    failed: bool
+
+
+ShrinkLogLine = ShrinkStarted | AttemptEnded
+
+
+def read_shrink_log(folder: Path) -> tuple[ShrinkStarted, tuple[AttemptEnded, ...]]:
+    """Return the first line of the shrink log in ``folder`` and its attempts, up to the first unreadable line.
+
+    Raises JournalDamaged if the log is missing or does not start with ``search.started``.
+    """
+    path = folder / LOG
+    lines: list[ShrinkLogLine] = []
+    for raw in path.read_bytes().splitlines() if path.is_file() else ():
+        try:
+            lines.append(convert(msgspec.json.decode(raw), ShrinkLogLine))
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            break
+    if not lines or not isinstance(lines[0], ShrinkStarted):
+        raise JournalDamaged(f"{folder} contains no search to resume", hint="pass the directory that you used as --out")
+    return lines[0], tuple(line for line in lines if isinstance(line, AttemptEnded))
+
+
+class ShrinkAttempts:
+    """The runner of a shrink search's candidate scenarios, which logs each outcome and enforces the budget.
+
+    ``template`` is the campaign whose settings every run uses, and its ``out`` is the search's directory. ``max_runs`` and
+    ``budget`` limit the number of runs and the time of the search. They do not stop confirmation runs.
+    """
+
+    def __init__(
+        self,
+        template: Campaign,
+        started: ShrinkStarted,
+        *,
+        clock: Clock,
+        max_runs: int | None,
+        budget: Duration | None,
+        resume: bool,
+    ) -> None:
+        self._template, self._objective, self._clock, self._most = template, started.objective, clock, max_runs
+        self._deadline_ns = None if budget is None else clock.monotonic_ns() + budget.ns
+        self._logged_outcomes: dict[tuple[str, str], deque[bool]] = {}
+        self.made = 0
+        self.failed = 0
+        self.dirty = False
+        self._number = self._load_earlier_outcomes(started) if resume else 0
+        self._lines = JsonLinesWriter(template.out / LOG, resumed=resume)
+        if not resume:
+            self._lines.append(encode(started))
+
+    def _load_earlier_outcomes(self, started: ShrinkStarted) -> int:
+        """Load the outcomes of the search that is being resumed, and return the number of its last attempt.
+
+        Raises UsageError if the directory contains a different search.
+        """
+        before, ended = read_shrink_log(self._template.out)
+        if before != started:
+            raise UsageError(
+                f"{self._template.out} contains a different search (scenario {before.scenario}, objective {before.objective}, "
+                f"seed {before.seed})",
+                hint="choose another directory with --out",
+            )
+        for line in ended:
+            self._logged_outcomes.setdefault((line.form, line.purpose), deque()).append(line.failed)
+        numbers = [int(path.name) for path in (self._template.out / TRIES).glob("*") if path.name.isdecimal()]
+        return max(numbers, default=0)
+
+    def search(self, scenario: Scenario) -> bool:
+        """Return whether one search run of the scenario fails the objective. Raises Stopped if the budget is used up."""
+        return self._replay_or_run(scenario, "search")
+
+    def confirm(self, scenario: Scenario) -> bool:
+        """Return whether one confirmation run of the scenario fails the objective. The budget does not apply."""
+        return self._replay_or_run(scenario, "confirm")
+
+    def close(self) -> None:
+        self._lines.close()
+
+    def _replay_or_run(self, scenario: Scenario, purpose: Purpose) -> bool:
+        """Return whether the scenario fails, using a logged outcome if one is left and a new run otherwise."""
+        digest = hashlib.sha256(encode(scenario)).hexdigest()[:16]
+        if known := self._logged_outcomes.get((digest, purpose)):
+            failed = known.popleft()
+        else:
+            if purpose == "search":
+                self._check_budget()
+            failed = self._run(scenario, digest, purpose)
+        self.made += 1
+        self.failed += failed
+        return failed
+
+    def _check_budget(self) -> None:
+        """Raise Stopped if the run limit or the time limit has been reached."""
+        if self._most is not None and self.made >= self._most:
+            raise Stopped(f"the budget of {self._most} runs is used up", over=False)
+        if self._deadline_ns is not None and self._clock.monotonic_ns() >= self._deadline_ns:
+            raise Stopped("the time budget is used up", over=False)
+
+    def _run(self, scenario: Scenario, digest: str, purpose: Purpose) -> bool:
+        """Run the scenario once, log the attempt, and return whether the objective failed.
+
+        Raises Stopped if the log cannot be written or the invocation ended early, or if the scenario cannot run and no run has
+        failed yet.
+        """
+        self._number += 1
+        relative = f"{TRIES}/{self._number:04d}"
+        out = self._template.out / relative
+        try:
+            verdict = run_campaign(replace(self._template, out=out, scenarios=(scenario,), once=True), self._clock)
+            failed = self._objective_failed(verdict)
+            line = AttemptEnded(form=digest, purpose=purpose, folder=relative, verdict=verdict.verdict, failed=failed)
+            self._lines.append(encode(line))
+        except JournalUnwritable as error:
+            raise Stopped(error.message, over=True) from error
+        reason = _read_stop_reason(out)
+        self.dirty = verdict.environment == "dirty" and bool(reason)  # otherwise the run tore it down
+        if reason:
+            raise Stopped(reason, over=True)
+        if not self.failed and verdict.runs[0].verdict == "not-run":
+            raise Stopped(verdict.runs[0].findings[0].sentence, over=True)
+        return failed
+
+    def _objective_failed(self, verdict: InvocationVerdict) -> bool:
+        """Return whether the invocation's only run failed the objective that is being searched for."""
+        return bool(verdict.runs) and objective_verdicts(verdict.runs[0]).get(self._objective) == "fail"
+
+
+def _read_stop_reason(out: Path) -> str:
+    """Return why the invocation in ``out`` ended early, or an empty string if it finished normally."""
+    last = read_invocation_log(out)[-1]
+    return last.reason if isinstance(last, InvocationEnded) else "the invocation did not finish"

@@ -1,0 +1,73 @@
+"""Groups the results of one scenario by branch.
+
+Each branch is analysed separately, so no statistic on a page mixes two branches. The trunk comes first, followed by the branch
+with the most runs.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from meshkit_chaos.dashboard.shared.release_grouping import TRUNK, BranchRanker, rank_all_equal
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.report.text_escaping import one_line, truncate
+
+_MAX_NAME_LENGTH: Final = 60
+_NO_BRANCH_LABEL: Final = "no branch"
+_TRUNCATED_LENGTH: Final = 48
+
+
+class BranchResults(Struct, frozen=True, kw_only=True):
+    """The results of one scenario on one branch.
+
+    ``words`` is the branch's display name. ``results`` is sorted newest first and is never empty.
+    """
+
+    words: str
+    results: tuple[PastScenario, ...]
+
+
+def branch_of(subject: Mapping[str, str]) -> str:
+    """Return the git branch in the labels of a build under test, or an empty string if there is none."""
+    return subject.get("branch", "")
+
+
+def format_branch_name(subject: Mapping[str, str]) -> str:
+    """Return the display name of the git branch in a build's labels.
+
+    A name that must be shortened or sanitized gets a short hash to stay unique.
+    """
+    name = branch_of(subject)
+    shown = one_line(name)
+    if not name or (shown == name != _NO_BRANCH_LABEL and len(name) <= _MAX_NAME_LENGTH):
+        return name or _NO_BRANCH_LABEL
+    return f"{truncate(shown, _TRUNCATED_LENGTH)} ({hashlib.sha256(name.encode('utf-8', 'replace')).hexdigest()[:6]})"
+
+
+def group_by_branch(results: Sequence[PastScenario], rank: BranchRanker = rank_all_equal) -> tuple[BranchResults, ...]:
+    """Group a scenario's results by branch, with the most important branch first.
+
+    The trunk comes first if any of its runs passed or failed. Other branches are ordered by their number of such runs, and then
+    by recency.
+    """
+    grouped: dict[str, list[PastScenario]] = {}
+    for result in results:
+        grouped.setdefault(branch_of(result.subject), []).append(result)
+
+    def importance(group: list[PastScenario]) -> tuple[bool, int, int]:
+        """Return a sort key that ranks a branch by whether it is the trunk, by its number of runs, and by recency."""
+        decided = len(run_failure_flags(group))
+        return decided > 0 and rank(branch_of(group[0].subject)) == TRUNK, decided, group[0].at
+
+    ordered = sorted(grouped.values(), key=importance, reverse=True)
+    return tuple(BranchResults(words=format_branch_name(group[0].subject), results=tuple(group)) for group in ordered)
+
+
+def run_failure_flags(results: Sequence[PastScenario]) -> list[bool]:
+    """Return, for each run that passed or failed, whether it failed. Runs marked invalid are skipped."""
+    runs = (run for one in results for run in one.runs if not run.invalidated)
+    return [run.verdict == "fail" for run in runs if run.verdict in ("pass", "fail")]

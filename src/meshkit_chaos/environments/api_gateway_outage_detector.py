@@ -1,0 +1,44 @@
+"""Detect outages of the server through which members are reached, so that they are not blamed on the members."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from meshkit_chaos.environments.protocol import BehindGateway, Environment
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.network.pausable_request_timeout import MemberTimeout
+from meshkit_chaos.run_journal.events import ProblemNoted
+from meshkit_chaos.run_journal.gateway_outage_finder import GATEWAY
+from meshkit_chaos.slo import Duration
+
+_PING_INTERVAL_S: Final = 0.5
+_PING_TIMEOUT: Final = Duration(2 * 10**9)
+"""This timeout plus the ping interval must be less than ``NOTED_WITHIN_NS``."""
+
+
+async def watch_gateway(environment: Environment, report: Callable[[ProblemNoted], object]) -> None:
+    """Ping the server through which members are reached, such as the Docker Engine, and ``report`` its first outage.
+
+    The function then returns, because one outage counts for the rest of the run.
+    """
+    if not isinstance(environment, BehindGateway):
+        return
+    while True:
+        timeout = MemberTimeout(_PING_TIMEOUT)
+        try:
+            async with timeout:
+                await environment.ping_gateway()
+        except TimeoutError:
+            if timeout.stopwatch.expired:  # otherwise the runner was stalled
+                report(
+                    ProblemNoted(
+                        where=GATEWAY, message=f"{environment.gateway} did not respond within {_PING_TIMEOUT.seconds:g} s"
+                    )
+                )
+                return
+        except EnvironmentProblem as error:
+            report(ProblemNoted(where=GATEWAY, message=error.message))
+            return
+        await asyncio.sleep(_PING_INTERVAL_S)

@@ -1,0 +1,107 @@
+"""Builds a Kubernetes environment's settings and state, and finds the cluster that the state was written for.
+
+The state pins the context and the server, so that a revert never follows a later ``kubectl config use-context`` to another
+cluster. The state holds no credentials.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from msgspec import structs
+
+from meshkit_chaos.clock import boot_id
+from meshkit_chaos.environments.kinds.attached.member_spec_resolution import resolve_attached
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, kubeconfig_paths, load_context
+from meshkit_chaos.environments.kinds.kubernetes.run_namespace import namespace_for_marker
+from meshkit_chaos.environments.secret_resolution_and_redaction import with_absolute_paths
+from meshkit_chaos.environments.shared_template_variables import environment_values, with_variables
+from meshkit_chaos.environments.state_directory import EnvironmentState
+from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
+    KubernetesSettings,
+    PauseHelper,
+    invalid_namespace_reason,
+)
+
+
+def resolve_settings(description: EnvironmentDescription, marker: str = "") -> KubernetesSettings:
+    """Return an environment's Kubernetes settings with their variables filled in. Raises CannotRun.
+
+    If this tool deploys the environment, the namespace is derived from ``marker``, the environment's unique id, and is empty
+    without one.
+    """
+    mesh, values = description.settings_as(KubernetesSettings), environment_values(description, {})
+
+    def render_namespace(text: str) -> str:
+        name = render(text, values)
+        if text and (reason := invalid_namespace_reason(name)):
+            raise CannotRun(reason, hint=f"the namespace comes from {text} in {description.path}")
+        return name
+
+    helper, deploy = mesh.pause_helper, mesh.deploy
+    if deploy is not None:
+        base_dir = Path(description.path).parent
+        deploy = structs.replace(deploy, manifests=tuple(str(base_dir / render(path, values)) for path in deploy.manifests))
+    return structs.replace(
+        mesh,
+        context=render(mesh.context, values),
+        namespace=render_namespace(mesh.namespace) if deploy is None else marker and namespace_for_marker(marker),
+        pause_helper=helper and PauseHelper(image=render(helper.image, values), namespace=render_namespace(helper.namespace)),
+        deploy=deploy,
+    )
+
+
+def build_state(request: EnvironmentRequest) -> EnvironmentState:
+    """Build a new environment's state from a request and the kubeconfig, without contacting the cluster.
+
+    Raises CannotRun.
+    """
+    description = with_absolute_paths(with_variables(request.description, request.variables))
+    mesh = resolve_settings(description, request.marker)
+    context = load_context(mesh.context, os.environ)
+    location = {
+        "member.namespace": mesh.namespace,
+        "cluster.kubeconfig": os.pathsep.join(map(str, kubeconfig_paths(os.environ))),
+        "cluster.context": context.name,
+        "cluster.server": context.cluster.server,
+    }
+    service_variables = {
+        name: text for name, text in os.environ.items() if name.startswith("KUBERNETES_SERVICE_")
+    }  # for kubectl
+    specs = resolve_attached(description, overrides={})
+    return EnvironmentState(
+        id=request.id,
+        marker=request.marker,
+        owner=os.getuid(),
+        boot=boot_id(),
+        data="",
+        description=description,
+        members=tuple(structs.replace(spec, values=spec.values | location, env=service_variables | spec.env) for spec in specs),
+    )
+
+
+def load_pinned_context(state: EnvironmentState) -> KubeContext:
+    """Load the kubeconfig context that an environment was created with. Raises EnvironmentProblem.
+
+    The original kubeconfig is tried first and then the current one, because a CI job's kubeconfig is deleted with the job.
+    """
+    pinned = state.members[0].values
+    name, server = pinned["cluster.context"], pinned["cluster.server"]
+    for variables in ({**os.environ, "KUBECONFIG": pinned["cluster.kubeconfig"]}, os.environ):
+        try:
+            context = load_context(name, variables)
+        except CannotRun as error:
+            reason = error.message
+            continue
+        if context.cluster.server == server:
+            return context
+        reason = f"the context {context.name!r} now points to {context.cluster.server}"
+    raise EnvironmentProblem(
+        f"environment {state.id} is in the cluster at {server}, but {reason}",
+        hint="set KUBECONFIG to a file in which the environment's context points to the original cluster",
+    )

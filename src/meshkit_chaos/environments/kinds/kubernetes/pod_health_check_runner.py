@@ -1,0 +1,84 @@
+"""Runs checks against member pods, and user-defined commands for those pods, from this machine."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshkit_chaos.environments import command_allowlist
+from meshkit_chaos.environments.allowed_member_commands import CommandRunner
+from meshkit_chaos.environments.http_tcp_command_checks import command_result, run_redacted_check
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
+from meshkit_chaos.environments.kinds.kubernetes.pod_connections import (
+    API_SERVER,
+    ConnectOnlyConnector,
+    PodConnector,
+    build_pod_client,
+)
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.state_directory import EnvironmentState
+from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.network.pausable_request_timeout import register_relay
+from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
+
+
+class PodChecker:
+    """Runs checks and local commands for members that are pods. ``may_run`` holds the commands that the user allowed."""
+
+    def __init__(self, state: EnvironmentState, scope: ActionContext, *, secrets: Secrets, folder: Path) -> None:
+        self._document, self._pods, self._secrets, self._folder = state.description.path, scope.pods, secrets, folder
+        self._specs = {spec.name: spec for spec in state.members}
+        hosts = {spec.values["member.host"]: spec.name for spec in state.members}
+        self.reach = PodConnector(scope.api.connection, scope.mesh, pods=scope.pods, hosts=hosts)
+        self.client = build_pod_client(self.reach, state.description.tls, Path(self._document).parent)
+        self.may_run = command_allowlist.NO_COMMANDS
+
+    async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
+        """Run an HTTP, TCP or command check against a member's pod."""
+        if isinstance(check, CommandCheck):
+            if any("${member.pod}" in word for word in check.argv):  # the path that `kubectl exec` takes
+                register_relay(API_SERVER, self._pods.fetch_workload)
+            try:
+                result = await self._run_command(
+                    member, check.argv, what=f"the check {check.argv[0]!r} of {member}", within=timeout
+                )
+            except (EnvironmentProblem, CannotRun) as error:
+                return CheckResult(False, error.message)
+            return command_result(check.argv[0], result.status, result.tail)
+        return await run_redacted_check(
+            check,
+            values=self._template_values(member),
+            secrets=self._secrets,
+            may_run=command_allowlist.NO_COMMANDS,
+            client=self.client,
+            timeout=timeout,
+            reach=ConnectOnlyConnector(self.reach, timeout)
+            if isinstance(check, TcpCheck) and check.expect is None
+            else self.reach,
+        )
+
+    async def run_member_command(
+        self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool
+    ) -> CommandResult:
+        """Run a user-defined command for a member on this machine, after refreshing the list of pods."""
+        await self._pods.fetch_pods()
+        return await self._run_command(
+            member, argv, what=what, within=within, ledger=Ledger(folder=self._folder, required=not undoes)
+        )
+
+    async def _run_command(
+        self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, ledger: Ledger | None = None
+    ) -> CommandResult:
+        """Run a local command with a member's template values and environment variables."""
+        runner = CommandRunner.beside(self._document, secrets=self._secrets, may_run=self.may_run)
+        env = {name: self._secrets.reveal(text) for name, text in self._specs[member].env.items()}
+        return await runner.run(argv, what=what, values=self._template_values(member), env=env, within=within, ledger=ledger)
+
+    def _template_values(self, member: str) -> dict[str, str]:
+        """Return the values for a member's ``${...}`` placeholders, including the name of its current pod."""
+        pod = self._pods.last.get(member)
+        return {**self._specs[member].values, "member.pod": pod.name if pod is not None else member}
+
+    async def close(self) -> None:
+        await self.client.aclose()
+        await self.reach.close()

@@ -1,0 +1,162 @@
+"""The cluster features that scenarios need, and the RBAC rights for each feature.
+
+The generated roles and the preflight check use the same table.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from enum import Enum
+from typing import Final, NamedTuple
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, POD_CHAOS, POD_METRICS, WORKLOADS
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_NAME
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.scenario.model import CheckPrerequisite, Scenario
+from meshkit_chaos.slo import Check, HttpCheck, TcpCheck
+
+
+class ClusterNeed(Enum):
+    """A Kubernetes capability that a run can need, such as port-forwarding or pod eviction.
+
+    The value is the capability's name in messages.
+    """
+
+    OBSERVING = "every run"
+    PROXY = "querying members through the API server's proxy"
+    PROXY_POST = "sending POST requests to members"
+    PORT_FORWARD = "querying members by port-forward"
+    CRASH = "kill"
+    HOLD = "keeping a member stopped"
+    LINKS = "links"
+    DELETION = "rolling-restart"
+    EVICTION = "stop_by: eviction"
+    SCALING = "stop_by: scaling"
+    PAUSE = "pause"
+    CPU = "cpu-pressure"
+    MEMORY = "memory-pressure"
+    METERING = "measuring cpu-pressure and memory-pressure"
+    DEPLOYING = "deploy"
+
+
+class AccessRight(NamedTuple):
+    """One RBAC permission. ``namespace`` is empty for the whole cluster. ``name`` limits the right to one object."""
+
+    namespace: str
+    group: str
+    resource: str
+    verb: str
+    name: str = ""
+
+
+CHAOS_MESH_NEEDS: Final = (ClusterNeed.CRASH, ClusterNeed.HOLD, ClusterNeed.LINKS)
+LIMIT_NEEDS: Final = (ClusterNeed.CPU, ClusterNeed.MEMORY)
+_CHAOS_GROUP: Final = POD_CHAOS.group
+_DELETE_PODS: Final = ("", "pods", "delete")
+"""Also the fallback if Chaos Mesh cannot revert a fault."""
+_RIGHTS: Final = {
+    ClusterNeed.OBSERVING: [
+        ("", "pods", "get list watch"),
+        (LEASES.group, "leases", "create"),
+        *((_CHAOS_GROUP, resource, "list") for resource in ("podchaos", "networkchaos", "podnetworkchaos")),
+    ],
+    ClusterNeed.PROXY: [("", "pods/proxy", "get")],
+    ClusterNeed.PROXY_POST: [("", "pods/proxy", "create")],
+    ClusterNeed.PORT_FORWARD: [("", "pods/portforward", "get create")],
+    ClusterNeed.CRASH: [(_CHAOS_GROUP, "podchaos", "create get watch delete"), _DELETE_PODS],
+    ClusterNeed.HOLD: [(_CHAOS_GROUP, "podchaos", "create get watch delete"), _DELETE_PODS],
+    ClusterNeed.LINKS: [(_CHAOS_GROUP, "networkchaos", "create get watch delete"), _DELETE_PODS],
+    ClusterNeed.DELETION: [_DELETE_PODS],
+    ClusterNeed.EVICTION: [("", "pods/eviction", "create")],
+    ClusterNeed.SCALING: [("apps", "statefulsets/scale", "get patch")],
+    ClusterNeed.PAUSE: [("", "pods", "create get watch delete"), ("", "pods/log", "get")],
+    ClusterNeed.CPU: [("", "pods/resize", "patch")],
+    ClusterNeed.MEMORY: [("", "pods/resize", "patch"), (POD_METRICS.group, "pods", "get")],
+    ClusterNeed.METERING: [("", "pods", "create get delete"), ("", "pods/log", "get")],
+    ClusterNeed.DEPLOYING: [
+        ("", "namespaces", "create get list watch delete"),
+        ("", "pods/log", "get"),
+        ("", "events", "list"),
+    ],
+}
+_NEED_BY_LEVER: Final = {
+    "kill": ClusterNeed.CRASH,
+    "shape": ClusterNeed.LINKS,
+    "pause": ClusterNeed.PAUSE,
+    "limit-cpu": ClusterNeed.CPU,
+    "limit-memory": ClusterNeed.MEMORY,
+}
+
+
+def rights_for(need: ClusterNeed, mesh: KubernetesSettings) -> Iterator[AccessRight]:
+    """Yield the RBAC rights that one Kubernetes capability, such as eviction or port-forwarding, requires."""
+    namespace = mesh.helper_namespace if need in {ClusterNeed.PAUSE, ClusterNeed.METERING} else mesh.namespace
+    for group, resource, verbs in _RIGHTS[need]:
+        name = mesh.workload if group == "apps" else ""
+        yield from (
+            AccessRight("" if resource == "namespaces" else namespace, group, resource, verb, name) for verb in verbs.split()
+        )
+    if need is ClusterNeed.OBSERVING:
+        yield AccessRight(mesh.helper_namespace, "", "pods", "list")
+        yield AccessRight(namespace, "apps", WORKLOADS[mesh.workload_kind].plural, "get", mesh.workload)
+        yield from (AccessRight(namespace, LEASES.group, "leases", verb, LEASE_NAME) for verb in ("get", "update", "delete"))
+
+
+def find_cluster_needs(
+    description: EnvironmentDescription, mesh: KubernetesSettings, scenarios: Iterable[Scenario]
+) -> list[ClusterNeed]:
+    """Return the Kubernetes capabilities, such as eviction or port-forwarding, that these scenarios need.
+
+    The environment's own checks are included.
+    """
+    found = {ClusterNeed.OBSERVING, *((ClusterNeed.DEPLOYING,) if mesh.deploy is not None else ())}
+    checks = list(_environment_checks(description))
+    for scenario in scenarios:
+        found.update(_needs_of_faults(scenario, mesh))
+        checks += [indicator.probe.check for indicator in scenario.indicators if indicator.probe]
+        checks += [prerequisite.check for prerequisite in scenario.prerequisites if isinstance(prerequisite, CheckPrerequisite)]
+    if mesh.pause_helper is not None and found.intersection(LIMIT_NEEDS):
+        found.add(ClusterNeed.METERING)
+    if mesh.reach != "direct":
+        found.update(_need_of_check(check, mesh) for check in checks if isinstance(check, HttpCheck | TcpCheck))
+    return [need for need in ClusterNeed if need in found]
+
+
+def _needs_of_faults(scenario: Scenario, mesh: KubernetesSettings) -> Iterator[ClusterNeed]:
+    """Yield the Kubernetes capabilities, such as eviction or pod resizing, that a scenario's faults need."""
+    for step in fault_steps(scenario.steps):
+        fault = CATALOGUE[step.fault].given(step.parameters)
+        yield from (_NEED_BY_LEVER[lever] for lever in fault.pulls if lever in _NEED_BY_LEVER)
+        if "stop" not in fault.pulls:
+            continue
+        if mesh.stop_by == "eviction":
+            yield ClusterNeed.EVICTION
+        elif fault.momentary:
+            yield ClusterNeed.DELETION
+        if not fault.momentary:
+            yield ClusterNeed.SCALING if mesh.stop_by == "scaling" else ClusterNeed.HOLD
+
+
+def _environment_checks(description: EnvironmentDescription) -> Iterator[Check | None]:
+    """Yield the checks in an environment file: for roles, readiness, draining, named actions and metrics."""
+    yield from description.roles.values()
+    yield from (
+        settings.check for settings in (description.ready, description.drain, *description.named_levers.values()) if settings
+    )
+    if description.drain is not None:
+        yield description.drain.until
+    if description.metrics is not None and description.metrics.url:
+        yield HttpCheck(url=description.metrics.url)
+
+
+def _need_of_check(check: HttpCheck | TcpCheck, mesh: KubernetesSettings) -> ClusterNeed:
+    """Return whether a check needs the API server's proxy or a port-forward, by the same rules as ``PodConnector``."""
+    if isinstance(check, TcpCheck) or mesh.reach == "port-forward":
+        return ClusterNeed.PORT_FORWARD
+    if check.url.startswith("https:") or {name.lower() for name in check.headers} & {"authorization", "host"}:
+        return ClusterNeed.PORT_FORWARD
+    by_method = {"GET": ClusterNeed.PROXY, "HEAD": ClusterNeed.PROXY, "POST": ClusterNeed.PROXY_POST}
+    return by_method.get(check.method, ClusterNeed.PORT_FORWARD)

@@ -1,0 +1,108 @@
+"""Run checks and commands for local members, from inside a member's network or from a client's.
+
+Templates are filled in, and secrets are redacted from results. On loopback, all locations are the same.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import httpx2
+
+from meshkit_chaos.environments.allowed_member_commands import CommandRunner
+from meshkit_chaos.environments.command_allowlist import Allowlist
+from meshkit_chaos.environments.http_tcp_command_checks import run_redacted_check
+from meshkit_chaos.environments.kinds.process.certificates import MemberClients
+from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, ClientLocation, MemberLocation, NetworkLocation
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger
+from meshkit_chaos.network.namespace_control_client import IsolatedNetwork, Streams
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.slo import Check, CheckResult, Duration, HttpCheck
+
+
+class MemberChecker:
+    """A runner of checks and commands for the local members whose data directory is ``data``.
+
+    The attribute ``lab`` is set to the members' isolated network once that exists.
+    """
+
+    def __init__(
+        self, description: EnvironmentDescription, data: Path, *, marker: str, secrets: Secrets, may_run: Allowlist
+    ) -> None:
+        self.lab: IsolatedNetwork | None = None
+        self.may_run = may_run
+        self._description, self._data, self._marker, self._secrets = description, data, marker, secrets
+        self._default_clients = MemberClients(description, data, self.connect if description.network else None)
+        self._clients_by_origin: dict[str, MemberClients] = {}
+
+    @property
+    def client(self) -> httpx2.AsyncClient:
+        """The HTTP client through which members are observed."""
+        return self._default_clients.seeing
+
+    async def connect(self, host: str, port: int) -> Streams:
+        """Open a TCP connection to a member's address, through the isolated network if there is one."""
+        return await (HOST_LOCATION if self.lab is None else self.lab).connect(host, port)
+
+    def location_of(self, member: str) -> NetworkLocation:
+        """Return where to connect from so that network faults do not interfere: inside the member's network namespace.
+
+        Without an isolated network, this is the host.
+        """
+        return HOST_LOCATION if self.lab is None else MemberLocation(self.lab, member)
+
+    async def run_check(
+        self,
+        member: str,
+        check: Check,
+        timeout: Duration,  # noqa: ASYNC109  # part of the check
+        *,
+        values: Mapping[str, str],
+        origin: str = "",
+        verify: bool = True,
+    ) -> CheckResult:
+        """Run a check against a member, with its templates filled from ``values``.
+
+        ``origin`` names the client from whose network the check is sent. If ``verify`` is true, the member's certificate is
+        verified as a real client would.
+        """
+        reach, clients = self.location_of(member), self._default_clients
+        if origin and self.lab is not None:
+            reach = ClientLocation(self.lab, origin)
+            clients = self._clients_by_origin.get(origin) or MemberClients(self._description, self._data, reach.connect)
+            self._clients_by_origin[origin] = clients
+        keep_alive = bool(origin) or _wants_keep_alive(check)  # from a client, a handshake would add to the link's delay
+        return await run_redacted_check(
+            check,
+            values=values,
+            secrets=self._secrets,
+            may_run=self.may_run,
+            client=clients.client_for_checks(keep_alive=keep_alive) if verify else clients.seeing,
+            timeout=timeout,
+            marker=self._marker,
+            reach=reach,
+        )
+
+    async def run_member_command(
+        self, spec: MemberSpec, argv: tuple[str, ...], *, what: str, within: Duration, ledger: Ledger
+    ) -> CommandResult:
+        """Run an allowed user command for a member from inside its network namespace.
+
+        The process is tagged with the environment's unique id, so that teardown can find it.
+        """
+        runner = CommandRunner.beside(
+            self._description.path, secrets=self._secrets, may_run=self.may_run, reach=self.location_of(spec.name)
+        )
+        return await runner.run_for_member(argv, what=what, spec=spec, marker=self._marker, within=within, ledger=ledger)
+
+    async def close(self) -> None:
+        for clients in (self._default_clients, *self._clients_by_origin.values()):
+            await clients.close()
+
+
+def _wants_keep_alive(check: Check) -> bool:
+    headers = check.headers.items() if isinstance(check, HttpCheck) else ()
+    return any((name.lower(), value.lower()) == ("connection", "keep-alive") for name, value in headers)

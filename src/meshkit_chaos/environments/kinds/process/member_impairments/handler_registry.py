@@ -1,0 +1,30 @@
+"""The handler for each kind of condition. This module is imported only when it is needed."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from meshkit_chaos.environments.kinds.process.member_impairments.certificate_replacement import CertificateHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.clock_shift import ClockShiftHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.cpu_limit import CpuLimitHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.descriptor_limit import DescriptorLimitHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.full_disk import FullDiskHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.handler_interface import ConditionHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.memory_limit import MemoryLimitHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.slow_disk import SlowDiskHandler
+from meshkit_chaos.faults import ConditionName
+
+CONDITION_HANDLERS: Final[dict[ConditionName, ConditionHandler]] = {
+    "limit-descriptors": DescriptorLimitHandler(),
+    "replace-certificate": CertificateHandler(),
+    "limit-cpu": CpuLimitHandler(),
+    "limit-memory": MemoryLimitHandler(),
+    "fill-disk": FullDiskHandler(),
+    "limit-io": SlowDiskHandler(),
+    "move-clock": ClockShiftHandler(),
+}
+
+
+def condition_unavailable_reason(name: ConditionName) -> str:
+    """Return why this machine cannot impose a kind of lasting fault, such as ``limit-cpu``, or "" if it can."""
+    return CONDITION_HANDLERS[name].unavailable_reason() if name in CONDITION_HANDLERS else ""

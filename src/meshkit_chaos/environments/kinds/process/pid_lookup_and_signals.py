@@ -1,0 +1,157 @@
+"""List, signal and stop the processes of an environment's members.
+
+Processes are found by their marker, whichever program started them. A member that is running but cannot be inspected raises
+EnvironmentProblem.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import signal
+import subprocess
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments import process_lookup_by_marker
+from meshkit_chaos.environments.kinds.process.graceful_stop import stop_gracefully, terminate_top_down
+from meshkit_chaos.environments.kinds.process.launch_argument_store import LaunchRecords
+from meshkit_chaos.environments.kinds.process.shared_memory_cleanup import SharedMemoryTracker
+from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, signal_took_effect
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.slo import Duration
+
+_SIGNAL_TIMEOUT_S: Final = 2.0
+_TEARDOWN_GRACE_S: Final = 1.0
+"""How long members get to exit by themselves at teardown, and release resources outside the data directory."""
+
+
+class MemberProcesses:
+    """The processes of an environment's members, with operations to list, signal and stop them.
+
+    ``specs`` holds the members by name. ``spawned`` holds the newest child process of each member that this process started.
+    """
+
+    def __init__(self, *, marker: str, data: str, secrets: Secrets) -> None:
+        self.specs: Mapping[str, MemberSpec] = {}
+        self.spawned: dict[str, subprocess.Popen[bytes]] = {}
+        self.launches, self.shared_memory = LaunchRecords(Path(data)), SharedMemoryTracker(Path(data))
+        self._marker, self._data, self._secrets = marker, data, secrets
+        self._children: dict[int, subprocess.Popen[bytes]] = {}
+
+    def add(self, child: subprocess.Popen[bytes], *, member: str = "") -> None:
+        """Track a child process that we started, for a member or, without ``member``, as a shared service."""
+        self._children[child.pid] = child
+        if member:
+            self.spawned[member] = child
+            self.launches.record(member, self._launch_argv(self.specs[member]), pid=child.pid)
+
+    def finish_launch(self, members: Iterable[str]) -> None:
+        """Record that the current processes of these newly started members belong to their latest launch.
+
+        A daemon may have moved to a new Unix session while it started.
+        """
+        running = self.running()
+        for member in members:
+            self.launches.add_sessions(member, running.get(member, ()))
+
+    def running(self) -> dict[str, tuple[MarkedProcess, ...]]:
+        """Return each member's live processes, with the main process first."""
+        for child in self._children.values():
+            child.poll()
+        found: dict[str, tuple[MarkedProcess, ...]] = {}
+        for process in process_lookup_by_marker.find_marked(self._marker):
+            found[process.member] = (*found.get(process.member, ()), process)
+        return found
+
+    def has_exited(self, member: str) -> bool:
+        """Return whether a member has no processes left.
+
+        Our own child process is polled too, because the environment variable that identifies it is unreadable just after exec.
+        """
+        spawned = self.spawned.get(member)
+        return (spawned is None or spawned.poll() is not None) and member not in self.running()
+
+    async def signal(self, member: str, signum: signal.Signals) -> None:
+        """Signal all processes of a member and wait until the signal has taken effect. Raises EnvironmentProblem."""
+        waited = 0.0
+        while True:
+            found = self.running().get(member, ())
+            pending = [process for process in found if not signal_took_effect(process, signum)]
+            if not pending:
+                if not found:
+                    self.require_inspectable([member])
+                return
+            if signum == signal.SIGKILL and not waited:
+                self.shared_memory.record_mapped(process.pid for process in pending)
+            for process in pending:
+                process_lookup_by_marker.signal_process(process, signum)
+            if waited > _SIGNAL_TIMEOUT_S:
+                raise EnvironmentProblem(f"member {member} did not react to {signum.name} within {_SIGNAL_TIMEOUT_S} s")
+            await asyncio.sleep(0.002)
+            waited += 0.002
+
+    async def stop(self, member: str, *, within: Duration) -> None:
+        """Stop a member with SIGTERM and wait for it to exit. Raises EnvironmentProblem on timeout."""
+        await stop_gracefully(member, lambda: self.running().get(member, ()), within=within)
+        self.require_inspectable([member])
+
+    async def end(self, member: str, *, within: Duration) -> None:
+        """Stop a member with SIGTERM, and kill it if it does not exit in time."""
+        with contextlib.suppress(EnvironmentProblem):
+            await stop_gracefully(member, lambda: self.running().get(member, ()), within=within)
+        await self.signal(member, signal.SIGKILL)
+
+    def require_inspectable(self, names: Iterable[str]) -> None:
+        """Raise EnvironmentProblem if one of these members is running but its process cannot be inspected.
+
+        Such a member could be neither observed nor found again after the runner dies.
+        """
+        for process in self._find_hidden(names):
+            raise EnvironmentProblem(
+                f"member {process.member} is running (pid {process.pid}), but this user cannot inspect its process, so the "
+                "tool can neither observe it nor find it for a rollback",
+                hint="start it in the foreground, as a dumpable process (see PR_SET_DUMPABLE), without setuid or file "
+                "capabilities",
+            )
+
+    def terminate_all(self) -> tuple[str, ...]:
+        """Stop the members gracefully, kill all other processes of the environment, and describe anything that remains."""
+        self.shared_memory.record_mapped(process.pid for process in self._list_member_processes())
+        terminate_top_down(self._list_member_processes, within_s=_TEARDOWN_GRACE_S)
+        survivors = process_lookup_by_marker.kill_all(self._marker, within_s=_SIGNAL_TIMEOUT_S)
+        for child in self._children.values():
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                child.wait(timeout=0.2)
+        hidden = process_lookup_by_marker.kill_processes(self._find_hidden(self.specs), within_s=_SIGNAL_TIMEOUT_S)
+        running = (f"process {process.pid} ({process.member}) is still running" for process in (*survivors, *hidden))
+        return (*running, *self.shared_memory.remove_orphans())
+
+    def release_children(self) -> None:
+        """Stop tracking child processes, which may outlive this process, so that ``Popen`` does not warn about them."""
+        for child in self._children.values():
+            child.poll()
+            child.returncode = child.returncode if child.returncode is not None else 0
+
+    def _list_member_processes(self) -> list[MarkedProcess]:
+        """Return the live processes of all members, without helpers such as the packet switch of the isolated network."""
+        return [process for name, found in self.running().items() if name in self.specs for process in found]
+
+    def _find_hidden(self, names: Iterable[str]) -> tuple[MarkedProcess, ...]:
+        """Return the running processes of these members that cannot be inspected."""
+        specs = {name: self.specs[name] for name in names if name in self.specs}
+        if not specs:
+            return ()
+        children = {child.pid: name for name, child in self.spawned.items() if name in specs and child.poll() is None}
+        argvs = {name: self._launch_argv(spec) for name, spec in specs.items()}
+        return process_lookup_by_marker.find_hidden(argvs, data=self._data, children=children)
+
+    def _launch_argv(self, spec: MemberSpec) -> tuple[str, ...]:
+        """Return the arguments that a member was started with, with secrets filled in if they are still available."""
+        try:
+            return tuple(self._secrets.reveal(text) for text in spec.argv)
+        except EnvironmentProblem:
+            return spec.argv

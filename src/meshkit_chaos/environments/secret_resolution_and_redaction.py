@@ -1,0 +1,233 @@
+"""Read secrets where they are used, and redact their values wherever they would be written.
+
+``Secrets`` fills the values into a member's environment, a command line or a request. ``Redactor`` replaces them with ``[secret
+NAME]`` everywhere else. Values too short to distinguish from ordinary text are rejected. No ``repr`` contains a value.
+"""
+
+from __future__ import annotations
+
+import base64
+import html
+import json
+import os
+import re
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote, quote_plus
+
+import msgspec
+
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SecretSource
+from meshkit_chaos.text_files import single_value
+
+MIN_SECRET_LENGTH: Final = 6
+_MAX_FILE_BYTES: Final = 64 * 1024
+_MIN_LINE_LENGTH: Final = 12
+_REFERENCE: Final = re.compile(r"\$\{secret\.([A-Za-z_][A-Za-z0-9_]*)\}")
+_PERCENT_ESCAPE: Final = re.compile(r"%[0-9A-F]{2}")
+
+
+def secret_reference(name: str) -> str:
+    """Return the ``${secret.NAME}`` placeholder that state files and records contain instead of the value."""
+    return f"${{secret.{name}}}"
+
+
+class Secrets:
+    """The secrets of one environment, read once. An unreadable secret is not an error until it is needed."""
+
+    def __init__(self, sources: Mapping[str, SecretSource], *, folder: Path) -> None:
+        self._values: dict[str, str] = {}
+        self._missing: dict[str, CannotRun] = {}
+        for name, source in sources.items():
+            try:
+                self._values[name] = read_secret(name, source, folder=folder)
+            except CannotRun as error:
+                self._missing[name] = error
+
+    @classmethod
+    def from_description(cls, description: EnvironmentDescription) -> Secrets:
+        """Read the secrets that an environment declares, including the credentials of its metric source."""
+        return cls({**description.secrets, **_metric_source_secrets(description)}, folder=Path(description.path).parent)
+
+    def __repr__(self) -> str:
+        return f"Secrets({', '.join((*self._values, *self._missing))})"
+
+    def require_all(self) -> None:
+        """Raise CannotRun if any secret could not be read, listing all of them. A run needs every secret."""
+        if self._missing:
+            message = "; ".join(error.message for error in self._missing.values())
+            raise CannotRun(message, hint=next(iter(self._missing.values())).hint)
+
+    def reveal(self, text: str) -> str:
+        """Replace the secret references in a text with their values. Raises EnvironmentProblem if one is unreadable."""
+
+        def substitute(match: re.Match[str]) -> str:
+            if (missing := self._missing.get(match[1])) is not None:
+                raise EnvironmentProblem(missing.message, hint=missing.hint)
+            return self._values.get(match[1], match[0])
+
+        return _REFERENCE.sub(substitute, text)
+
+    def include(self, name: str, value: str) -> None:
+        """Add a value that was read elsewhere, so that it is redacted too. Call this before ``redactor`` is first used."""
+        self._values[name] = value
+
+    @cached_property
+    def redactor(self) -> Redactor:
+        return Redactor(self._values)
+
+
+def read_secret(name: str, source: SecretSource, *, folder: Path) -> str:
+    """Read a secret's value from its environment variable or file.
+
+    Raises CannotRun, whose message names the source but never contains the value.
+    """
+    value = (
+        _read_from_variable(name, source.env) if source.env is not None else _read_from_file(name, folder / (source.file or ""))
+    )
+    if len(value) < MIN_SECRET_LENGTH:
+        raise CannotRun(
+            f"secret {name} has {len(value)} characters; expected at least {MIN_SECRET_LENGTH}",
+            hint="a shorter value cannot be distinguished from ordinary text, so it could not be redacted from results",
+        )
+    if "\0" in value:
+        raise CannotRun(f"secret {name} contains a NUL character, which is not allowed in environment variables or arguments")
+    return value
+
+
+def _read_from_variable(name: str, variable: str) -> str:
+    value = os.environ.get(variable)
+    if value is None:
+        raise CannotRun(
+            f"secret {name}: the environment variable {variable} is not set", hint=f"export {variable}, then try again"
+        )
+    return value
+
+
+def _read_from_file(name: str, path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            data = file.read(_MAX_FILE_BYTES + 1)
+        if len(data) > _MAX_FILE_BYTES:
+            raise CannotRun(
+                f"secret {name}: {path} has more than {_MAX_FILE_BYTES} bytes",
+                hint="check the path; the file must contain only the secret's value",
+            )
+        return single_value(data)
+    except OSError as error:
+        message = f"secret {name}: {path} cannot be read: {error.strerror}"
+        raise CannotRun(message, hint="check the path and its permissions") from None
+    except UnicodeDecodeError:
+        raise CannotRun(
+            f"secret {name}: {path} is not text (UTF-8)", hint="check the path; the file must contain only the secret's value"
+        ) from None
+
+
+def _metric_source_secrets(description: EnvironmentDescription) -> dict[str, SecretSource]:
+    """Return the credentials of the external metric source, which must be redacted like all other secrets."""
+    external = description.metrics.external if description.metrics is not None else None
+    if external is None:
+        return {}
+    return {
+        name: SecretSource(env=source.env or None, file=source.file or None) for name, source in external.access.secrets.items()
+    }
+
+
+def with_absolute_paths(description: EnvironmentDescription) -> EnvironmentDescription:
+    """Return the description with absolute paths, because state files are read from other working directories."""
+    folder = Path(description.path).absolute().parent
+    secrets = {
+        name: source if source.file is None else SecretSource(file=str(folder / source.file))
+        for name, source in description.secrets.items()
+    }
+    return msgspec.structs.replace(description, path=str(Path(description.path).absolute()), secrets=secrets)
+
+
+class Redactor:
+    """A filter that replaces secret values, in all their usual encodings, with ``[secret NAME]``."""
+
+    def __init__(self, values: Mapping[str, str]) -> None:
+        names: dict[bytes, str] = {}
+        for name, value in values.items():
+            for form in secret_forms(value):
+                names.setdefault(form.encode(errors="surrogatepass"), name)
+        self._names = names
+        longest_first = sorted(names, key=lambda form: (-len(form), form))
+        self._pattern = re.compile(b"|".join(map(re.escape, longest_first))) if names else None
+        self.longest = max(map(len, names), default=0)
+
+    def __repr__(self) -> str:
+        return f"Redactor({', '.join(dict.fromkeys(self._names.values()))})"
+
+    def __bool__(self) -> bool:
+        return self._pattern is not None
+
+    def data(self, data: bytes) -> bytes:
+        """Replace every secret value in ``data`` with ``[secret NAME]``."""
+        if self._pattern is None or not self.find_secrets(data):  # substring searches are much faster than the regex
+            return data
+        return self._pattern.sub(lambda found: f"[secret {self._names[found[0]]}]".encode(), data)
+
+    def text(self, text: str) -> str:
+        """Replace every secret value in ``text`` with ``[secret NAME]``."""
+        if self._pattern is None:
+            return text
+        return self.data(text.encode(errors="surrogatepass")).decode(errors="surrogatepass")
+
+    def find_secrets(self, data: bytes) -> tuple[str, ...]:
+        """Return the sorted names of the secrets whose values occur in ``data``."""
+        return tuple(sorted({name for form, name in self._names.items() if form in data}))
+
+
+NULL_REDACTOR: Final = Redactor({})
+
+
+def secret_forms(value: str) -> frozenset[str]:
+    """Return the forms in which a secret may appear in output.
+
+    These are the plain value, the escaped value (JSON, Python, HTML, URL), base64 at any alignment, and hexadecimal.
+    """
+    return frozenset(form for form in _iter_forms(value) if len(form) >= MIN_SECRET_LENGTH)
+
+
+def _iter_forms(value: str) -> Iterator[str]:
+    """Yield the escaped and encoded forms of a secret, and the escaped forms of each long line of a multi-line one."""
+    yield from _escaped_forms(value)
+    yield from _encoded_forms(value.encode(errors="surrogatepass"))
+    if "\n" in value:  # output is often seen line by line
+        for line in value.splitlines():
+            if len(line) >= _MIN_LINE_LENGTH:
+                yield from _escaped_forms(line)
+
+
+def _escaped_forms(value: str) -> Iterator[str]:
+    """Yield a value unchanged, and escaped for JSON, Python, HTML and URLs."""
+    yield value
+    yield json.dumps(value)[1:-1]
+    yield json.dumps(value, ensure_ascii=False)[1:-1]
+    yield repr(value)[1:-1]
+    yield repr(f"\"{value}'")[2:-3]  # in a text with both kinds of quotes
+    yield html.escape(value)
+    yield html.escape(value, quote=False)
+    yield html.escape(value).replace("&#x27;", "&#39;").replace("&quot;", "&#34;")
+    for quoted in (
+        quote(value, safe="", errors="replace"),
+        quote(value, errors="replace"),
+        quote_plus(value, errors="replace"),
+    ):
+        yield quoted
+        yield _PERCENT_ESCAPE.sub(lambda found: found[0].lower(), quoted)
+
+
+def _encoded_forms(value: bytes) -> Iterator[str]:
+    """Yield a value in hexadecimal, and in base64 at each of the three alignments."""
+    yield value.hex()
+    yield value.hex().upper()
+    for before in range(3):  # ``user:value`` in base64 holds the value at one of three alignments
+        padded = b"\0" * before + value
+        first, last = -(-before * 8 // 6), len(padded) * 8 // 6
+        yield base64.b64encode(padded).decode()[first:last]
+        yield base64.urlsafe_b64encode(padded).decode()[first:last]

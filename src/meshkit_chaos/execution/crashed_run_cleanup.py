@@ -1,0 +1,365 @@
+"""Roll back what crashed runs left behind, using whatever remains: the journal, the registration, or only the environment."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.campaign.invocation_event_log import LOG, InvocationStarted, read_invocation_log
+from meshkit_chaos.campaign.result_loader import find_dirty_runs
+from meshkit_chaos.campaign.scenario_loop import RUNS
+from meshkit_chaos.clock import SystemClock, boot_id
+from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.state_directory import (
+    STATE,
+    OpenRun,
+    Quarantine,
+    load_open_run,
+    load_owned_state,
+    load_quarantine,
+    save_open_run,
+)
+from meshkit_chaos.errors import (
+    CannotRun,
+    ChaosError,
+    EnvironmentBusy,
+    EnvironmentDirty,
+    HistoryProblem,
+    JournalDamaged,
+    UsageError,
+)
+from meshkit_chaos.execution.persistent_environment_runs import attach_environment, retry_while_busy
+from meshkit_chaos.judge.final_environment_state import determine_environment_state
+from meshkit_chaos.logs import logger
+from meshkit_chaos.run.fault_rollback_verification import BUILD_DIFFERENCES
+from meshkit_chaos.run.recovery_without_journal import accept_current_state, recover_without_journal
+from meshkit_chaos.run.rollback_after_crash import (
+    RecoveryOptions,
+    RecoveryResult,
+    is_cleaned_up,
+    is_pending_run,
+    read_events,
+    undo_run,
+)
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
+from meshkit_chaos.run_journal.completed_run_data import fault_windows
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, kind_of
+from meshkit_chaos.slo import Duration
+
+_RUN_IN_PROGRESS: Final = "the run is still in progress, or its watchdog is rolling it back"
+
+
+@dataclass(frozen=True, kw_only=True)
+class RecoverCommandOptions:
+    """The options of the ``recover`` command.
+
+    ``description`` is the environment reloaded from its file. ``accept`` treats members that are up and ready as recovered,
+    even if their binary or configuration changed.
+    """
+
+    allow_commands: bool
+    description: EnvironmentDescription | None
+    variables: dict[str, str]
+    accept: bool
+
+
+@dataclass(frozen=True, kw_only=True)
+class RecoveredRun:
+    """The result of an attempt to roll back the faults of one crashed run.
+
+    ``left`` lists the problems that remain. ``seen`` is true if these problems were observed in the environment, and false if
+    recovery could not be attempted.
+    """
+
+    run: Path
+    message: str
+    left: tuple[str, ...] = ()
+    seen: bool = False
+
+
+def recover(
+    target: str | None, options: RecoverCommandOptions, *, history: str, lease: str | None, wait: Duration
+) -> list[RecoveredRun]:
+    """Roll back the faults that crashed runs left behind, and return the result for each run.
+
+    ``target`` is a run directory, a results directory or an environment id. By default, every registered environment is
+    recovered.
+    """
+    if target is None and options.description is not None:
+        targets = _find_runs_for_environment(options.description)
+        if is_deployed(options.description):
+            options = replace(options, description=None)  # the saved state has the commands that started its members
+    else:
+        targets = _find_runs_for_target(target)
+    recovered = [
+        _recover_under_lease(run, environment, options, history=history, lease_name=lease, wait=wait)
+        for run, environment in targets
+    ]
+    return [*recovered, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
+
+
+def _find_dirty_runs(target: str | None) -> tuple[Path, ...]:
+    """Return the runs in the results directory ``target`` that did not restore their environment.
+
+    This includes runs with nothing left to roll back.
+    """
+    return find_dirty_runs(Path(target)) if target is not None and (Path(target) / LOG).is_file() else ()
+
+
+def _describe_torn_down_run(run: Path) -> RecoveredRun:
+    """Return the recovery result for a run that did not restore its environment, when that environment is gone.
+
+    The result states that there is nothing to roll back, and what the original problem was.
+    """
+    reason = determine_environment_state(read_events(run))[1]
+    message = (
+        f"nothing to roll back, because the environment was torn down or no longer exists. The original problem was: {reason}"
+    )
+    return RecoveredRun(run=run, message=message)
+
+
+def _recover_under_lease(
+    run: Path, environment: Path | None, options: RecoverCommandOptions, *, history: str, lease_name: str | None, wait: Duration
+) -> RecoveredRun:
+    """Roll back a crashed run while holding the leases (locks that machines share) on its environment.
+
+    These are all leases that the run held or that its environment requires. They prevent rolling back a fault that belongs to a
+    run on another machine. Afterwards, each lease records the observed state of the environment, because the next holder relies
+    on it.
+    """
+    from meshkit_chaos.execution.environment_lease_holder import hold_lease  # noqa: PLC0415  # the database is slow to import
+
+    required = options.description.lease if options.description is not None else ""
+    try:
+        with ExitStack() as stack:
+            leases = [
+                stack.enter_context(hold_lease(history, lease, wait=wait, for_recovery=True))
+                for lease in sorted({lease_name or "", required, *_find_lease_names(run, environment)} - {""})
+            ]
+            result = _recover_run(run, environment, options, wait=wait, known_dirty=any(lease.was for lease in leases))
+            for lease in leases:
+                lease.dirty = "; ".join(result.left) if result.seen else lease.was if result.left else ""
+            return result
+    except EnvironmentBusy as error:
+        return RecoveredRun(run=run, left=(error.message,), message=f"cannot recover: {error.message}; {error.hint}")
+    except HistoryProblem as error:
+        hint = (
+            "if nothing else is using the environment, pass another --history, and recover again when this history is available"
+        )
+        return RecoveredRun(
+            run=run, left=(error.message,), message=f"cannot recover without the environment's lease: {error.message}; {hint}"
+        )
+
+
+def _find_lease_names(run: Path, environment: Path | None) -> Iterator[str]:
+    """Yield the names of the leases (locks on a shared environment) that are needed to recover a run.
+
+    They are read from the environment's state, the run's journal and its invocation's log. A name may be empty. The search ends
+    at the first source that cannot be read.
+    """
+    try:
+        state = load_owned_state(environment) if environment is not None else None
+        if state is not None:
+            yield state.description.lease
+        started = read_events(run).started if (run / JOURNAL).is_file() else None
+        if started is not None:
+            yield started.plan.environment.lease
+        invocation = run.absolute().parents[2]
+        lines = read_invocation_log(invocation) if (invocation / LOG).is_file() else ()
+        yield next((line.lease for line in lines if isinstance(line, InvocationStarted)), "")
+    except ChaosError:
+        return
+
+
+def _recover_run(
+    run: Path, environment: Path | None, options: RecoverCommandOptions, *, wait: Duration, known_dirty: bool
+) -> RecoveredRun:
+    """Roll back one run, waiting up to ``wait`` if it is still in progress. Errors are returned in the result."""
+
+    def try_rollback() -> RecoveryResult:
+        """Attempt the rollback once. Raises EnvironmentBusy if another process holds the run's journal."""
+        try:
+            return _roll_back(run, environment, options, known_dirty=known_dirty)
+        except BlockingIOError:  # the journal may be the only lock left, if the environment's state is gone
+            raise EnvironmentBusy(_RUN_IN_PROGRESS, hint="wait for it with --wait") from None
+
+    try:
+        outcome = retry_while_busy(try_rollback, wait)
+    except EnvironmentBusy:
+        return RecoveredRun(run=run, left=("the run is still in progress",), message=_RUN_IN_PROGRESS)
+    except ChaosError as error:
+        return RecoveredRun(run=run, left=(error.message,), message=f"cannot recover: {error.message} {error.hint}".rstrip())
+    if outcome.left:
+        hint = (
+            "; if the new build was deployed on purpose, add --accept"
+            if any(one.endswith(BUILD_DIFFERENCES) for one in outcome.left)
+            else ""
+        )
+        return RecoveredRun(run=run, left=outcome.left, message=f"still wrong: {'; '.join(outcome.left)}{hint}", seen=True)
+    return RecoveredRun(run=run, message="rolled back; the environment is clean" if outcome.acted else "nothing to roll back")
+
+
+def _roll_back(run: Path, environment: Path | None, options: RecoverCommandOptions, *, known_dirty: bool) -> RecoveryResult:
+    """Roll back a run from its journal. If the journal is missing, inspect the environment's current state instead."""
+    if options.description is not None:
+        _reregister_environment(options.description, environment, options)
+    if environment is not None and not _has_matching_journal(run, environment):
+        if options.accept:
+            return asyncio.run(accept_current_state(environment))
+        known_dirty = known_dirty or bool(_read_recovery_markers(environment))
+        return asyncio.run(recover_without_journal(environment, run, known_dirty=known_dirty))
+    _register_from_journal(run, options)
+    outcome = asyncio.run(undo_run(run, SystemClock(), RecoveryOptions(writer="recover", reason="the recover command was run")))
+    if outcome.left and options.accept and (started := read_events(run).started) is not None and not started.deployed:
+        return asyncio.run(accept_current_state(environment_folder(started.environment_id)))
+    return outcome
+
+
+def _reregister_environment(
+    description: EnvironmentDescription, state_dir: Path | None, options: RecoverCommandOptions
+) -> None:
+    """Register the environment again with updated actions or addresses, keeping its pending rollback state."""
+    name = state_dir.name if state_dir is not None else description.name
+    attach_environment(
+        description,
+        options.variables,
+        environment_id=name,
+        allow_commands=options.allow_commands,
+        wait=Duration(0),
+        allow_dirty=True,
+    )
+
+
+def _register_from_journal(run: Path, options: RecoverCommandOptions) -> None:
+    """Register an externally managed environment again from a run's journal, if its saved state is gone.
+
+    This makes it possible to roll the run back. The environment's commands must be allowed again. Raises EnvironmentDirty if
+    this tool deployed the environment, and CannotRun if the directory of its file no longer exists.
+    """
+    record = read_events(run)
+    started = record.started
+    if started is None or started.deployed or is_cleaned_up(record) or not fault_windows(record):
+        return
+    folder = environment_folder(started.environment_id)
+    if (folder / STATE).exists():
+        return
+    description = started.plan.environment
+    if is_deployed(description):
+        affected = ", ".join(sorted({name for window in fault_windows(record) for name in window.members}))
+        pids = _format_member_pids(record.last(ev.FingerprintTaken))
+        raise EnvironmentDirty(
+            f"the saved state of environment {started.environment_id} is missing, so the members that the faults affected "
+            f"({affected}) cannot be restarted or resumed",
+            hint=f"stop the environment's remaining processes ({pids}), then start the environment again with `meshkit-chaos "
+            "env up`",
+        )
+    if not Path(description.path).parent.is_dir():
+        raise CannotRun(
+            f"environment {started.environment_id} is not registered here, and its file is not at {description.path}",
+            hint="pass the current environment file with --env FILE",
+        )
+    logger.info(f"environment {started.environment_id} is not registered here; registering it from the run's journal")
+    attach_environment(
+        description,
+        options.variables,
+        environment_id=started.environment_id,
+        allow_commands=options.allow_commands,
+        wait=Duration(0),
+        allow_dirty=True,
+    )
+    save_open_run(folder, OpenRun(run=str(run.absolute()), id=started.run))
+
+
+def _format_member_pids(fingerprint: tuple[ev.Entry, ev.FingerprintTaken] | None) -> str:
+    """Format the pid of each member as a comma-separated list, from a recorded snapshot of the members' states."""
+    members = fingerprint[1].members if fingerprint is not None else {}
+    return ", ".join(f"{name}: pid {state.identity.partition('@')[0]}" for name, state in members.items() if state.identity)
+
+
+def _has_matching_journal(run: Path, state_dir: Path) -> bool:
+    """Return whether the directory ``run`` still holds the journal that the environment's state refers to.
+
+    The journal may have been moved, and another run's journal may have taken its place.
+    """
+    if not (run / JOURNAL).is_file():
+        return False
+    started = read_events(run).started
+    return started is None or is_pending_run(state_dir, run, started.run)
+
+
+def _find_runs_for_target(target: str | None) -> list[tuple[Path, Path | None]]:
+    """Return the runs to roll back for a run, an invocation, an environment id, or by default all environments.
+
+    A run that was found through an environment is paired with that environment's state directory. Raises UsageError for an
+    unknown target.
+    """
+    if target is None:
+        return [found for name in list_environment_ids() for found in _find_unfinished_run(name)]
+    path = Path(target)
+    if (path / JOURNAL).is_file():
+        return [(path, None)]
+    if (path / LOG).is_file() or (path / RUNS).is_dir():
+        return [(run, None) for run in find_runs_to_recover(path)]
+    if environment_folder(target).is_dir():
+        return _find_unfinished_run(target)
+    raise UsageError(
+        f"{target} is not a run, an invocation or an environment", hint="`meshkit-chaos env status` lists the environments"
+    )
+
+
+def _find_runs_for_environment(environment: EnvironmentDescription) -> list[tuple[Path, Path | None]]:
+    """Return the runs to roll back for an environment file, each with the environment's state directory.
+
+    A system that is managed elsewhere (attached) is inspected even if no unfinished run is known.
+    """
+    folder = environment_folder(environment.name)
+    return _find_unfinished_run(environment.name) or ([] if is_deployed(environment) else [(folder, folder)])
+
+
+def _find_unfinished_run(environment_id: str) -> list[tuple[Path, Path | None]]:
+    """Return the run that did not finish on an environment or did not restore it, with the state directory.
+
+    The result is a list of one pair, or empty if there is no such run. If the run's directory is unknown, the state directory
+    stands in for it.
+    """
+    folder = environment_folder(environment_id)
+    markers = _read_recovery_markers(folder)
+    if not markers:
+        return []
+    named = next((marker.run for marker in markers if marker.run), "")
+    return [(Path(named) if named else folder, folder)]
+
+
+def _read_recovery_markers(folder: Path) -> list[Quarantine | OpenRun]:
+    """Read the marker files in an environment's state directory that show that it may need recovery.
+
+    One records that a run did not restore the environment, and the other that a run has started but not finished.
+    """
+    return [marker for marker in (load_quarantine(folder), load_open_run(folder)) if marker is not None]
+
+
+def find_runs_to_recover(out: Path) -> list[Path]:
+    """Return the runs in a results directory whose journals do not show a complete rollback."""
+    found = []
+    for journal in sorted((out / RUNS).glob(f"*/*/{JOURNAL}")):
+        try:
+            record = read_events(journal.parent)
+        except JournalDamaged:
+            continue
+        if record.started is not None and _can_roll_back(record.started) and not is_cleaned_up(record):
+            found.append(journal.parent)
+    return found
+
+
+def _can_roll_back(started: ev.RunStarted) -> bool:
+    """Return whether a crashed run's environment can still exist, so that its faults can be rolled back.
+
+    A reboot ends local processes, but not containers or remote members.
+    """
+    return started.boot == boot_id() or kind_of(started.plan.environment).outlives_boots

@@ -1,0 +1,123 @@
+"""The status of a persistent environment: the state and addresses of its members, and whether it needs recovery.
+
+An environment or member that cannot be read or observed does not hide the status of the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+
+from meshkit_chaos.environments.environment_from_saved_state import open_environment
+from meshkit_chaos.environments.kinds.driver import StandingEnvironment
+from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.state_directory import EnvironmentState, is_held, load_open_run, load_quarantine
+from meshkit_chaos.errors import CannotRun, EnvironmentDirty, EnvironmentProblem
+from meshkit_chaos.faults import MemberState
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EnvironmentStatus:
+    """The status of a persistent environment, as ``env status`` shows it.
+
+    ``members`` describes the state of each member, and ``unseen`` names the members whose state is unknown. ``addresses`` holds
+    each member's addresses by port name. ``dirty`` lists what is wrong with the environment. If ``found_by_run`` is set, that
+    list describes how a run left the environment, and may be outdated.
+    """
+
+    id: str
+    members: dict[str, str] = field(default_factory=dict)
+    unseen: tuple[str, ...] = ()
+    addresses: dict[str, dict[str, str]] = field(default_factory=dict)
+    dirty: tuple[str, ...] = ()
+    found_by_run: bool = False
+    open_run: str = ""
+    needs_recover: bool = False
+
+    @property
+    def exit_code(self) -> int:
+        """The exit code of ``env status``: 3 if recovery is needed, 2 if a member's state is unknown, and otherwise 0."""
+        if self.dirty or self.needs_recover:
+            return EnvironmentDirty.exit_code
+        return CannotRun.exit_code if self.unseen else 0
+
+    def data(self) -> dict[str, object]:
+        """Return the status as a JSON object."""
+        return {
+            "id": self.id,
+            "members": self.members,
+            "addresses": self.addresses,
+            "dirty": list(self.dirty),
+            "open_run": self.open_run,
+            "needs_recover": self.needs_recover,
+        }
+
+    def format_lines(self) -> list[str]:
+        """Format the status as text: a summary line, followed by unobserved members and addresses."""
+        states = ", ".join(f"{name} {'unseen' if name in self.unseen else state}" for name, state in self.members.items())
+        since = f" until you run `meshkit-chaos recover {self.id}`; this was found after a run" if self.found_by_run else ""
+        dirty_note = f"; DIRTY{since}: {'; '.join(self.dirty)}" if self.dirty else ""
+        run = f"; a run is using it: {self.open_run}" if self.open_run else ""
+        if self.needs_recover:
+            run = f"; a run on it crashed: meshkit-chaos recover {self.id}"
+        unknown_lines = [f"  {name} is {self.members[name]}" for name in self.unseen]
+        return [f"{self.id}: {states or 'not deployed'}{dirty_note}{run}", *unknown_lines, *format_addresses(self.addresses)]
+
+
+def check_environment_status(environment_id: str) -> EnvironmentStatus:
+    """Observe every member of a persistent environment and return its status. An unregistered one has no members."""
+    folder = environment_folder(environment_id)
+    try:
+        environment = open_environment(folder)
+    except EnvironmentProblem as error:
+        return EnvironmentStatus(id=environment_id, dirty=(error.message,))
+    states = asyncio.run(_observe_members(environment)) if environment is not None else {}
+    quarantine, unfinished = load_quarantine(folder), load_open_run(folder)
+    return EnvironmentStatus(
+        id=environment_id,
+        members={name: _describe_member_state(state) for name, state in states.items()},
+        unseen=tuple(name for name, state in states.items() if isinstance(state, EnvironmentProblem)),
+        addresses=collect_addresses(environment.state) if environment is not None else {},
+        dirty=quarantine.differences if quarantine else (),
+        found_by_run=quarantine is not None,
+        open_run=unfinished.run if unfinished is not None else "",
+        needs_recover=unfinished is not None and not is_held(folder, by="`env status`"),
+    )
+
+
+async def _observe_members(environment: StandingEnvironment) -> dict[str, MemberState | EnvironmentProblem]:
+    """Return each member's state, or the error that prevented observing it, and close the environment."""
+    try:
+        return await environment.observe_each()
+    finally:
+        await environment.close()
+
+
+def _describe_member_state(state: MemberState | EnvironmentProblem) -> str:
+    """Describe a member as "up", "down", "paused", or "unknown" with the reason."""
+    if isinstance(state, EnvironmentProblem):
+        return f"unknown ({state.message})"
+    return "paused" if state.paused else "up" if state.up else "down"
+
+
+def collect_addresses(state: EnvironmentState) -> dict[str, dict[str, str]]:
+    """Return the ``host:port`` addresses of each member and client, by port name. Members without ports are omitted."""
+    prefix = "member.port."
+    found = {
+        spec.name: {
+            name.removeprefix(prefix): f"{spec.values.get('member.host', '')}:{number}"
+            for name, number in spec.values.items()
+            if name.startswith(prefix)
+        }
+        for spec in state.members
+    }
+    return {member: addresses for member, addresses in found.items() if addresses}
+
+
+def format_addresses(addresses: dict[str, dict[str, str]]) -> list[str]:
+    """Return one line for each member, such as ``etcd-1  client 127.0.0.1:23790  peer 127.0.0.1:23800``."""
+    width = max(map(len, addresses), default=0)
+    return [
+        f"  {member:<{width}}  {'  '.join(f'{name} {address}' for name, address in by_port.items())}"
+        for member, by_port in addresses.items()
+    ]

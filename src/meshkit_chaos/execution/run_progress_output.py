@@ -1,0 +1,90 @@
+"""Progress output for runs, made from their journals."""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from rich.console import Console
+
+from meshkit_chaos.execution.environment_per_run import RunObservers
+from meshkit_chaos.json_codec import encode
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict
+from meshkit_chaos.logs import logger
+from meshkit_chaos.report.live_view import LiveView
+from meshkit_chaos.report.text_escaping import truncate
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.model import Scenario
+
+_MAX_EVENT_LENGTH: Final = 400
+
+
+def _get_terminal() -> Console | None:
+    """Return the stderr terminal to draw on, or None without a terminal, with --quiet or --verbose, or under the API."""
+    if (
+        not sys.stderr.isatty()
+        or os.environ.get("TERM") == "dumb"
+        or logger.getEffectiveLevel() != logging.INFO
+        or logger.propagate
+    ):
+        return None
+    from rich.console import Console  # noqa: PLC0415  # rich is only needed on a terminal
+
+    return Console(stderr=True)
+
+
+class ProgressReporter:
+    """A listener that shows the progress of scenario runs to the user, based on their journal entries."""
+
+    def __init__(self, view: LiveView, *, echo: Callable[[str], None] = logger.info) -> None:
+        self._view = view
+        self._echo = echo
+        self._scenario = ""
+
+    def build_observers(self) -> RunObservers:
+        """Return the callbacks through which this reporter receives journal entries and repeated interrupts."""
+        return RunObservers(readers=(self._on_journal_entry,), on_second_signal=self._on_second_signal)
+
+    def _on_journal_entry(self, entry: ev.Entry) -> None:
+        """Pass a journal entry to the live view, and log it at debug level."""
+        if isinstance(entry.event, ev.RunStarted):
+            self._scenario = entry.event.plan.scenario.id
+        if logger.isEnabledFor(logging.DEBUG):
+            logger.debug(f"journal entry {entry.seq}: {truncate(encode(entry.event).decode(), _MAX_EVENT_LENGTH)}")
+        self._view.add_entry(self._scenario, entry)
+
+    def _on_second_signal(self) -> None:
+        """Handle a second Ctrl-C or signal: warn that the rollback is still running, and explain how to force an exit."""
+        logger.warning(
+            f"the rollback is still running; to force an exit, run kill -9 {os.getpid()} (the watchdog or `meshkit-chaos "
+            "recover` then finishes the rollback)"
+        )
+
+    def on_run_started(self, scenario: Scenario, number: int) -> None:
+        """Print the number of the run that is starting, if the scenario is repeated."""
+        max_runs = scenario.repeats.up_to
+        count = (
+            f" of up to {max_runs}"
+            if number <= max_runs
+            else f": repeated because an earlier run had no pass or fail verdict (up to {max_runs} are needed)"
+        )
+        self._echo("" if max_runs == 1 else f"\nrun {number}{count}")
+
+    def on_verdict(self, verdict: Verdict) -> None:
+        """Print the verdict of a finished run."""
+        self._echo(f"          → {verdict.verdict}" + (", without its faults" if verdict.control else ""))
+
+    def on_rejected(self, scenario: Scenario, reason: str) -> None:
+        """Warn that a scenario cannot run, and why."""
+        logger.warning(f"  {scenario.id} cannot run: {reason}")
+
+
+@contextmanager
+def live_progress() -> Iterator[ProgressReporter]:
+    """Show the progress of runs inside the block: redrawn on a terminal, and as log messages elsewhere."""
+    with LiveView(echo=logger.info, console=_get_terminal()) as view:
+        yield ProgressReporter(view)

@@ -1,0 +1,92 @@
+"""Run one scenario at many injection offsets to find the offset with the longest recovery."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from msgspec import structs
+
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.environment_per_run import RunTarget
+from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
+from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results
+from meshkit_chaos.execution.run_command_orchestration import (
+    ZERO_DURATION,
+    TargetOptions,
+    choose_results_directory,
+    execute_campaign,
+    hold_environment_lease,
+    new_campaign,
+)
+from meshkit_chaos.execution.run_progress_output import live_progress
+from meshkit_chaos.logs import add_redactor, logger
+from meshkit_chaos.plan import fault_steps
+from meshkit_chaos.run.signals import latch_signals
+from meshkit_chaos.scenario.model import Repeats, Scenario
+from meshkit_chaos.slo import Duration
+
+
+@contextmanager
+def search_worst_offset(
+    target: TargetOptions, name: str, search: WorstOffsetSearch, *, spread: Duration, out: Path | None
+) -> Iterator[ReportedResults]:
+    """Run one scenario with different delays before its fault, to find the delay with the longest recovery.
+
+    ``name`` selects the scenario, and ``spread`` is the range of delays. The reports are written, and the results are yielded.
+    Signals are handled as in ``run_scenarios``.
+    """
+    with ExitStack() as until_reported:
+        with live_progress() as progress:
+            run_target, scenarios = target.open(progress.build_observers())
+            with closing(run_target), hold_environment_lease(run_target, target.history, None, wait=ZERO_DURATION) as lease:
+                scenario = _prepare_scenario(scenarios.scenarios, name, spread, search.runs)
+                run_target.authorize_commands([scenario], allow=target.allow_commands)
+                add_redactor(run_target.redactor.text)
+                _warn_if_already_running(run_target)
+                campaign = replace(
+                    new_campaign(
+                        run_target, lease, scenarios, out=choose_results_directory(out), seed=search.seed, listener=progress
+                    ),
+                    scenarios=(scenario,),
+                    selection=(scenario.id,),
+                    search=search,
+                    stop_reason=until_reported.enter_context(latch_signals()).stop_reason,
+                )
+                execute_campaign(campaign)
+        yield report_results(campaign.out, redactor=run_target.redactor)
+
+
+def _prepare_scenario(scenarios: Sequence[Scenario], name: str, spread: Duration, max_runs: int) -> Scenario:
+    """Select the scenario in which to search for the worst injection time, and configure it for the search.
+
+    ``spread`` becomes its window of possible injection times, and ``max_runs`` its maximum number of runs. Raises UsageError
+    unless ``name`` selects exactly one scenario, which has a fault and such a window.
+    """
+    chosen = select_scenarios(tuple(scenarios), patterns=[name], tags=[])
+    if len(chosen) != 1:
+        raise UsageError(
+            f"{name} selects {len(chosen)} scenarios, but the search needs exactly one", hint="pass the id of one scenario"
+        )
+    scenario = structs.replace(chosen[0], spread=spread if spread.ns else chosen[0].spread, repeats=Repeats(up_to=max_runs))
+    if not any(fault_steps(scenario.steps)):
+        raise UsageError(f"{scenario.id} has no fault, so it has no injection offset to search for")
+    if not scenario.spread.ns:
+        raise UsageError(
+            f"scenario {scenario.id} has no `spread`, so there is no range of injection times to search",
+            hint="add --spread with the interval of your system's slowest periodic task, such as --spread 10s",
+        )
+    return scenario
+
+
+def _warn_if_already_running(run_target: RunTarget) -> None:
+    """Warn that injection offsets may not be reproducible if the environment was already running."""
+    if isinstance(run_target, PersistentRunTarget):
+        logger.warning(
+            "this environment was already running, so its periodic cycles are not aligned with the runs, and an offset may "
+            "not be reproducible"
+        )

@@ -1,0 +1,147 @@
+"""The build that is to be released, and the rules that match results and overrides to it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.gate.policy_data_model import Match
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+
+MIN_HASH_LENGTH: Final = 7
+"""The shortest abbreviated hash that identifies a commit, which is git's default length."""
+_CLOCK_TOLERANCE_NS: Final = 300 * 10**9
+_HASH: Final = re.compile(r"[0-9a-f]+")
+
+
+def is_same_commit(commit: str, other: str) -> bool:
+    """Return whether two strings name the same commit, ignoring case and allowing an abbreviated hash."""
+    first, second = commit.strip().lower(), other.strip().lower()
+    short, long = sorted((first, second), key=len)
+    return bool(short) and (
+        short == long or (len(short) >= MIN_HASH_LENGTH and bool(_HASH.fullmatch(long)) and long.startswith(short))
+    )
+
+
+class Subject(Struct, frozen=True, kw_only=True):
+    """The build that a gate decision is about, identified by its labels and binary digests.
+
+    ``pairs``: the subject labels as given. ``members``: the binary's SHA-256 by member. ``digests``: the digests of files that
+    any member may have run. ``aliases``: the commit's full hash, if git knows it. ``movable``: names that point to the commit
+    now, such as tags. ``committed``: the commit's date in ns, or 0. ``ancestors``: the commit and its recent first parents,
+    newest first. ``shallow``: the clone may lack some of them.
+
+    ``branches``: the branches on which the build was tested. ``lines``: the release branches on which the commit was made.
+    ``forked``: the date of its newest ancestor on the default branch, or 0. ``branch``: the branch that the build belongs to,
+    once that is resolved. ``merged_into``: the default branch, if it has the commit. ``unmerged``: git shows that the policy's
+    branch lacks the commit.
+    """
+
+    pairs: dict[str, str] = {}
+    aliases: tuple[str, ...] = ()
+    movable: tuple[str, ...] = ()
+    committed: int = 0
+    lines: tuple[str, ...] = ()
+    forked: int = 0
+    branch: str = ""
+    merged_into: str = ""
+    unmerged: bool = False
+    ancestors: tuple[str, ...] = ()
+    shallow: bool = False
+    members: dict[str, str] = {}
+    digests: tuple[str, ...] = ()
+    branches: tuple[str, ...] = ()
+
+    @property
+    def commit(self) -> str:
+        """The commit of the build under test as the user gave it, or an empty string."""
+        return self.pairs.get("commit", "")
+
+    def distance(self, result: PastScenario) -> int | None:
+        """Return how many commits lie between a result's commit and this build, or None if it is no first-parent ancestor."""
+        result_commit = result.subject.get("commit", "").strip().lower()
+        found = (number for number, commit in enumerate(self.ancestors) if commit.startswith(result_commit))
+        return next(found, None) if len(result_commit) >= MIN_HASH_LENGTH else None
+
+    def may_descend_from(self, result: PastScenario) -> bool:
+        """Return whether a result's commit is a first-parent ancestor of the build, or git cannot rule that out."""
+        is_hash = (
+            _HASH.fullmatch(result_commit := result.subject.get("commit", "").strip().lower())
+            and len(result_commit) >= MIN_HASH_LENGTH
+        )
+        return not is_hash or not self.ancestors or self.shallow or self.distance(result) is not None
+
+    def with_resolved_branch(self, tested_branches: Iterable[str]) -> Subject:
+        """Return this build with the git branch that it belongs to filled in.
+
+        ``tested_branches``: the branches that its results name, newest first. Release branches that git found take precedence.
+        """
+        named = [name for name in (self.pairs.get("branch", ""), *tested_branches) if name]
+        candidates = [*(name for name in named if name in self.lines), *self.lines] if self.lines else named
+        return structs.replace(self, branch=next(iter(candidates), self.merged_into))
+
+    def commit_spellings(self, stored: Iterable[str]) -> tuple[str, ...]:
+        """Return the strings under which the history may store this commit, including matching ones from ``stored``."""
+        names = dict.fromkeys((self.commit, *self.aliases) if self.commit else ())
+        short = (name[:length] for name in names if _HASH.fullmatch(name) for length in range(MIN_HASH_LENGTH, len(name)))
+        capitals = (name.upper() for name in names if _HASH.fullmatch(name))
+        return tuple(
+            dict.fromkeys((*names, *short, *capitals, *self.movable, *(one for one in stored if self._matches_commit(one))))
+        )
+
+    def _matches_commit(self, candidate: str) -> bool:
+        """Return whether a name or abbreviated hash identifies this build's commit."""
+        return bool(self.commit) and any(is_same_commit(name, candidate) for name in (self.commit, *self.aliases))
+
+    def known(self, match: Match) -> bool:
+        """Return whether this build has the commit or the binary digests by which ``match`` looks up its results."""
+        identifiers = (self.commit,) if match == "commit" else (*self.members.values(), *self.digests)
+        return bool(identifiers) and all(one.strip() for one in identifiers)
+
+    def tested_by(self, result: PastScenario, match: Match) -> bool:
+        """Return whether a result tested this build.
+
+        By digest, a pass matches only if all binaries of all runs that recorded any belong to the build. Any other result
+        matches if a single run's binaries do, so that a run that died before deployment cannot hide a failure.
+        """
+        if match == "commit":
+            result_commit = result.subject.get("commit", "")
+            return self._matches_commit(result_commit) or (result.verdict == "fail" and self.matches_movable_name(result))
+        own = [self._owns_binaries(run.binaries) for run in result.runs if run.binaries]
+        return bool(own) and all(own) if result.verdict == "pass" else any(own)
+
+    def matches_movable_name(self, result: PastScenario) -> bool:
+        """Return whether a result is stored under a git name, such as a tag, that now points to this build's commit.
+
+        The name may have pointed to another commit when the result was recorded.
+        """
+        return result.subject.get("commit") in self.movable and result.at >= self.committed - _CLOCK_TOLERANCE_NS
+
+    def _owns_binaries(self, binaries: Mapping[str, str]) -> bool:
+        """Return whether every deployed binary digest, by member, belongs to this build."""
+        return all(
+            bool(digest.strip()) and (digest == self.members[member] if member in self.members else digest in self.digests)
+            for member, digest in binaries.items()
+        )
+
+    def announced_by(self, invocation: PastInvocation) -> bool:
+        """Return whether an invocation was labelled with this build's commit.
+
+        Digests are not compared, because only results have them.
+        """
+        return self._matches_commit(invocation.subject.get("commit", ""))
+
+    def matches_labels(self, labels: Mapping[str, str]) -> bool:
+        """Return whether this build matches every label that a gate override names. A digest may be any of its binaries."""
+        return all(self._matches_label(key, value) for key, value in labels.items())
+
+    def _matches_label(self, key: str, value: str) -> bool:
+        """Return whether this build matches one label of a gate override, such as its commit, digest or branch."""
+        if key == "digest":
+            return value in {*self.digests, *self.members.values()}
+        if key == "commit":
+            return self._matches_commit(value)
+        return self.pairs.get(key) == value or (key == "branch" and value in self.branches)

@@ -1,0 +1,90 @@
+"""Git lookups for the commit that a user names. A name that can move never identifies a build."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from msgspec import structs
+
+from meshkit_chaos.gate.candidate_build_matching import MIN_HASH_LENGTH, Subject
+from meshkit_chaos.git import git_output
+
+_TAGS = "refs/tags/"
+_MAX_ANCESTORS = 5000
+_SHORTEST_HASH = 4
+"""Git accepts a hash of this length. Such a short one may also name another commit, so it counts as a movable name."""
+
+
+def full_hash(name: str, folder: Path) -> str:
+    """Return the hash of the commit that a ref or short hash names, or an empty string if git does not know it."""
+    return (
+        git_output(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}") if name.strip() else ""
+    )
+
+
+def pin_subject(labels: dict[str, str], folder: Path) -> dict[str, str]:
+    """Return the labels that identify a build, with git names that can move replaced, ready to be stored.
+
+    A ref given as ``commit`` becomes its hash, and a tag given as ``branch`` becomes ``tag``. Hashes, and values that git does
+    not know, stay unchanged.
+    """
+    labels = dict(labels)
+    commit = labels.get("commit", "").strip()
+    if (commit_hash := full_hash(commit, folder)) and not commit_hash.startswith(commit.lower()):
+        labels["commit"] = commit_hash
+    if tag := _resolve_tag(labels.get("branch", ""), folder):
+        del labels["branch"]
+        labels.setdefault("tag", tag)
+    return labels
+
+
+def _resolve_tag(name: str, folder: Path) -> str:
+    """Return the tag that ``name`` refers to, or an empty string if it is a branch or unknown.
+
+    CI systems use one variable for the branch or the tag that started a job.
+    """
+    if name.startswith(_TAGS):
+        return name.removeprefix(_TAGS)
+    if not name or not full_hash(_TAGS + name, folder):
+        return ""
+    return "" if any(full_hash(f"{place}/{name}", folder) for place in ("refs/heads", "refs/remotes/origin")) else name
+
+
+def with_git_details(subject: Subject, folder: Path) -> Subject:
+    """Return the build under test with its commit's full hash, date, ancestors and current names filled in from git."""
+    given = subject.commit.strip()
+    if not (commit_hash := full_hash(given, folder)):
+        return subject
+    tags = git_output(folder, "tag", "--points-at", commit_hash).splitlines()
+    objects = git_output(folder, "for-each-ref", "--format=%(objectname)", "--points-at", commit_hash, _TAGS).split()
+    names = (name for name in (given, *tags, *objects) if not commit_hash.startswith(name.lower()))
+    ambiguous = (commit_hash[:length] for length in range(_SHORTEST_HASH, MIN_HASH_LENGTH))
+    return structs.replace(
+        subject,
+        pairs=subject.pairs if commit_hash.startswith(given.lower()) else subject.pairs | {"commit": commit_hash},
+        aliases=(commit_hash,),
+        movable=tuple(dict.fromkeys((*names, *ambiguous))),
+        committed=commit_date(commit_hash, folder),
+        ancestors=tuple(git_output(folder, "rev-list", "--first-parent", f"--max-count={_MAX_ANCESTORS}", commit_hash).split()),
+        shallow=is_shallow(folder),
+    )
+
+
+def is_shallow(folder: Path) -> bool:
+    """Return whether the git repository is a shallow clone."""
+    return git_output(folder, "rev-parse", "--is-shallow-repository") == "true"
+
+
+def commit_date(commit: str, folder: Path) -> int:
+    """Return a commit's date in nanoseconds since the epoch, or 0 if git does not know the commit."""
+    seconds = git_output(folder, "show", "--no-patch", "--no-show-signature", "--format=%ct", commit)
+    return int(seconds) * 10**9 if seconds.isdigit() else 0
+
+
+def differs_only_in(file: Path, commit: str, other: str) -> bool:
+    """Return whether ``file`` is the only difference between two commits."""
+    first, second = (full_hash(name, file.parent) for name in (commit, other))
+    if not first or not second:
+        return False
+    changed = git_output(file.parent, "diff", "--name-only", "--no-renames", first, second).splitlines()
+    return changed == [git_output(file.parent, "rev-parse", "--show-prefix") + file.name]

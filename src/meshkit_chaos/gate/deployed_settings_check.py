@@ -1,0 +1,173 @@
+"""The check that a build's recorded runs used the settings in the build's own environment file.
+
+The gate cannot verify ``--subject commit=…``, but a record holds the environment that was deployed. A pass with the settings of
+another commit does not count. Any other difference, such as ``--var``, is the operator's choice, and the decision shows it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import chain
+
+from msgspec import structs
+
+from meshkit_chaos.gate.environment_file_diff import CLASS_KEY, METRIC_NAMES_KEY, changed_settings, runs_same_programs
+from meshkit_chaos.gate.evidence_collection import Evidence
+from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.text_formatting import format_list
+
+
+def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Evidence:
+    """Remove from the gate's evidence the passes that ran with the environment settings of another commit.
+
+    Other differences from the build's environment file are added as remarks for the decision.
+    """
+    if policy.match != "commit" or evidence.files is None:
+        return evidence
+    tested, trail, misplaced = dict(evidence.tested), dict(evidence.trail), {}
+    notes: dict[str, list[str]] = {}
+    for name, results in evidence.tested.items():
+        samples = {_settings_key(one): one for one in reversed(results) if one.runs}
+        for key, sample in samples.items():
+            if (run := _compare_settings(evidence, sources, sample)) is None:
+                continue
+            dropped = tuple(one for one in results if one.verdict == "pass" and _settings_key(one) == key)
+            if dropped and (source := run.source_of_settings(sources)):
+                tested[name] = tuple(one for one in tested[name] if one not in dropped)
+                trail[name] = tuple(
+                    sorted(_unique_by_invocation((*dropped, *trail.get(name, ()))), key=lambda one: one.at, reverse=True)
+                )
+                misplaced[name] = (
+                    f"a passing run does not count, because it used the settings in {source}, which differ from this build's "
+                    f"{run.own.path} in: {format_list(run.changed)}"
+                )
+            else:
+                for difference in run.describe_differences():
+                    notes.setdefault(difference, []).append(name)
+    return structs.replace(
+        evidence,
+        tested={name: results for name, results in tested.items() if results},
+        trail=trail,
+        misplaced=misplaced,
+        other_settings=tuple(f"{format_list(dict.fromkeys(names))} ran with {how}" for how, names in notes.items()),
+        foreign_environments=frozenset(_foreign_environment_paths(evidence, sources, chain.from_iterable(trail.values()))),
+    )
+
+
+def _foreign_environment_paths(evidence: Evidence, sources: ScenarioSources, results: Iterable[PastScenario]) -> Iterator[str]:
+    """Yield the ``--env`` values with another commit's settings, which a suggested command must not reuse.
+
+    ``results`` are newest first.
+    """
+    samples = {one.context.environment: one for one in reversed(list(results)) if one.runs and one.context.environment}
+    for path, sample in samples.items():
+        run = _compare_settings(evidence, sources, sample) if sources.own_environment(path) is None else None
+        if run is not None and run.source_of_settings(sources):
+            yield path
+
+
+def _settings_key(result: PastScenario) -> tuple[str, tuple[str, ...]]:
+    """Return a key that is equal for results that ran with the same settings and options.
+
+    Only one run record per key must then be read.
+    """
+    return result.context.settings or result.invocation, result.context.options
+
+
+def _unique_by_invocation(results: tuple[PastScenario, ...]) -> list[PastScenario]:
+    """Return one scenario result per invocation. The last one wins."""
+    return list({one.invocation: one for one in results}.values())
+
+
+@dataclass(frozen=True, slots=True)
+class _SettingsComparison:
+    """A comparison of the environment settings that a run used with those in the build's own environment file.
+
+    ``ran`` is what the run deployed, ``own`` is the build's file for the same system, and ``required`` are the required
+    scenarios that use it. ``swapped``: the scenario file that ran names another environment file than the required one does.
+    """
+
+    ran: EnvironmentDescription
+    own: EnvironmentDescription
+    required: tuple[DefinedScenario, ...]
+    swapped: bool = False
+
+    @property
+    def changed(self) -> tuple[str, ...]:
+        """The keys in which the environment file that the run used differs from the build's own environment file."""
+        return changed_settings(self.own, _without_var_options(self.ran, self.own))
+
+    def source_of_settings(self, sources: ScenarioSources) -> str:
+        """Name the file and commit whose settings the run used instead of the build's. Empty if git has no such file."""
+        if self.changed and self.swapped:
+            return self.ran.path
+        if not self.changed or any({*one.lacks} - {METRIC_NAMES_KEY, CLASS_KEY} for one in self.required):
+            return ""  # a required edit, such as more members, may need the later settings
+        paths = dict.fromkeys((self.own.path, *(one.environment for one in self.required)))
+        histories = [list(sources.versions(path)) for path in paths]
+        versions = list(chain.from_iterable(histories))
+        path = os.path.normpath(self.ran.path)
+        # A file that a later commit added, such as that of a new cluster, is usable if the settings have not changed since.
+        if path not in paths and any(changed_settings(self.own, one) for history in histories for _, one in history[:1]):
+            versions += sources.versions(path)
+        used = ((commit, one) for commit, one in versions if not changed_settings(one, _without_var_options(self.ran, one)))
+        return next((f"{one.path} of commit {commit[:12]}" for commit, one in used), "")
+
+    def describe_differences(self) -> Iterator[str]:
+        """Describe each variable and setting in which the run differs from the build's environment file."""
+        for name in self.ran.given:
+            if self.own.vars.get(name, self.ran.vars[name]) != self.ran.vars[name]:
+                yield f"--var {name}={self.ran.vars[name]}, but the build's {self.own.path} has {self.own.vars[name]!r}"
+        if self.changed:
+            yield f"settings that are not in the build's {self.own.path}: {format_list(self.changed)}"
+
+
+def _compare_settings(evidence: Evidence, sources: ScenarioSources, result: PastScenario) -> _SettingsComparison | None:
+    """Compare the environment that a result ran in with the build's own version of that environment file.
+
+    If the build lacks that file, the environment file of the scenario is used. Returns None if either version is unavailable.
+    """
+    record = sources.recorded(result.invocation)
+    ran = record.environments.get(result.scenario) if record is not None else None
+    if record is None or ran is None or evidence.files is None:
+        return None
+    own = sources.own_environment(os.path.normpath(ran.path))
+    names = (result.scenario, *evidence.names.get(result.scenario, ()))
+    defined = [one for one in evidence.files.defined if one.scenario.id in names]
+    if own is not None and record.default_environment and (swapped := _compare_swapped(ran, own.path, defined, sources)):
+        return swapped
+    if own is None:
+        paths = (one.built_environment for one in defined)
+        own = next(
+            (one for one in map(sources.own_environment, paths) if one is not None and runs_same_programs(one, ran)), None
+        )
+    if own is None:
+        return None
+    required = [one for one in evidence.files.defined if one.built_environment == own.path]
+    return _SettingsComparison(ran, own, tuple(required or (sources.with_env_option(one, own.path) for one in defined)))
+
+
+def _compare_swapped(
+    ran: EnvironmentDescription, path: str, defined: Sequence[DefinedScenario], sources: ScenarioSources
+) -> _SettingsComparison | None:
+    """Compare a run that used the build's environment file ``path`` with the file that the required scenario names instead.
+
+    A build may change its settings, but not hide them by naming a second file with easier ones. Returns None if the required
+    scenario names ``path`` too, or if the build lacks the file that it names.
+    """
+    if any(definition.environment == path for definition in defined):
+        return None
+    named = ((definition, sources.own_environment(definition.environment)) for definition in defined)
+    comparisons = (_SettingsComparison(ran, own, (definition,), swapped=True) for definition, own in named if own is not None)
+    return min(comparisons, key=lambda comparison: len(comparison.changed), default=None)
+
+
+def _without_var_options(ran: EnvironmentDescription, file: EnvironmentDescription) -> EnvironmentDescription:
+    """Return a run's environment with each ``--var`` value reset to the value in ``file``."""
+    return structs.replace(ran, vars=ran.vars | {name: file.vars[name] for name in ran.given if name in file.vars})

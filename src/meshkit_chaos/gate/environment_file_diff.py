@@ -1,0 +1,100 @@
+"""Comparison of two versions of an environment file.
+
+An environment file holds two things: the settings of the system under test, which belong to a build, and the tooling that
+measures the system and injects faults, which belongs to the scenarios. A run of an old build needs the old settings and the
+current tooling.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from meshkit_chaos.gate.scenario_strictness import STRICTNESS_RULES
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+
+CLASS_KEY: Final = "`class`"
+METRIC_NAMES_KEY: Final = "`metrics.names`"
+"""Like ``CLASS_KEY``, an entry of ``describe_missing_tooling`` that never requires other system settings."""
+_CAPABILITIES: Final = ("network", "clock", "disk", "certificates", "tls")
+"""Keys without which some faults or probes are rejected."""
+
+
+def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription) -> tuple[str, ...]:
+    """Return the environment file keys in which ``other`` configures the system under test differently from ``own``.
+
+    Additional members and variables do not count.
+    """
+    changed = [key for key in ("command", "env", "files") if _member_values(own, key) - _member_values(other, key)]
+    changed += (key for key in ("env", "simulated") if getattr(own, key) != getattr(other, key))
+    for key in ("vars", "joined", "binaries"):
+        changed += (f"{key}.{name}" for name, value in getattr(own, key).items() if getattr(other, key).get(name) != value)
+    started = {one.name: (one.command, one.env, one.files) for one in other.dependencies}
+    changed += (
+        f"dependencies.{one.name}" for one in own.dependencies if started.get(one.name) != (one.command, one.env, one.files)
+    )
+    return tuple(dict.fromkeys(changed))
+
+
+def _member_values(environment: EnvironmentDescription, key: str) -> set[object]:
+    """Return the distinct values that the members of an environment have for ``key``."""
+    values = (getattr(member, key) for member in environment.members)
+    return {frozenset(value.items()) if isinstance(value, dict) else value for value in values}
+
+
+def runs_same_programs(first: EnvironmentDescription, second: EnvironmentDescription) -> bool:
+    """Return whether two environments run the same programs, whatever their settings."""
+    programs = [{member.command[:1] for member in environment.members} for environment in (first, second)]
+    return first.kind == second.kind and programs[0] == programs[1]
+
+
+def describe_missing_tooling(
+    required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str
+) -> tuple[str, ...]:
+    """List the keys that a build's environment file, ``own``, must copy from the ``required`` version of that file.
+
+    Without them, the scenario file in ``scenario_text`` would not run, or its result would not count for the gate.
+    """
+    missing = list(dict.fromkeys((*_less_strict_keys(required, own), *_missing_capability_keys(required, own, scenario_text))))
+    if missing:  # the copied keys may refer to these
+        for key in ("vars", "joined", "secrets"):
+            missing += (f"`{key}.{name}`" for name in getattr(required, key) if name not in getattr(own, key))
+    return tuple(missing)
+
+
+def _less_strict_keys(required: EnvironmentDescription, own: EnvironmentDescription) -> Iterator[str]:
+    """Yield the keys in which a build's environment file, ``own``, is less strict than the ``required`` version."""
+    keys = {"class_name": "class", "settings": required.kind}
+    for field, rule in STRICTNESS_RULES[EnvironmentDescription].items():
+        wanted, present = getattr(required, field), getattr(own, field)
+        if not rule(wanted, present):
+            continue
+        if field in ("members", "dependencies"):  # copying the whole key would replace the build's commands
+            names = {one.name for one in present}
+            added = [one.name for one in wanted if one.name not in names]
+            yield f"the added {field} ({', '.join(added)})" if added else f"`metrics` of the {field}"
+        else:
+            yield f"`{keys.get(field, field)}`"
+
+
+def _missing_capability_keys(
+    required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str
+) -> Iterator[str]:
+    """Yield the environment file keys that a scenario file may need, such as ``network`` or ``ports``.
+
+    Only keys are yielded that the build's environment file, ``own``, lacks or sets differently from ``required``.
+    """
+    if not scenario_text:
+        return
+    yield from (f"`{key}`" for key in _CAPABILITIES if getattr(required, key) and getattr(required, key) != getattr(own, key))
+    words = set(re.findall(r"[\w-]+", scenario_text)) | set(re.findall(r"\w+", scenario_text))
+    wanted, present = ({port for member in one.members for port in member.ports} for one in (required, own))
+    if (wanted - present) & words:
+        yield "`ports`"
+    if required.metrics is not None and own.metrics is not None:
+        lacks_names = own.metrics.names and (not required.metrics.names or {*required.metrics.names} - {*own.metrics.names})
+        if lacks_names:
+            yield METRIC_NAMES_KEY
+        if own.metrics.exposition not in ("", required.metrics.exposition):
+            yield "`metrics.exposition`"

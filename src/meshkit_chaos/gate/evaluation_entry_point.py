@@ -1,0 +1,50 @@
+"""The steps from a history to a gate decision, shared by the gate command, the dashboard and the self-test."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import cache
+
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.deployed_settings_check import check_run_settings
+from meshkit_chaos.gate.evidence_collection import gather_evidence, tested_branches
+from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
+from meshkit_chaos.gate.moved_scenario_files import with_moved_files
+from meshkit_chaos.gate.override_data_model import Overrides, SignatureCheck
+from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, add_relaxations
+from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
+from meshkit_chaos.history.data_model import HistoryReader
+
+
+def evaluate_gate(
+    reader: HistoryReader,
+    policy: Policy,
+    subject: Subject,
+    now: int,
+    overrides: Overrides,
+    *,
+    checked: Iterable[SignatureCheck] = (),
+    sources: ScenarioSources | None = None,
+) -> Decision:
+    """Gather the evidence about a build from the history and decide whether the build may be released.
+
+    ``sources`` supplies the scenarios as they ran and as the protected branch defines them. It is None if only results are
+    available, without their records.
+    """
+    evidence = gather_evidence(reader, policy, subject, now=now)
+    subject = subject.with_resolved_branch(tested_branches(evidence))
+    if sources is not None:
+        sources = replace(sources, recorded=cache(sources.recorded))
+        if (files := sources.files(next(iter(candidate_branches(evidence, policy, subject)), ""))) is not None:
+            # The first pass found the build's branch.
+            evidence = gather_evidence(reader, policy, subject, now=now, files=files, later_labels=sources.later_labels)
+        evidence = check_run_settings(evidence, policy, sources)
+        evidence = restrict_to_branch(evidence, reader, policy, subject, sources)
+        evidence = with_moved_files(evidence, sources)
+        evidence = add_relaxations(evidence, reader, policy, subject, sources)
+        evidence = add_identical_build_failures(evidence, reader, policy, subject, sources)
+    return decide(policy, evidence, subject=subject, now=now, overrides=overrides, checked=checked)

@@ -1,0 +1,50 @@
+"""The search for a scenario's first bad result and last good result, going back from the build under test."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from meshkit_chaos.gate.decision_data_model import ItemCode, Sighting
+from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, passed_without_override
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_series
+
+
+def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting | None, Sighting | None]:
+    """Return the result with which a scenario's current streak of bad results began, and the good result before it.
+
+    Only results of the same environment class and cluster count. The branch of the newest result is searched first, and all
+    branches only if the scenario never passed there, so that runs of an old release neither end nor precede a streak. If a pass
+    followed the failure, the streak that it ended is used. A regression has neither bound, because every run passed. Commits
+    that git shows not to be ancestors of the build are ignored.
+    """
+    if code == "regression":
+        return None, None
+    branch = case.newest.subject.get("branch") if case.newest is not None else None
+    failed = next((one for one in (*case.own, *case.trail) if one.verdict == "fail"), None)
+    series = cluster_series(failed, case.trail) if failed is not None and code == "failed" else case.trail
+    trail = [one for one in series if one in case.own or case.subject.may_descend_from(one)]
+    own = _scan_streak(case, code, [one for one in trail if one.subject.get("branch") == branch])
+    return own if own[1] is not None else _scan_streak(case, code, trail)
+
+
+def _scan_streak(
+    case: RequiredScenario, code: ItemCode, results: Iterable[PastScenario]
+) -> tuple[Sighting | None, Sighting | None]:
+    """Find where a scenario's streak of bad results began, in ``results`` that are ordered newest first.
+
+    Returns the oldest bad result of the streak, and the good result before it.
+    """
+    first_bad = None
+    for result in results:
+        if not passed_without_override(case, result):
+            failed = "fail" in (result.verdict, *result.objectives.values())
+            first_bad = _to_sighting(result) if failed or code != "failed" else first_bad
+        elif first_bad is not None or code != "failed":
+            return first_bad, _to_sighting(result)
+    return first_bad, None
+
+
+def _to_sighting(result: PastScenario) -> Sighting:
+    """Return a short reference to a result: its invocation, time, verdict and subject."""
+    return Sighting(invocation=result.invocation, at=result.at, verdict=result.verdict, subject=result.subject)

@@ -1,0 +1,320 @@
+"""Loading of scenario and environment files from git, for one gate decision about one build."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from fnmatch import fnmatchcase
+from functools import cache, partial
+from pathlib import Path, PurePath
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.gate.commit_name_resolution import full_hash
+from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario
+from meshkit_chaos.gate.retest_file_restore_plan import RestorePlanner
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles, UnknownLimits, closest_definition
+from meshkit_chaos.gate.scenario_selection import explicit_scenarios
+from meshkit_chaos.gate.trusted_scenario_commit import LimitSource, find_limit_source
+from meshkit_chaos.git import git_output, run_git
+from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.model import ScenarioFile
+
+_DEFAULT_NAME: Final = "chaos-scenarios.yaml"
+_SUFFIXES: Final = tuple(f":(top,icase)*.{suffix}" for suffix in ("yaml", "yml", "json"))
+_SCENARIO_KEYS: Final = (
+    *(re.compile(rb"\b%s[\"']?\s*:" % key) for key in (b"version", b"scenarios", b"objectives", b"steps")),
+    re.compile(rb"^(indicators|environment)\s*:", re.MULTILINE),
+)
+"""A file that lacks at most one of these keys was meant as a scenario file, even if it does not load."""
+_WAS_PATTERN: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
+_MAX_RENAMES: Final = 20
+"""The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
+_MAX_RELABELS: Final = 50
+"""The number of newest commits to scenario files that are searched for the labels of a scenario that failed."""
+_MAX_MOVES: Final = 500
+_MAX_VERSIONS: Final = 20
+"""The number of an environment file's newest versions that a run is compared with."""
+
+
+class GitScenarios:
+    """A cached reader of the scenario and environment files in git that apply to one build.
+
+    ``ref`` is the ref that the policy is read from. ``commit`` is the build's full hash, or empty if git does not know it.
+    """
+
+    def __init__(self, policy: Policy, ref: str, *, commit: str = "", unfetched: UnknownLimits | None = None) -> None:
+        self._unfetched = unfetched
+        self._policy, self._ref, self._commit, self._folder = policy, ref, commit, Path(policy.folder)
+        self._source = cache(self._find_limit_source)
+        self._loaded = cache(self._load_scenario_files)
+        self._environment = cache(_load_environment_at)
+        self._restores = cache(lambda: RestorePlanner(commit, self._scenarios_at(commit), self._environment))
+        self.files = cache(self._collect_scenario_files)
+
+    def branch_has_scenario(self, file: str, scenario: str, branch: str) -> bool | None:
+        """Return whether a branch has a scenario that ran from ``file``, or None if git never had that file."""
+        files = self.files(branch)
+        if files.find(scenario) is not None:
+            return True
+        path = Path(file)
+        if path.is_absolute() or any(PurePath(one) == path for one in files.invalid):
+            return None
+        commits = (self._source(branch).commit, self._ref)
+        return False if git_output(Path(), "log", "-1", "--format=%H", *commits, "--", f":(literal){file}") else None
+
+    def build_has_file(self, path: str) -> bool | None:
+        """Return whether the build has a file, or None if no commit of this clone has it or git does not know the build."""
+        if not self._commit or Path(path).is_absolute():
+            return None
+        if git_output(Path(), "ls-tree", self._commit, "--", path):
+            return True
+        return False if git_output(Path(), "log", "-1", "--all", "--format=%H", "--", f":(literal){path}") else None
+
+    def own_environment(self, path: str) -> EnvironmentDescription | None:
+        """Return the build's version of an environment file."""
+        return self._environment(path, self._commit)
+
+    def environment_versions(self, path: str) -> Iterator[tuple[str, EnvironmentDescription]]:
+        """Yield the versions of an environment file on the policy's branch and before the build, newest first."""
+        search = ("log", "--format=%H", f"--max-count={_MAX_VERSIONS}", self._ref, self._commit, "--", f":(literal){path}")
+        for commit in git_output(Path(), *search).split():
+            if (version := self._environment(path, commit)) is not None:
+                yield commit, version
+
+    def with_env_option(self, defined: DefinedScenario, path: str) -> DefinedScenario:
+        """Return a required scenario with the list of files to restore from git before it is rerun with ``--env path``."""
+        return self._restores().with_env_option(defined, path)
+
+    def find_committed(self, recorded: RecordedScenarios, scenario: str, branch: str) -> CommittedScenario | None:
+        """Return how a git branch defines a scenario that was run, and its environment, or None if the branch lacks it."""
+        if (found := self.files(branch).find(scenario, file=recorded.file)) is None:
+            return None
+        used = recorded.environments.get(scenario)
+        if found.file != recorded.file.removeprefix("./") and scenario in recorded.scenarios:
+            found = closest_definition(self.files(branch).variants(scenario), recorded.scenarios[scenario], used)
+        environment = self._required_environment(recorded, used, found) if used is not None else None
+        source = self._source(branch)
+        refs = {self._source("").commit: self._ref, source.base: source.unlisted, source.commit: source.ref}
+        ref = refs.get(found.commit, source.ref)
+        where = f"at {ref}, {found.commit[:12]}"
+        return CommittedScenario(where=where, scenario=found.scenario, environment=environment)
+
+    def _required_environment(
+        self, recorded: RecordedScenarios, used: EnvironmentDescription, definition: DefinedScenario
+    ) -> EnvironmentDescription | None:
+        """Return the environment file in git that a run's environment, ``used``, must be at least as strict as.
+
+        ``--env`` is the operator's choice. But a build cannot relax its limits by naming another environment in its scenario
+        file.
+        """
+        file = os.path.normpath(recorded.file)
+        of_repository = file == definition.file or (self._commit and file in self._loaded(self._commit))
+        named = self._environment(definition.environment, definition.commit) if definition.environment else None
+        if recorded.default_environment and of_repository and named is not None:
+            return structs.replace(named, path=used.path)
+        return self._environment(used.path, definition.commit)
+
+    def later_labels(self, failed: Sequence[PastScenario]) -> Iterator[PastScenario]:
+        """Yield the tags, modules and severities that the policy's branch has given to the scenarios since they failed."""
+        current = self._scenarios_at(self._source("").commit)
+        paths = dict.fromkeys((*(f":(literal){one.file}" for one in current), *_deleted_files([self._ref])))
+        since = f"^{self._commit}" if self._commit else f"--since=@{min(result.at for result in failed) // 10**9}"
+        search = ("log", "--format=%H", f"--max-count={_MAX_RELABELS}", self._ref, since, "--", *paths)
+        for commit in git_output(Path(), *search).split() if paths else ():
+            yield from (definition.labels for definition in self._scenarios_at(commit))
+
+    def _find_limit_source(self, branch: str) -> LimitSource:
+        """Return the commit whose scenario files set the objectives' limits for a build on ``branch``."""
+        return find_limit_source(self._policy, self._ref, branch=branch, commit=self._commit, folder=self._folder)
+
+    def _collect_scenario_files(self, branch: str) -> ScenarioFiles:
+        """Collect from git the scenarios that the gate requires of a build on ``branch``.
+
+        They are the scenarios of the commit that sets the objectives' limits, and any that the build or its branch added.
+        """
+        source = self._source(branch)
+        defined = self._scenarios_at(source.commit)
+        added = _exclude_known(self._scenarios_at(source.base), _scenario_ids(defined))
+        inherited = _scenario_ids(self._scenarios_at(source.fork)) if source.additions else set()
+        added += _exclude_known(self._scenarios_at(source.additions), _scenario_ids((*defined, *added)) | inherited)
+        defined += self._with_trunk_versions(added) if source.unlisted else added
+        if lacking := {name for one in self._policy.requirements for name in explicit_scenarios(one)} - _scenario_ids(defined):
+            trunk = (one for one in self._scenarios_at(self._source("").commit) if one.scenario.id in lacking)
+            defined += _exclude_known(trunk, _scenario_ids(defined))
+        commits = filter(None, (source.commit, source.additions))
+        invalid = dict.fromkeys(path for commit in commits for path, file in self._loaded(commit).items() if file is None)
+        where = f"{source.ref} at {source.commit[:12]}"
+        tip = self._source("").commit
+        on_trunk = self._scenarios_at(tip) if tip != source.commit else []
+        return ScenarioFiles(
+            where=where,
+            why=source.why,
+            defined=self._restores().plan_restores(defined),
+            invalid=tuple(invalid),
+            invalid_in=where if None in self._loaded(source.commit).values() else "the build",
+            unlisted=source.unlisted,
+            unknown=source.unknown or (self._unfetched if defined else None),
+            renames=self._find_past_renames(source, (*defined, *on_trunk)),
+            on_trunk=tuple(on_trunk),
+            unmatched=self._unmatched_file_patterns(),
+            of_build=tuple(self._loaded(self._commit)) if self._commit else (),
+            moved=self._files_gone_from_trunk() if self._policy.nightly else {},
+        )
+
+    def _with_trunk_versions(self, added: Sequence[DefinedScenario]) -> list[DefinedScenario]:
+        """Replace scenarios that were backported to a release branch with their versions on the policy's own branch.
+
+        This is for release branches that the policy does not list, which may not set limits of their own.
+        """
+        trunk = ScenarioFiles(where="", defined=tuple(self._scenarios_at(self._source("").commit)))
+        found = (trunk.find(one.scenario.id, file=one.file) or one for one in added)
+        return list({(one.file, one.scenario.id): one for one in found}.values())
+
+    def _unmatched_file_patterns(self) -> tuple[str, ...]:
+        """Return the entries of the policy's ``files`` that match no scenario file."""
+        if not self._policy.files or not (trunk := self._source("").commit):
+            return ()
+        top = Path(git_output(self._folder, "rev-parse", "--show-toplevel"))
+        tracked = git_output(top, "ls-files", "-z", "--", *_SUFFIXES).split("\0")
+        globs = (one for one in self._policy.files if not PurePath(one).is_absolute() and "**" not in one)
+        on_disk = {str(path.relative_to(top)) for one in globs for path in top.glob(one)}
+        names = {*self._candidate_files(trunk), *on_disk.difference(tracked)}  # generated files and submodules are not in git
+        return tuple(
+            pattern for pattern in self._policy.files if not any(_matches_any_glob(name, (pattern,)) for name in names)
+        )
+
+    def _find_past_renames(self, source: LimitSource, defined: Iterable[DefinedScenario]) -> tuple[DefinedScenario, ...]:
+        """Search the git history for renamed scenarios, which declare their former id with the YAML key ``was``.
+
+        In this way, a rename still counts after the key was removed or moved.
+        """
+        tips = [*filter(None, (source.commit, source.additions, self._source("").commit))]
+        paths = dict.fromkeys((*(f":(literal){one.file}" for one in defined), *_deleted_files(tips)))
+        search = (
+            "log",
+            "--format=%H",
+            "--full-history",
+            f"--max-count={_MAX_RENAMES}",
+            "-G",
+            _WAS_PATTERN,
+            *tips,
+            "--",
+            *paths,
+        )
+        commits = git_output(Path(), *search).split() if paths else ()
+        return tuple(one for commit in commits for one in self._scenarios_at(commit) if one.was)
+
+    def _scenarios_at(self, commit: str) -> list[DefinedScenario]:
+        """Return the scenarios in a commit's valid scenario files."""
+        found: list[DefinedScenario] = []
+        for path, file in self._loaded(commit).items() if commit else ():
+            if file is not None:
+                environment = os.path.normpath(Path(path).parent / file.environment) if file.environment else ""
+                define = partial(DefinedScenario, file=path, commit=commit, environment=environment)
+                found += (define(scenario=one, was=file.was.get(one.id, "")) for one in file.scenarios)
+        return found
+
+    def changed_files(self, commit: str, other: str) -> tuple[str, ...] | None:
+        """Return the files that differ between two commits, or None if git does not know both."""
+        commits = [full_hash(name, self._folder) for name in (commit, other)]
+        if not all(commits):
+            return None
+        names = git_output(self._folder, "diff", "--name-only", "--no-renames", "--no-relative", "-z", *commits)
+        return tuple(filter(None, names.split("\0")))
+
+    def _load_scenario_files(self, commit: str) -> dict[str, ScenarioFile | None]:
+        """Load a commit's scenario files, by path relative to the working directory. An invalid file maps to None."""
+        from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # a gate without git reads no scenarios
+
+        top = Path(git_output(self._folder, "rev-parse", "--show-toplevel"))
+        loaded = {}
+        for name in self._candidate_files(commit):
+            data, path = run_git(self._folder, "cat-file", "blob", f"{commit}:{name}").stdout, os.path.relpath(top / name)
+            if (
+                PurePath(name).name == _DEFAULT_NAME
+                or sum(not key.search(data.replace(b"\0", b"")) for key in _SCENARIO_KEYS) <= 1
+            ):
+                loaded[path] = load_scenarios(data, path=path).value
+        return loaded
+
+    def _candidate_files(self, commit: str) -> list[str]:
+        """Return the paths at a commit that may be scenario files and that the policy's ``files`` select."""
+        found = git_output(
+            self._folder, "grep", "--full-name", "-lzFw", "-e", "objectives", "-e", "scenarios", commit, "--", *_SUFFIXES
+        )
+        usual = git_output(self._folder, "ls-tree", "--full-name", "--name-only", "-z", commit, "--", _DEFAULT_NAME)
+        listed = (*f"{usual}\0{found}".split("\0"), *self._binary_files(commit))
+        names = dict.fromkeys(name.removeprefix(f"{commit}:") for name in listed if name)
+        patterns = self._policy.files or ("*",)
+        moved = self._moved_since(commit) if not all(_matches_any_glob(name, patterns) for name in names) else {}
+        return [
+            name for name in names if _matches_any_glob(name, patterns) or _matches_any_glob(moved.get(name, name), patterns)
+        ]
+
+    def _binary_files(self, commit: str) -> list[str]:
+        """Return the YAML and JSON files that git treats as binary, such as UTF-16, in which it cannot search for words."""
+        every, text = (
+            git_output(self._folder, "grep", "--full-name", "-lz", option, "-e", "", commit, "--", *_SUFFIXES).split("\0")
+            for option in ("--text", "-I")
+        )
+        return sorted(set(every) - set(text))
+
+    def _files_gone_from_trunk(self) -> dict[str, str]:
+        """Map the build's YAML and JSON files that the default branch no longer has to their new paths there.
+
+        A file that was deleted maps to an empty string.
+        """
+        if not self._commit or not (tip := self._source("").commit):
+            return {}
+        deleted = ("diff", "--name-only", "--no-renames", "--diff-filter=D", "--no-relative", "-z", self._commit, tip)
+        names = filter(None, git_output(self._folder, *deleted, "--", *_SUFFIXES).split("\0"))
+        top, moved = Path(git_output(self._folder, "rev-parse", "--show-toplevel")), self._moved_since(self._commit)
+        return {os.path.relpath(top / name): os.path.relpath(top / moved[name]) if name in moved else "" for name in names}
+
+    def _moved_since(self, commit: str) -> dict[str, str]:
+        """Map the files that moved on the policy's branch since a commit to their new paths.
+
+        The policy lists the new paths, not those of a release branch.
+        """
+        renames = ("diff", "--name-status", "--find-renames", "--diff-filter=R", "--no-relative", "-z")
+        words = git_output(self._folder, *renames, commit, self._source("").commit, "--", *_SUFFIXES).split("\0")
+        return dict(zip(words[1::3], words[2::3], strict=False))
+
+
+def _deleted_files(tips: Sequence[str]) -> list[str]:
+    """Return git pathspecs for the files most recently deleted or moved in the history of the commits ``tips``.
+
+    Only files that may have been scenario files are included.
+    """
+    search = ("log", "--format=", "--name-only", "-z", "--no-renames", "--no-relative", "--diff-filter=D")
+    names = git_output(Path(), *search, f"--max-count={_MAX_MOVES}", *tips, "--", *_SUFFIXES).split("\0") if tips else ()
+    return [f":(top,literal){name}" for name in names if name][:_MAX_MOVES]
+
+
+def _matches_any_glob(name: str, patterns: Iterable[str]) -> bool:
+    return any(fnmatchcase(name, pattern.removeprefix("./")) for pattern in patterns)
+
+
+def _scenario_ids(defined: Iterable[DefinedScenario]) -> set[str]:
+    """Return the ids of the given scenario definitions."""
+    return {one.scenario.id for one in defined}
+
+
+def _exclude_known(defined: Iterable[DefinedScenario], known_ids: set[str]) -> list[DefinedScenario]:
+    """Return the scenarios whose current and former ids are both missing from ``known_ids``."""
+    return [one for one in defined if known_ids.isdisjoint((one.scenario.id, one.was))]
+
+
+def _load_environment_at(path: str, commit: str) -> EnvironmentDescription | None:
+    """Load an environment file at a commit, or return None if it is missing or invalid."""
+    from meshkit_chaos.scenario.yaml_file_loaders import load_environment  # noqa: PLC0415  # only with a ref
+
+    if not path or not commit or Path(path).is_absolute():
+        return None
+    blob = run_git(Path(), "cat-file", "blob", f"{commit}:./{path}")  # the checkout may lack the file's directory
+    return load_environment(blob.stdout, path=path).value if blob.returncode == 0 else None

@@ -1,0 +1,156 @@
+"""Grouping of a build's runs and baseline runs by environment class, cluster and injection window for comparison.
+
+Pooling the clusters of a class reveals a small change in all of them. Comparing each cluster separately reveals a large change
+that the others would hide. Each method gets half of the configured false alarm rate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import comb
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.gate.decision_data_model import Comparison
+from meshkit_chaos.gate.exact_statistics import fisher_min_p_value
+from meshkit_chaos.gate.policy_data_model import MAX_BASELINE_RUNS, Regression
+from meshkit_chaos.gate.release_comparison import candidate_sample, compare_with_releases, group_releases
+from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.injection_window_grouping import distinct_windows, filter_by_window
+from meshkit_chaos.history.result_grouping_by_cluster import group_by_cluster
+from meshkit_chaos.slo import Ratio
+from meshkit_chaos.text_formatting import format_count, format_duration
+
+
+def describe_missing_runs(comparisons: Sequence[Comparison], build_results: Sequence[PastScenario], rules: Regression) -> str:
+    """Describe how many more runs of the build, or of the baseline, are needed to detect a regression.
+
+    ``comparisons`` are of one objective, and all of them are underpowered.
+    """
+    if not comparisons:
+        windows = " or ".join(format_duration(window) for window in distinct_windows(build_results) if window > 0)
+        same_window = f" with the same injection window of {windows}" if windows else ""
+        return f"no earlier release has {format_count(rules.baseline.at_least, 'run')} of this scenario{same_window}"
+    new = sum(len(one.runs) for one in build_results)
+    best = max(comparisons, key=lambda one: one.old)
+    old_needed = next(
+        (count for count in range(best.old, MAX_BASELINE_RUNS + 1) if _can_detect_regression(best.level, count, new, rules)),
+        None,
+    )
+    if old_needed is not None:
+        return f"{best.release} has {format_count(best.old, 'run')}, and {old_needed} are needed"
+    new_needed = next(
+        (count for count in range(new, MAX_BASELINE_RUNS + 1) if _can_detect_regression(best.level, best.old, count, rules)),
+        None,
+    )
+    needed = (
+        f", and {new_needed} are needed"
+        if new_needed is not None
+        else ", and no number of runs is enough with so few baseline runs"
+    )
+    return f"this build has {format_count(new, 'run')}{needed}"
+
+
+def _can_detect_regression(level: float, old_runs: int, new_runs: int, rules: Regression) -> bool:
+    """Return whether these numbers of runs are enough to detect a regression at the significance ``level``.
+
+    They are if the worst outcome would be significant: all new runs fail, or all are slower than all old runs.
+    """
+    failures = (
+        new_runs >= rules.minimum_failures and fisher_min_p_value(old_failures=0, old_runs=old_runs, new_runs=new_runs) <= level
+    )
+    return failures or 1 / comb(old_runs + new_runs, new_runs) <= level
+
+
+class ComparedObjective(Struct, frozen=True, kw_only=True):
+    """The statistical comparisons of one objective between the build under test and earlier releases.
+
+    ``lacks``: why an environment class that the pass relies on cannot be compared. ``pooled``: the clusters that have too few
+    runs to be compared separately.
+    """
+
+    comparisons: tuple[Comparison, ...]
+    lacks: str
+    pooled: tuple[str, ...]
+
+
+def compare_objective(
+    case: RequiredScenario, objective: str, earlier: Sequence[PastScenario], rules: Regression
+) -> ComparedObjective:
+    """Compare one objective of the build with earlier releases, per environment class and per cluster.
+
+    The build must have passed in each required cluster. Of the per-cluster comparisons, only the regressions are listed, or
+    else the one with the smallest p-value.
+    """
+    own, past = group_by_cluster(case.own), group_by_cluster(earlier)
+    clusters = case.requirement.clusters
+    methods = 2 if clusters else 1
+    classes = dict.fromkeys(one.environment_class for one in case.own)
+    needed = {own[cluster][0].environment_class for cluster in clusters} or {case.own[0].environment_class}
+    found: list[Comparison] = []
+    lacks = ""
+    for environment_class in classes:
+        new = _filter_by_class(case.own, environment_class)
+        where = f"{environment_class}: " if len(classes) > 1 else ""
+        together = _compare_by_window(
+            case, objective, new=new, earlier=earlier, rules=_split_false_alarms(rules, methods * len(classes)), prefix=where
+        )
+        if environment_class in needed and _all_underpowered(together):
+            lacks = lacks or where + describe_missing_runs(together, new, rules)
+        found += together
+    alone = {
+        cluster: _compare_by_window(
+            case,
+            objective,
+            new=_filter_by_class(own[cluster], own[cluster][0].environment_class),
+            earlier=past.get(cluster, ()),
+            rules=_split_false_alarms(rules, methods * len(clusters)),
+            prefix=f"cluster {cluster}: ",
+        )
+        for cluster in clusters
+    }
+    ranked = sorted((one for ones in alone.values() for one in ones), key=lambda one: one.p)
+    found += [one for one in ranked if one.worse] or ranked[:1]
+    return ComparedObjective(
+        comparisons=tuple(found), lacks=lacks, pooled=tuple(one for one in clusters if _all_underpowered(alone[one]))
+    )
+
+
+def _compare_by_window(
+    case: RequiredScenario,
+    objective: str,
+    *,
+    new: Sequence[PastScenario],
+    earlier: Sequence[PastScenario],
+    rules: Regression,
+    prefix: str,
+) -> list[Comparison]:
+    """Test new runs for a regression against earlier runs with the same environment class and injection window.
+
+    The injection window is the period in which a run injects its fault at a random offset. Runs with a fixed offset are not
+    compared. ``new`` holds results of a single class. ``prefix`` is prepended to the text of each comparison.
+    """
+    old = _filter_by_class(earlier, new[0].environment_class)
+    windows = [window for window in distinct_windows(new) if window >= 0]
+    found: list[Comparison] = []
+    for window in windows:
+        sample = candidate_sample(filter_by_window(new, window), objective, failures_count_as_times=objective in case.waivers)
+        before = group_releases(filter_by_window(old, window), rules.baseline)
+        found += compare_with_releases(objective, new=sample, earlier=before, rules=_split_false_alarms(rules, len(windows)))
+    return [structs.replace(one, sentence=prefix + one.sentence) for one in found]
+
+
+def _filter_by_class(results: Sequence[PastScenario], environment_class: str) -> list[PastScenario]:
+    """Return the scenario results that ran in the given environment class."""
+    return [one for one in results if one.environment_class == environment_class]
+
+
+def _split_false_alarms(rules: Regression, parts: int) -> Regression:
+    """Return the regression settings with the false alarm rate divided evenly among ``parts`` statistical tests."""
+    return structs.replace(rules, false_alarms=Ratio(rules.false_alarms.value / parts))
+
+
+def _all_underpowered(comparisons: Sequence[Comparison]) -> bool:
+    """Return whether every comparison has too few runs to detect any regression."""
+    return all(one.underpowered for one in comparisons)

@@ -1,0 +1,194 @@
+"""The check for a scenario that passed for this build, but failed in more recent nights than the policy allows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from msgspec import structs
+
+from meshkit_chaos.clock import format_utc_minute
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Item
+from meshkit_chaos.gate.failed_night_counts import first_night_start, tally_nights
+from meshkit_chaos.gate.intermittent_fix_confirmation import (
+    DEFAULT_FAILURE_LIMIT,
+    REQUIRED_PASSES,
+    apply_current_limits,
+    count_passes_since_failure,
+    last_failure_window,
+    results_with_offsets,
+)
+from meshkit_chaos.gate.override_data_model import Override
+from meshkit_chaos.gate.override_validation import OverrideRejection, accepts_failed_nights, find_runs_to_accept
+from meshkit_chaos.gate.policy_data_model import FailureLimit, Policy
+from meshkit_chaos.gate.remedy_commands import nights_override_command, spread_rerun_command
+from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, describe_pass, make_item
+from meshkit_chaos.gate.scenario_selection import group_by_file
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.text_formatting import format_count
+
+_ONE_NIGHT_NS = 86_400 * 10**9
+"""A release branch inherits the nights of the default branch up to the one that tested its fork point."""
+
+
+def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
+    """Return a failed gate check if a scenario that the build passed has failed in too many recent nightly runs."""
+    limit = effective_failure_limit(case)
+    failed, nights_run = find_failed_nights(case, policy)
+    if limit is None or len(failed) <= limit.at_most or case.nightly_overrides:
+        return None
+    since = format_utc_minute(first_night_start(limit, now=case.now))
+    sentence = (
+        f"it failed on {len(failed)} of {format_count(nights_run, 'night')} since {since}, most recently at "
+        f"{format_utc_minute(failed[0].at)}"
+    )
+    sentence += f" in {cluster_of(failed[0])}" if cluster_of(failed[0]) else ""
+    allowed = f"at most {limit.at_most} of {limit.nights} nights may fail"
+    remedy = "fix the cause, and wait for enough passing nightly runs"
+    commands: list[str] = []
+    if case.requirement.failures is None:
+        weakest = ((_weakest_fix_evidence(one, policy, limit), one) for one in _split_by_failing_file(case, failed))
+        (passed, window, cluster), where_failed = min(weakest, key=lambda one: one[0][0])
+        if passed >= REQUIRED_PASSES:
+            return None
+        where = f" in {cluster}" if cluster else ""
+        allowed = (
+            f"{format_count(passed, 'run')} at random injection offsets passed since then{where}, and {REQUIRED_PASSES} are "
+            "needed to "
+            "show that it is fixed"
+        )
+        command = spread_rerun_command(where_failed, REQUIRED_PASSES, window, cluster=cluster)
+        commands.append(command)
+        remedy = (
+            f"if it is fixed, test this build at more injection offsets: start the generated chaos-on-demand "
+            f"pipeline with {REQUIRED_PASSES} repeats and keep the results, or run this and import the results: {command}"
+        )
+    names = dict.fromkeys(name for one in failed for name, verdict in one.objectives.items() if verdict == "fail")
+    accept = [nights_override_command(case, tuple(names), len(failed))] if names else []
+    remedy += f"; or accept the {format_count(len(failed), 'failing night')} with an override" if accept else ""
+    item = make_item(
+        case, "failed", f"{describe_pass(case)}, but {sentence}; {allowed}", remedy=remedy, commands=accept, verdict="pass"
+    )
+    return structs.replace(item, commands=(*commands, *accept))
+
+
+def _split_by_failing_file(case: RequiredScenario, failed: Sequence[PastScenario]) -> list[RequiredScenario]:
+    """Return one copy of a required scenario for each scenario file in which it failed, if several files define its id.
+
+    Only the runs of a file that failed can show that its defect is fixed.
+    """
+    variants = {one.file: one for one in case.variants}
+    own, every = (group_by_file(results, case.variants) for results in (case.own, case.nights))
+    failing = group_by_file(
+        [one for one in case.nights if one.verdict == "fail" and one.at >= failed[-1].at - _ONE_NIGHT_NS], case.variants
+    )
+    return [replace(case, own=own.get(file, ()), nights=every[file], defined=variants[file]) for file in failing] or [case]
+
+
+def _weakest_fix_evidence(case: RequiredScenario, policy: Policy, limit: FailureLimit) -> tuple[int, int, str]:
+    """Return how well the fix of a scenario's nightly failure is confirmed, in the cluster with the least evidence.
+
+    The result is the number of fault injections that have passed since the failure, the period in ns over which their injection
+    times must be spread, and the cluster. The cluster is empty unless it must pass separately.
+    """
+    relevant, since = _relevant_nightly_results(case, policy), first_night_start(limit, now=case.now)
+    failing = {cluster_of(one) for one in relevant if one.verdict == "fail" and one.at >= since}
+    required = case.defined.scenario.spread.ns if case.defined is not None else 0  # `--spread` cannot widen it
+    found = []
+    for cluster in (*sorted(failing.intersection(case.requirement.clusters)), ""):
+        own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (case.own, relevant))
+        window = min(last_failure_window(every), required) if required else last_failure_window(every)
+        related = _results_leading_to(case.subject, case.without_weaker_runs(every))
+        found.append((count_passes_since_failure(case.without_weaker_runs(own), related, window), window, cluster))
+    return min(found, key=lambda one: one[0])
+
+
+def _results_leading_to(subject: Subject, results: Sequence[PastScenario]) -> Sequence[PastScenario]:
+    """Keep the results that show whether the build has a defect: all failures, and the passes of relevant commits.
+
+    Those are the commits between the failure and the build. Other commits may lack the defect, or have a fix that the build
+    lacks.
+    """
+    if not subject.ancestors:
+        return results
+    distances = [subject.distance(one) for one in results]
+    failed = (distance for one, distance in zip(results, distances, strict=True) if one.verdict == "fail")
+    limit = min((distance for distance in failed if distance is not None), default=len(subject.ancestors))
+    return [
+        one
+        for one, distance in zip(results, distances, strict=True)
+        if one.verdict == "fail" or (subject.shallow if distance is None else distance <= limit)
+    ]
+
+
+def effective_failure_limit(case: RequiredScenario) -> FailureLimit | None:
+    """Return the limit on how many recent nightly runs of a scenario may have failed, or None if there is none.
+
+    Without a limit in the policy, a failure at a random injection offset counts until enough injections have passed. A build
+    whose own failure was accepted is exempt, because it did not pass by luck.
+    """
+    accepted = any(one.verdict == "fail" for one in case.own)
+    return case.requirement.failures or (DEFAULT_FAILURE_LIMIT if results_with_offsets(case.nights) and not accepted else None)
+
+
+def find_failed_nights(case: RequiredScenario, policy: Policy) -> tuple[tuple[PastScenario, ...], int]:
+    """Return a scenario's failures in recent nightly runs on the build's branch, and how many nights had results.
+
+    There is one failure for each night in which the scenario failed.
+    """
+    limit = effective_failure_limit(case)
+    return tally_nights(_relevant_nightly_results(case, policy), limit, now=case.now) if limit is not None else ((), 0)
+
+
+def check_remaining_allowance(entry: Override, case: RequiredScenario, policy: Policy) -> OverrideRejection | None:
+    """Reject an override for failed nightly runs if the build's own later failures exceed what it still accepts.
+
+    The override accepts a fixed number of failures, and the nights that failed before it was created use up part of that.
+    """
+    own, earlier = (tuple(one for one in results if one.at < entry.created) for results in (case.own, case.nights))
+    at_creation = replace(case, own=own, nights=earlier)
+    failed, _ = find_failed_nights(at_creation, policy)
+    later = find_runs_to_accept((one for one in case.every if one.at >= entry.created), entry.objective)
+    if accepts_failed_nights(entry, failed, effective_failure_limit(at_creation)) and len(failed) + len(later) > (
+        entry.accept.failing_runs or 0
+    ):
+        sentence = (
+            f"it accepts {entry.accept} for {format_count(len(failed), 'earlier night')}, but this build failed afterwards"
+        )
+        return OverrideRejection("beyond", sentence)
+    return None
+
+
+def _relevant_nightly_results(case: RequiredScenario, policy: Policy) -> Sequence[PastScenario]:
+    """Return a scenario's recent nightly results that count towards the failure limit on the build's branch.
+
+    An unprotected branch shares the results of the protected ones. If the policy sets no limit, only results with injection
+    offsets count, evaluated with the current limits.
+    """
+    own = case.subject.branch or (case.newest.subject.get("branch", "") if case.newest is not None else "")
+    is_protected = bool(own) and policy.protects(own)
+
+    def is_relevant(result: PastScenario) -> bool:
+        """Return whether a result belongs to the history of the build's branch."""
+        branch = result.subject.get("branch", "")
+        if result.verdict == "fail" and case.subject.distance(result) is not None:
+            return True
+        if not is_protected:
+            return branch in ("", own) or policy.protects(branch)
+        of_default = branch in policy.default_branches or not result.subject.keys() & {"branch", "tag"}
+        inherited = own in policy.default_branches or result.at <= case.subject.forked + _ONE_NIGHT_NS
+        return branch == own or (of_default and inherited)
+
+    relevant = list(filter(is_relevant, case.nights))
+    return relevant if case.requirement.failures is not None else results_with_offsets(apply_current_limits(relevant, case.own))
+
+
+def apply_nightly_overrides(item: Item, case: RequiredScenario) -> Item:
+    """Mark a passing gate check as waived if overrides accept the scenario's failures in recent nightly runs."""
+    if not case.nightly_overrides or item.code not in PASSING_CODES:
+        return item
+    entry, used = case.nightly_overrides[0], (one.id for one in case.nightly_overrides)
+    sentence = f"it failed in other nightly runs, which an override accepts: {entry.accept}, by {entry.approver}"
+    return structs.replace(item, code="waived", sentence=sentence, overrides=tuple(dict.fromkeys((*item.overrides, *used))))

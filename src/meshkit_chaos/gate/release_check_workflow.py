@@ -1,0 +1,166 @@
+"""Check a release: read the policy, overrides, git and history, then decide and log the decision."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.campaign.ci_run_url import ci_run_url
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.errors import ChaosError, UsageError
+from meshkit_chaos.gate.policy_and_override_reading import build_scenario_sources, read_overrides_at, with_review_status
+from meshkit_chaos.gate.repository_rename_detection import reject_renamed_repository
+from meshkit_chaos.history.project_store_opener import read_history
+from meshkit_chaos.input_files import OVERRIDES
+from meshkit_chaos.json_codec import to_plain_data
+from meshkit_chaos.logs import logger
+
+if TYPE_CHECKING:
+    from meshkit_chaos.gate.audit_log import VerifiedLog
+    from meshkit_chaos.gate.candidate_build_matching import Subject
+    from meshkit_chaos.gate.decision_data_model import Decision
+    from meshkit_chaos.gate.override_data_model import Overrides
+    from meshkit_chaos.gate.policy_data_model import Policy
+    from meshkit_chaos.history.data_model import HistoryReader
+    from meshkit_chaos.history.file_store import Store
+    from meshkit_chaos.history.result_import_and_storage import History
+    from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
+
+_WORKING_TREE_NOTE: Final = (
+    "the policy was read from the working tree; pass --policy-ref so that a commit cannot change its own policy"
+)
+
+
+class Gate(Struct, frozen=True, kw_only=True):
+    """The release gate, configured with the locations of its overrides, allowed signers and log.
+
+    If ``overrides`` is None, the default file is used if it exists. Refs belong to the repository that contains the files.
+    """
+
+    policy_ref: str | None = None
+    overrides: Path | None = None
+    overrides_ref: str | None = None
+    signers: Path | None = None
+    log: Path | None = None
+
+    def load_overrides_file(self) -> Overrides:
+        """Read the overrides file. Raises UsageError, and DocumentError with all problems."""
+        return read_overrides_at(self.overrides, self.overrides_ref)
+
+    def decide(
+        self,
+        history: History | ReadOnlyHistory,
+        reader: HistoryReader,
+        policy: Policy,
+        subject: Subject,
+        now: int,
+        file: Overrides,
+    ) -> Decision:
+        """Decide whether the build ``subject`` may be released under the policy.
+
+        ``reader`` reads the same history. ``file`` holds the overrides as they were read, and their review status is determined
+        here from git and the log. The gate stays closed if its log was altered.
+        """
+        from meshkit_chaos.gate.commit_name_resolution import with_git_details  # noqa: PLC0415  # starts git
+        from meshkit_chaos.gate.decision_data_model import UNPROVEN  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.override_signatures import check_signatures  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.releasable_commit_advice import with_releasable_commit  # noqa: PLC0415  # starts git
+        from meshkit_chaos.gate.trusted_scenario_commit import locate_in_branches  # noqa: PLC0415  # starts git
+        from meshkit_chaos.gate.unindexed_results_check import apply_unindexed_files, find_unindexed_files  # noqa: PLC0415  # start-up time
+
+        log, missing = self._verify_log(), find_unindexed_files(history, history.store)
+        checked = check_signatures(file.entries, self.signers) if self.signers else ()
+        overrides = self._with_override_history(file, policy, log, None if missing.unlisted else history.store)
+
+        def decide_for(build: Subject) -> Decision:
+            """Return the gate's decision for one build, after resolving its commit with git."""
+            known = with_git_details(build, Path())
+            known = locate_in_branches(known, policy, self.policy_ref) if self.policy_ref else known
+            scenarios = build_scenario_sources(
+                history, policy, self.policy_ref, commit=next(iter(known.aliases), ""), given_commit=known.commit
+            )
+            found = evaluate_gate(reader, policy, known, now, overrides, checked=checked, sources=scenarios)
+            return apply_unindexed_files(missing, found, policy, known, history.store)
+
+        decision = with_releasable_commit(
+            decide_for(subject), subject, overrides, self.overrides or Path(OVERRIDES), decide_for
+        )
+        if log.problems:
+            sentence = f"the gate log was altered, so no decision can be added to it: {log.problems[0]}"
+            decision = structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)
+        return decision if self.policy_ref else structs.replace(decision, notes=(*decision.notes, _WORKING_TREE_NOTE))
+
+    def _verify_log(self) -> VerifiedLog:
+        """Read the gate log and verify its hash chain. A missing log counts as empty."""
+        from meshkit_chaos.gate.audit_log import GateLog, verify_log  # noqa: PLC0415  # start-up time
+
+        return verify_log(GateLog(self.log).read() if self.log is not None and self.log.exists() else b"")
+
+    def _with_override_history(self, overrides: Overrides, policy: Policy, log: VerifiedLog, store: Store | None) -> Overrides:
+        """Return the overrides with their review status, revocations and renewals from git, the log and the store.
+
+        Overrides from the working tree are returned unchanged.
+        """
+        from meshkit_chaos.gate.override_renewals import snapshots_from_log  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.stored_decisions import stored_overrides  # noqa: PLC0415  # start-up time
+
+        if self.overrides_ref is None:
+            return overrides
+        used, revoked = stored_overrides(store) if store is not None else ((), {})
+        ended = {entry.id: revoked[entry.digest] for entry in overrides.entries if entry.digest in revoked}
+        overrides, past = structs.replace(overrides, revoked=ended | overrides.revoked), (used, snapshots_from_log(log.entries))
+        return with_review_status(overrides, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
+
+
+def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str, artifacts: str | None) -> Decision:
+    """Decide whether the build may be released, and store the decision in the history and the gate log.
+
+    Raises UsageError if the subject lacks the commit or digest by which the policy matches results.
+    """
+    from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory  # noqa: PLC0415  # start-up time
+
+    file = gate.load_overrides_file()
+    if not subject.known(policy.match):
+        option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
+        raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
+    with read_history(history, artifacts=artifacts) as opened:
+        if not isinstance(opened, ReadOnlyHistory):  # a plain history is always the first project
+            reject_renamed_repository(history, artifacts=artifacts)
+        decision = gate.decide(opened, opened, policy, subject, SystemClock().wall_ns(), file)
+        decision = structs.replace(decision, ci_run=ci_run_url(os.environ))
+        try_store_decision(opened.store, decision)
+    return _append_to_log(decision, gate.log)
+
+
+def try_store_decision(store: Store, decision: Decision) -> None:
+    """Store a decision in the history. If the history is read-only, print a warning; the decision still applies."""
+    from meshkit_chaos.gate.stored_decisions import store_decision  # noqa: PLC0415  # start-up time
+
+    try:
+        store_decision(store, decision)
+    except ChaosError as error:
+        logger.warning(f"warning: the decision was not stored in the history: {error.message}")
+
+
+def file_sha256(path: Path) -> str:
+    """Return the SHA-256 digest of a binary in hexadecimal. Raises UsageError if the file cannot be read."""
+    try:
+        with path.open("rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+    except OSError as error:
+        raise UsageError(f"the binary {path} cannot be read: {error.strerror}", hint="check the path") from error
+
+
+def _append_to_log(decision: Decision, log: Path | None) -> Decision:
+    """Append the decision to the gate log if there is one, and return it with the log's new head hash."""
+    if log is None:
+        return decision
+    from meshkit_chaos.gate.audit_log import GateLog  # noqa: PLC0415  # start-up time
+
+    entry = GateLog(log).append("decision", to_plain_data(decision), at=decision.at)
+    return structs.replace(decision, log_head=entry.hash)

@@ -1,0 +1,270 @@
+"""A required scenario with all the evidence about it, and the rules for when its results count as a pass."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import chain
+
+from msgspec import structs
+
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import Item, ItemCode
+from meshkit_chaos.gate.evidence_collection import Evidence
+from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure
+from meshkit_chaos.gate.override_data_model import Override
+from meshkit_chaos.gate.policy_data_model import Requirement
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
+from meshkit_chaos.gate.scenario_selection import in_required_class
+from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
+from meshkit_chaos.history.data_model import DEFAULT_FILE, PastInvocation, PastRun, PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RequiredScenario:
+    """A scenario that the release gate requires a build to pass, with all the results and overrides that bear on it.
+
+    ``own``: the build's results, newest first. ``waivers``: by objective, the overrides that accept a result that did not pass.
+    ``standby``: the overrides for objectives that passed, which may accept that they are slower than in earlier releases.
+    ``attributed``: failures that count in addition to the build's own results. ``nightly_overrides``: the overrides that accept
+    the number of failed nightly runs. ``branch``: the build's protected branch, if known. ``renewed``: the objectives for which
+    another override on that branch needs a second approver. ``branch_remedy``: the remedy if the build's branch may not have
+    the scenario at all.
+    """
+
+    requirement: Requirement
+    scenario: str
+    own: tuple[PastScenario, ...]
+    vanished: tuple[PastInvocation, ...]
+    """The invocations that scheduled the scenario for the build, but left no result."""
+    other_class: tuple[PastScenario, ...]
+    """The build's results from environments that the requirement does not accept."""
+    trail: tuple[PastScenario, ...]
+    """The newest results of the scenario for any build."""
+    now: int
+    subject: Subject
+    set_aside: tuple[PastScenario, ...] = ()
+    waivers: dict[str, Override] = field(default_factory=dict)
+    standby: dict[str, Override] = field(default_factory=dict)
+    relaxed: RelaxedScenario | None = None
+    attributed: tuple[AttributedFailure, ...] = ()
+    nights: tuple[PastScenario, ...] = ()
+    nightly_overrides: tuple[Override, ...] = ()
+    branch: str = ""
+    renewed: frozenset[str] = frozenset()
+    branch_remedy: str = ""
+    keeps_fork_limits: bool = False
+    """Whether the build is on a release branch that the policy does not list."""
+    merge_into: str = ""
+    """The branch that overrides are read from."""
+    variants: tuple[DefinedScenario, ...] = ()
+    """The scenario in each file that has its id."""
+    defined: DefinedScenario | None = None
+    """The scenario as it is defined in git."""
+    unpinned: PastScenario | None = None
+    """A pass that is stored under a movable name of the commit."""
+    siblings: tuple[PastScenario, ...] = ()
+    """The build's results of all scenarios, newest first. They show how the build is tested in each cluster."""
+    weaker: frozenset[str] = frozenset()
+    """The invocations whose runs were less strict than required."""
+    foreign_environments: frozenset[str] = frozenset()
+    """Values of ``--env`` that a checkout of the build cannot use."""
+    with_env_option: dict[tuple[str, str], dict[str, DefinedScenario]] = field(default_factory=dict)
+    """See ``Evidence``."""
+    misplaced: str = ""
+    """Why a pass that was recorded for the build tested another commit's settings."""
+
+    @property
+    def command_templates(self) -> tuple[PastScenario, ...]:
+        """The earlier results whose command-line options a suggested rerun command can copy, best first."""
+        usable = (one for one in self.trail if one.context.environment not in self.foreign_environments)
+        siblings = (one for one in self.siblings if in_required_class(self.requirement, one))
+        return (*self.own, *siblings, *usable)
+
+    def without_weaker_runs(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
+        """Drop the results that ran a less strict version of the scenario than the gate requires. Failures are always kept."""
+        return tuple(one for one in results if one.verdict == "fail" or one.invocation not in self.weaker)
+
+    @property
+    def every(self) -> tuple[PastScenario, ...]:
+        """All results that a gate override must accept for this scenario.
+
+        These are the build's current results, and other failures that count against it, such as pruned ones.
+        """
+        return (*self.current_results, *(one.result for one in self.attributed))
+
+    @property
+    def current_results(self) -> tuple[PastScenario, ...]:
+        """The build's results of this scenario, without inconclusive or invalid ones that a newer result has replaced.
+
+        Only a pass or failure in the same cluster replaces a result.
+        """
+        decided: set[str] = set()
+        kept = []
+        for result in self.own:
+            if result.verdict in ("pass", "fail") or "fail" in result.objectives.values() or cluster_of(result) not in decided:
+                kept.append(result)
+            decided |= {cluster_of(result)} if result.verdict in ("pass", "fail") else set()
+        return tuple(kept)
+
+    @property
+    def newest(self) -> PastScenario | None:
+        """The build's newest result of this scenario, if any."""
+        return self.own[0] if self.own else None
+
+    def can_accept(self, run: PastRun) -> bool:
+        """Return whether an override can accept a run's failure.
+
+        An interrupted run must be followed by a complete run of the build.
+        """
+        return is_waivable(run) or run.run in self.repeated_run_ids
+
+    @property
+    def repeated_run_ids(self) -> frozenset[str]:
+        """The ids of the runs that failed and were interrupted, after which the build ran the scenario again to completion."""
+        complete = [
+            one for one in self.own if one.verdict in ("pass", "fail") and one.runs and all(map(completed_cleanly, one.runs))
+        ]
+        return frozenset(
+            run.run
+            for result in self.every
+            for run in result.runs
+            if run.verdict == "fail" and not completed_cleanly(run) and any(one.at > result.at for one in complete)
+        )
+
+    def counted_objectives(self, result: PastScenario) -> tuple[str, ...]:
+        """Return the ids of the objectives in a result that the gate requirement checks.
+
+        If the result lacks a required objective, a failed objective may be that one under an old id, and counts too.
+        """
+        required = self.requirement.objectives
+        if set(required) <= result.objectives.keys():
+            return required or tuple(result.objectives)
+        id_sets = [{one.id for one in self.defined.scenario.objectives}] if self.defined else []
+        id_sets += (set(one.objectives) for one in self.own)
+        current = next((ids for ids in id_sets if ids.issuperset(required)), set(required))
+        return (*required, *(name for name, verdict in result.objectives.items() if verdict == "fail" and name not in current))
+
+
+def build_required_scenario(
+    requirement: Requirement, scenario: str, evidence: Evidence, *, now: int, subject: Subject
+) -> RequiredScenario:
+    """Collect from the gate's evidence the results and other facts that apply to one scenario of one requirement."""
+    ignored = frozenset[str]() if requirement.simulated else evidence.simulated
+    tested = evidence.tested.get(scenario, ())
+    own = tuple(one for one in tested if (in_required_class(requirement, one) if one.runs else one.invocation not in ignored))
+    last_file = next((one.context.file for one in (*own, *tested, *evidence.trail.get(scenario, ()))), DEFAULT_FILE)
+    last_file = relaxed.file if (relaxed := evidence.eased.get(scenario)) and relaxed.file else last_file
+    variants = evidence.files.variants(evidence.stands_for.get(scenario, scenario)) if evidence.files else ()
+    if own and not (relaxed and relaxed.file):
+        last_file = next((definition.file for definition in variants if definition.produced(own[0])), last_file)
+    return RequiredScenario(
+        requirement=requirement,
+        scenario=scenario,
+        own=own,
+        vanished=tuple(one for one in evidence.vanished.get(scenario, ()) if one.invocation not in ignored),
+        other_class=tuple(one for one in tested if one not in own),
+        trail=_filter_trail(requirement, evidence.trail.get(scenario, ())),
+        now=now,
+        set_aside=evidence.set_aside.get(scenario, ()),
+        relaxed=evidence.eased.get(scenario),
+        keeps_fork_limits=evidence.files is not None and bool(evidence.files.unlisted),
+        branch_remedy=evidence.branch_remedies.get(scenario, ""),
+        defined=evidence.files.find(evidence.stands_for.get(scenario, scenario), file=last_file) if evidence.files else None,
+        variants=variants,
+        unpinned=evidence.unpinned.get(scenario),
+        siblings=tuple(sorted(chain.from_iterable(evidence.tested.values()), key=lambda one: one.at, reverse=True)),
+        weaker=frozenset(invocation for invocation, name in evidence.weaker if name == scenario),
+        subject=subject,
+        with_env_option=evidence.with_env_option,
+        misplaced=evidence.misplaced.get(scenario, ""),
+        foreign_environments=evidence.foreign_environments,
+        attributed=tuple(one for one in evidence.against.get(scenario, ()) if in_required_class(requirement, one.result)),
+        nights=tuple(one for one in evidence.nights.get(scenario, ()) if in_required_class(requirement, one)),
+    )
+
+
+def _filter_trail(requirement: Requirement, results: tuple[PastScenario, ...]) -> tuple[PastScenario, ...]:
+    """Keep the results from the required environment class, using simulated ones only if there are no others."""
+    real = tuple(one for one in results if in_required_class(requirement, one))
+    accepting = structs.replace(requirement, simulated=True)
+    return real or tuple(one for one in results if in_required_class(accepting, one))
+
+
+def make_item(
+    case: RequiredScenario,
+    code: ItemCode,
+    sentence: str,
+    *,
+    remedy: str = "",
+    commands: Sequence[str] = (),
+    verdict: VerdictName | None = None,
+) -> Item:
+    """Build the gate's check result for a required scenario, with the outcome ``code`` and ``sentence`` as explanation.
+
+    ``remedy`` tells the user how to open the gate, and ``commands`` are appended to it.
+    """
+    return Item(
+        requirement=case.requirement.id,
+        scenario=case.scenario,
+        mode=case.requirement.mode,
+        code=code,
+        sentence=sentence,
+        remedy=f"{remedy}: {'; and '.join(commands)}" if commands else remedy,
+        commands=tuple(commands),
+        verdict=verdict,
+    )
+
+
+def is_fully_waived(case: RequiredScenario, result: PastScenario) -> bool:
+    """Return whether a result did not pass only because of objectives that overrides accept."""
+    bad = [name for name, verdict in result.objectives.items() if verdict != "pass"]
+    return bool(bad) and bool(result.runs) and all(name in case.waivers for name in bad) and all(map(is_waivable, result.runs))
+
+
+def is_failure_accepted(case: RequiredScenario, result: PastScenario) -> bool:
+    """Return whether overrides accept everything that failed in a result.
+
+    Undecided objectives are ignored, because a newer result can replace them.
+    """
+    failed = [name for name, verdict in result.objectives.items() if verdict == "fail"]
+    failing = [run for run in result.runs if run.verdict == "fail"]
+    return bool(failed and failing) and all(name in case.waivers for name in failed) and all(map(case.can_accept, failing))
+
+
+def is_waivable(run: PastRun) -> bool:
+    """Return whether an override may accept a run: the run completed cleanly, or was marked as invalid."""
+    return completed_cleanly(run) or bool(run.invalidated)
+
+
+def completed_cleanly(run: PastRun) -> bool:
+    """Return whether a run completed and left its environment clean."""
+    return run.outcome == "completed" and run.environment == "clean"
+
+
+def meets_requirement(case: RequiredScenario, result: PastScenario) -> bool:
+    """Return whether a result counts as a pass for the requirement, taking overrides into account."""
+    names = case.counted_objectives(result)
+    if not result.runs or not names or result.environment != "clean":
+        return False
+    if not all(_is_objective_met(case, result, name) for name in names):
+        return False
+    return bool(case.requirement.objectives) or result.verdict == "pass" or is_fully_waived(case, result)
+
+
+def _is_objective_met(case: RequiredScenario, result: PastScenario, name: str) -> bool:
+    """Return whether an objective passed in a result, or is accepted by an override."""
+    return result.objectives.get(name) == "pass" or (name in result.objectives and name in case.waivers)
+
+
+def passed_without_override(case: RequiredScenario, result: PastScenario) -> bool:
+    """Return whether a result meets the requirement without the help of any override."""
+    names = case.requirement.objectives
+    return all(result.objectives.get(name) == "pass" for name in names) if names else result.verdict == "pass"
+
+
+def describe_pass(case: RequiredScenario) -> str:
+    """Return "it passed", or "an override accepts its failure", to begin a gate message about a required scenario."""
+    return "an override accepts its failure" if case.waivers else "it passed"

@@ -1,0 +1,200 @@
+"""Planning of the files that a checkout of the build needs from a later commit to run the required scenarios."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterable, Sequence
+from fnmatch import fnmatchcase
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling, runs_same_programs
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
+from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
+from meshkit_chaos.git import git_output, run_git
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+
+EnvironmentLoader = Callable[[str, str], EnvironmentDescription | None]
+"""Loads the environment file at a path and a commit."""
+
+_WORD: Final = re.compile(r"(?:\$\{[^{}\s]+\}|[\w./@+-])+")
+_PLACEHOLDER: Final = re.compile(r"\$\{[^{}\s]+\}")
+
+
+class RestorePlanner:
+    """A planner of the files to restore from a later git commit, so that an older build can run the required scenarios.
+
+    ``build`` is the build's full hash, or empty if git does not know it. ``built`` are the build's own scenarios.
+    """
+
+    def __init__(self, build: str, built: Sequence[DefinedScenario], environment: EnvironmentLoader) -> None:
+        self._build, self._built, self._environment = build, built, environment
+        self._same_file = {(one.file, one.scenario.id): one for one in built}
+        self._same_id = {one.scenario.id: one for one in built}
+        self._text, self._changes, self._needs = (
+            cache(_read_text_at),
+            cache(self._diff_from_build),
+            cache(self._find_environment_needs),
+        )
+        self._scripts = cache(self._changed_scripts)
+
+    def plan_restores(self, defined: Sequence[DefinedScenario]) -> tuple[DefinedScenario, ...]:
+        """Return the required scenarios, each with the files that a suggested command must restore."""
+        restored = {(one.file, one.commit) for one in defined if self._differs_from_build(one)}
+        in_build = {name: one.file for name, one in self._same_id.items()} if self._build else None
+
+        def plan(scenario: DefinedScenario) -> DefinedScenario:
+            """Return one required scenario with the files that the build's checkout must restore from git to run it."""
+            # Restoring a file from one commit removes the scenarios that another commit added to it.
+            restore = self._differs_from_build(scenario) or any(
+                file == scenario.file and commit != scenario.commit for file, commit in restored
+            )
+            files = (
+                {scenario.scenario.id: scenario.file} if (scenario.file, scenario.scenario.id) in self._same_file else in_build
+            )
+            scenario = structs.replace(scenario, restore=restore, stricter=self._is_stricter(scenario), in_build=files)
+            required, own = self._environment(scenario.environment, scenario.commit), self._find_build_environment(scenario)
+            scenario = structs.replace(
+                scenario, environment_class=required.class_name if required else "", built_environment=own
+            )
+            return self._with_environment_needs(scenario, own)
+
+        return tuple(map(plan, defined))
+
+    def with_env_option(self, defined: DefinedScenario, path: str) -> DefinedScenario:
+        """Return a required scenario with the files to restore from git before it is run with ``--env path``."""
+        required, own = (self._environment(path, commit) for commit in (defined.commit, self._build))
+        weaker = required is not None and own is not None and bool(find_environment_relaxations(required, own))
+        defined = structs.replace(defined, environment=path, needs=(), own_environment="", lacks=())
+        defined = structs.replace(defined, restore=defined.restore or weaker, stricter=defined.stricter or weaker)
+        return self._with_environment_needs(defined, path if own is not None else "")
+
+    def _differs_from_build(self, defined: DefinedScenario) -> bool:
+        """Return whether the build lacks a required scenario or has another version of it."""
+        own = self._same_file.get((defined.file, defined.scenario.id))
+        return (
+            own is None
+            or (own.scenario, own.environment) != (defined.scenario, defined.environment)
+            or self._is_stricter(defined)
+        )
+
+    def _is_stricter(self, defined: DefinedScenario) -> bool:
+        """Return whether the required scenario is so much stricter that a run of the build's version would not count.
+
+        A tighter time limit alone does not matter, because it can be applied to the measured time.
+        """
+        own = self._same_file.get((defined.file, defined.scenario.id)) or self._same_id.get(defined.scenario.id)
+        if own is None or defined.commit == self._build:
+            return False
+        required, present = (self._environment(each.environment, each.commit) for each in (defined, own))
+        if required is not None and (present is None or find_environment_relaxations(required, present)):
+            return True
+        return any(not easing.objective for easing in find_relaxations(defined.scenario, own.scenario))
+
+    def _find_build_environment(self, defined: DefinedScenario) -> str:
+        """Return the path of the build's environment file for the system that a scenario tests. Empty if it has none."""
+        required = self._environment(defined.environment, defined.commit)
+        if required is None:
+            return ""
+        earlier = (other.environment for other in self._built if other.scenario.id in (defined.scenario.id, defined.was))
+        if certain := next((path for path in (defined.environment, *earlier) if self._environment(path, self._build)), ""):
+            return certain
+        paths = dict.fromkeys(other.environment for other in self._built)
+        others = {path: own for path in paths if (own := self._environment(path, self._build)) is not None}
+        moved = [path for path in others if not self._environment(path, defined.commit)]
+        alike = [path for path, own in others.items() if runs_same_programs(own, required)]
+        return min((*moved, *alike), key=lambda path: len(find_environment_relaxations(required, others[path])), default="")
+
+    def _with_environment_needs(self, defined: DefinedScenario, own_path: str) -> DefinedScenario:
+        """Return a scenario with the environment files, keys and scripts that the build's checkout needs for it."""
+        if not self._build or defined.commit == self._build or not defined.restore:
+            return defined
+        needs, own_environment, lacks = self._needs(defined.file, defined.commit, defined.environment, own_path)
+        changed = self._scripts(
+            defined.file, defined.commit, defined.environment if lacks or defined.environment in needs else ""
+        )
+        return structs.replace(defined, needs=needs, own_environment=own_environment, lacks=lacks, changed_scripts=changed)
+
+    def _changed_scripts(self, file: str, commit: str, path: str) -> tuple[str, ...]:
+        """Return the scripts and other files that a scenario uses and that were modified between the build and ``commit``.
+
+        They are named by the scenario ``file``, or by the actions and checks of the environment file at ``path``.
+        """
+        changed = self._referenced_files(self._text(file, commit), file, commit, status="M")
+        if (required := self._environment(path, commit)) is not None:
+            commands = repr((required.levers, required.named_levers, required.roles, required.observe, required.clients))
+            changed += self._referenced_files(commands, path, commit, status="M")
+        return tuple(dict.fromkeys(changed))
+
+    def _find_environment_needs(
+        self, file: str, commit: str, path: str, own_path: str
+    ) -> tuple[tuple[str, ...], str, tuple[str, ...]]:
+        """Work out what the build's checkout needs in order to run the version of a scenario ``file`` at ``commit``.
+
+        ``path`` is the environment file at that commit, and ``own_path`` is the build's. Returns the files to restore from git,
+        the build's environment file to use, and the keys to copy into that file. The build's settings of the system under test
+        are never replaced.
+        """
+        required, own = self._environment(path, commit), self._environment(own_path, self._build)
+        scripts = self._added_files(file, commit)
+        if required is None:
+            return scripts, "", ()
+        if own is None:
+            return (path, *scripts, *self._added_files(path, commit)), "", ()
+        lacks = describe_missing_tooling(required, own, self._text(file, commit))
+        if lacks:
+            used = self._added_files(own_path, commit, text_at=self._build)  # an optional file would change the system
+            scripts += tuple(name for name in self._added_files(path, commit) if name not in (*used, *scripts))
+        scripts += self._changed_exposition_file(required, commit, exclude=scripts) if path == own_path else ()
+        if path == own_path and not lacks:
+            return scripts, "", ()
+        if lacks and Path(path).parent == Path(own_path).parent and not changed_settings(own, required):
+            return (path, *scripts), "", ()
+        return scripts, own_path, lacks
+
+    def _changed_exposition_file(
+        self, required: EnvironmentDescription, commit: str, *, exclude: Iterable[str]
+    ) -> tuple[str, ...]:
+        """Return the path of an environment's saved sample of ``/metrics`` output if that file changed since the build.
+
+        The tuple is empty otherwise, or if the path is in ``exclude``. Queries are checked against the saved sample, so a newer
+        scenario needs the newer one.
+        """
+        if required.metrics is None or not required.metrics.exposition:
+            return ()
+        page = os.path.normpath(Path(required.path).parent / required.metrics.exposition)
+        return (page,) if page in self._changes(commit) and page not in exclude else ()
+
+    def _added_files(self, file: str, commit: str, *, text_at: str = "") -> tuple[str, ...]:
+        """Return the files that a YAML file names and the build lacks, such as the script of a probe or a custom action."""
+        return self._referenced_files(self._text(file, text_at or commit), file, commit, status="A")
+
+    def _referenced_files(self, text: str, file: str, commit: str, *, status: str) -> tuple[str, ...]:
+        """Return the files mentioned in ``text`` that were added or modified between the build and ``commit``.
+
+        ``status`` is git's letter for the kind of change, A or M. ``text`` comes from ``file``, and its paths are relative to
+        that file. Environment files are left out.
+        """
+        changed = [name for name, letter in self._changes(commit).items() if letter == status and name != file]
+        words = {word.removeprefix("${environment.dir}/") for word in _WORD.findall(text)}
+        globs = {_PLACEHOLDER.sub("*", word) for word in words}
+        patterns = {os.path.normpath(Path(file).parent / one) for one in globs if one.rpartition("/")[2].strip("*")}
+        wild = [one for one in patterns if "*" in one]
+        found = (name for name in changed if name in patterns or any(fnmatchcase(name, one) for one in wild))
+        return tuple(name for name in found if self._environment(name, commit) is None)
+
+    def _diff_from_build(self, commit: str) -> dict[str, str]:
+        """Map each file that was added or modified between the build and a commit to git's status letter."""
+        top = git_output(Path(), "rev-parse", "--show-toplevel")
+        options = ("--name-status", "--no-renames", "--no-relative", "--diff-filter=AM", "-z")
+        words = git_output(Path(), "diff", *options, self._build, commit).split("\0")
+        return {os.path.relpath(Path(top, name)): status for status, name in zip(words[::2], words[1::2], strict=False)}
+
+
+def _read_text_at(path: str, commit: str) -> str:
+    """Return the text of a file at a commit, or an empty string if git has no such file."""
+    return run_git(Path(), "cat-file", "blob", f"{commit}:./{path}").stdout.replace(b"\0", b"").decode(errors="replace")

@@ -1,0 +1,148 @@
+"""Comparison of an invocation in the index with a new evaluation of its evidence.
+
+Only facts are compared, never sentences. A difference is either damage, or a result that this version evaluates differently
+than the version that stored it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from msgspec import structs
+
+from meshkit_chaos.history.data_model import InvocationResults, PastInvocation, PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.history.result_to_stored_values import past_objectives
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
+from meshkit_chaos.text_formatting import format_list
+
+
+@dataclass(frozen=True, slots=True)
+class IndexDifference:
+    """A difference between the results in the history's index and a new evaluation of their evidence archive.
+
+    ``damage`` is false if the stored result is intact, and only its evaluation has changed.
+    """
+
+    message: str
+    damage: bool = True
+
+
+def compare_with_index(
+    stored: InvocationResults, evaluated: InvocationResults, original: InvocationVerdict | None
+) -> IndexDifference | None:
+    """Return how an indexed invocation differs from its new evaluation, or None if they agree.
+
+    ``original`` is the ``verdict.json`` that was stored with the result, if any.
+    """
+    indexed = {one.scenario: _comparable_facts(one) for one in stored[1]}
+    current = {
+        one.scenario: _comparable_facts(_without_unindexed_fields(one, indexed.get(one.scenario))) for one in evaluated[1]
+    }
+    if _recorded_invocation_fields(stored[0]) != _recorded_invocation_fields(evaluated[0]) or indexed.keys() != current.keys():
+        return IndexDifference("the index and the bundle disagree about the invocation's build, time or scenarios")
+    differing = sorted(name for name in indexed if indexed[name] != current[name])
+    if not differing and (stored[0].verdict, stored[0].environment) == (evaluated[0].verdict, evaluated[0].environment):
+        return None
+    if altered := [
+        name for name in differing if _recorded_result_fields(indexed[name]) != _recorded_result_fields(current[name])
+    ]:
+        return IndexDifference(f"the index and the bundle disagree about the runs of {format_list(altered)}")
+    if replanned := [name for name in differing if _plan_digests(indexed[name]) != _plan_digests(current[name])]:
+        return IndexDifference(
+            f"the plan digests of {format_list(replanned)} differ; if another version wrote the index, run `history rebuild`"
+        )
+    changes = "; ".join(_describe_verdict_change(indexed[name], current[name]) for name in differing)
+    changes = changes or f"the invocation is stored as {stored[0].verdict} and now evaluates as {evaluated[0].verdict}"
+    scenarios = tuple(indexed.values())
+    if _is_consistent(stored[0], scenarios) and (original is None or _matches_original_verdict(stored[0], scenarios, original)):
+        return IndexDifference(changes, damage=False)
+    return IndexDifference(f"the index was altered after the result was stored: {changes}")
+
+
+def _describe_verdict_change(indexed: PastScenario, current: PastScenario) -> str:
+    """Describe how a scenario's verdict in the history's index differs from its new evaluation."""
+    if indexed.verdict == current.verdict:
+        return f"{indexed.scenario} keeps the verdict {current.verdict}, but the details of its runs differ"
+    return f"{indexed.scenario} is stored as {indexed.verdict} and now evaluates as {current.verdict}"
+
+
+def _comparable_facts(result: PastScenario) -> PastScenario:
+    """Return a scenario result without its explanatory texts, and without any later marking of its runs as invalid.
+
+    What remains can be compared with a new evaluation of the evidence.
+    """
+    runs = tuple(structs.replace(run, invalidated="", objectives=_without_sentences(run.objectives)) for run in result.runs)
+    return structs.replace(result, sentence="", runs=runs)
+
+
+def _without_sentences(objectives: tuple[PastObjective, ...]) -> tuple[PastObjective, ...]:
+    """Return the objectives' outcomes with their explanatory texts cleared, so that only facts are compared."""
+    return tuple(structs.replace(one, sentence="") for one in objectives)
+
+
+def _without_unindexed_fields(evaluated: PastScenario, indexed: PastScenario | None) -> PastScenario:
+    """Clear the fields of a new evaluation that the older version which wrote the index did not store."""
+    if indexed is None:
+        return evaluated
+    with_offset = {run.run for run in indexed.runs if run.moment is not None}
+    runs = (run if run.run in with_offset else structs.replace(run, moment=None, spread=None) for run in evaluated.runs)
+    context = evaluated.context if indexed.context != RunContext() else indexed.context
+    context = context if indexed.context.shard else structs.replace(context, shard="")
+    return structs.replace(evaluated, was=evaluated.was if indexed.was else "", runs=tuple(runs), context=context)
+
+
+def _recorded_invocation_fields(invocation: PastInvocation) -> PastInvocation:
+    """Return an invocation with its verdict and other computed fields reset, so that only recorded facts are compared."""
+    return structs.replace(invocation, verdict="pass", environment="clean", sentence="")
+
+
+def _recorded_result_fields(result: PastScenario) -> PastScenario:
+    """Return a scenario result with its verdicts and other computed fields reset, so that only recorded facts are compared.
+
+    Those facts are copied from the evidence, and so cannot change with the version of this program.
+    """
+    runs = tuple(
+        structs.replace(run, verdict="pass", outcome="completed", environment="clean", plan_digest="", faults=(), objectives=())
+        for run in result.runs
+    )
+    context = structs.replace(result.context, settings="")
+    return structs.replace(result, verdict="pass", environment="clean", flaky=False, objectives={}, runs=runs, context=context)
+
+
+def _plan_digests(result: PastScenario) -> tuple[str, ...]:
+    """Return the hashes of the configuration that a result ran with: its settings digest and each run's plan digest."""
+    return (result.context.settings, *(run.plan_digest for run in result.runs))
+
+
+def _is_consistent(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> bool:
+    """Return whether the stored verdicts of an invocation, its scenarios and their runs agree with each other."""
+    verdicts = {one.verdict for one in scenarios}
+    follows = verdicts == {"pass"} if invocation.verdict == "pass" else verdicts != {"pass"}
+    return follows and all(map(_scenario_is_consistent, scenarios))
+
+
+def _scenario_is_consistent(result: PastScenario) -> bool:
+    """Return whether a scenario's verdict follows from the verdicts of its runs."""
+    verdicts = {run.verdict for run in result.runs}
+    unsupported = result.verdict in {"pass", "fail"} and result.verdict not in verdicts
+    hides_failure = result.verdict == "pass" and "fail" in verdicts and not result.flaky
+    return not unsupported and not hides_failure and all(map(_run_is_consistent, result.runs))
+
+
+def _run_is_consistent(run: PastRun) -> bool:
+    """Return whether a run's time intervals are valid, and a pass is supported by its objectives."""
+    reversed_interval = any(one.lo is not None and one.hi is not None and one.hi < one.lo for one in run.objectives)
+    missed = any(one.verdict != "pass" and not one.informational for one in run.objectives)
+    return not reversed_interval and not (run.verdict == "pass" and missed)
+
+
+def _matches_original_verdict(
+    invocation: PastInvocation, scenarios: tuple[PastScenario, ...], original: InvocationVerdict
+) -> bool:
+    """Return whether the indexed verdicts and objectives equal those in the stored ``verdict.json``."""
+    runs = {run.run: (run.verdict, _without_sentences(past_objectives(run))) for run in original.runs}
+    return (
+        invocation.verdict == original.verdict
+        and {one.scenario: one.verdict for one in scenarios} == {one.scenario: one.verdict for one in original.scenarios}
+        and all(runs.get(run.run) == (run.verdict, run.objectives) for one in scenarios for run in one.runs)
+    )

@@ -1,0 +1,51 @@
+"""Summaries of scenario results as cells of an overview table."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from meshkit_chaos.history.data_model import PastObjective, PastScenario, ResultCell
+from meshkit_chaos.history.injection_window_grouping import distinct_windows
+
+
+def summarise_as_cell(result: PastScenario) -> ResultCell:
+    """Summarise a result as one cell of an overview table, with its slowest objective."""
+    slowest = max(_timed_objectives(result), key=lambda timed: slowness_key(timed.lo, timed.hi, timed.limit), default=None)
+    return ResultCell(
+        invocation=result.invocation,
+        scenario=result.scenario,
+        at=result.at,
+        verdict=result.verdict,
+        environment=result.environment,
+        environment_class=result.environment_class,
+        flaky=result.flaky,
+        counts=result.counts,
+        simulated=result.simulated,
+        watched=result.watched,
+        runs=len(result.runs),
+        window=max(distinct_windows([result]), default=0),
+        slowest=slowest.name if slowest else "",
+        lo=slowest.lo if slowest else None,
+        hi=slowest.hi if slowest else None,
+        limit=slowest.limit if slowest else None,
+    )
+
+
+def slowness_key(lo: int | None, hi: int | None, limit: int | None) -> tuple[bool, float, float]:
+    """Return a sort key for a measured time: times without an end are slowest, then by the share of the limit used."""
+    lo = lo or 0
+    return hi is None, (lo if hi is None else hi) / (limit or 1), float(lo)
+
+
+def _timed_objectives(result: PastScenario) -> Iterator[PastObjective]:
+    """Yield the objective outcomes with a measured time that explain a scenario result's verdict.
+
+    They are not informational, come from valid runs, and both they and their runs have the same verdict as the result.
+    """
+    for run in result.runs:
+        if not run.invalidated and run.verdict == result.verdict:
+            yield from (
+                timed
+                for timed in run.objectives
+                if timed.lo is not None and not timed.informational and timed.verdict == result.verdict
+            )

@@ -1,0 +1,258 @@
+"""Conversion of an invocation's results into the values that the history stores.
+
+The same results give the same values on every machine.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+from msgspec import structs
+
+from meshkit_chaos.campaign.invocation_event_log import InvocationStarted
+from meshkit_chaos.campaign.result_loader import Results
+from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.json_codec import encode
+from meshkit_chaos.judge.invocation_verdict import worst_environment_state
+from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Repetition, Verdict, VerdictName
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.slo import Duration
+
+
+def to_history_values(results: Results) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
+    """Convert an invocation's results into the values that the history stores for it and for each scenario.
+
+    Scenarios are in planned order, and those without a result are included. Raises ValueError for a what-if verdict (one that
+    was recomputed with other limits than the run used), which is never stored.
+    """
+    verdict, started = results.verdict, results.started
+    if verdict.what_if:
+        raise ValueError("a what-if verdict cannot be stored in the history")
+    records = {run.run: record for run, record in zip(verdict.runs, results.records, strict=True)}
+    verdicts = {run.run: run for run in verdict.runs}
+    invocation = PastInvocation(
+        invocation=started.invocation,
+        at=started.wall_ns,
+        subject=dict(started.subject),
+        verdict=verdict.verdict,
+        environment=verdict.environment,
+        sentence=verdict.sentence,
+        tool=started.tool,
+        file_digest=started.file_digest,
+        announced=tuple(scenario.id for scenario in started.scenarios),
+    )
+    scenarios = tuple(
+        _to_past_scenario(one, results, invocation, [verdicts[run] for run in one.runs], records) for one in verdict.scenarios
+    )
+    return invocation, scenarios
+
+
+def _to_past_scenario(
+    repetition: Repetition,
+    results: Results,
+    invocation: PastInvocation,
+    runs: list[Verdict],
+    records: Mapping[str, Record | None],
+) -> PastScenario:
+    """Convert the combined verdict of a scenario's repeated runs into the result that the history stores."""
+    announced = next((scenario for scenario in results.started.scenarios if scenario.id == repetition.scenario), None)
+    known_class = next((run.environment_class for run in runs if run.environment_class), results.started.environment_class)
+    return PastScenario(
+        invocation=invocation.invocation,
+        scenario=repetition.scenario,
+        title=repetition.title,
+        verdict=repetition.verdict,
+        sentence=_result_sentence(repetition, runs),
+        at=invocation.at,
+        subject=invocation.subject,
+        environment=worst_environment_state(runs),
+        environment_class=known_class,
+        flaky=repetition.flaky,
+        severity=repetition.severity,
+        owner=repetition.owner,
+        modules=next((run.modules for run in runs if run.modules), announced.modules if announced else ()),
+        tags=next((run.tags for run in runs if run.tags), announced.tags if announced else ()),
+        objectives=dict(repetition.objectives),
+        was=announced.was if announced else "",
+        context=_build_run_context(results.started, next((records[run.run] for run in runs), None)),
+        runs=tuple(_to_past_run(run, record) for run in runs if (record := records[run.run]) is not None),
+    )
+
+
+def _build_run_context(started: InvocationStarted, record: Record | None) -> RunContext:
+    """Return the command-line options, settings digest and CI details with which a scenario was started.
+
+    If the invocation log has no options, ``--env`` is taken from the run's plan.
+    """
+    environment = record.started.plan.environment if record is not None and record.started is not None else None
+    options = started.options
+    if options is None:
+        options = ("--env", environment.path) if environment is not None and environment.path else ()
+    context = RunContext(
+        options=options,
+        built_from=started.built_from,
+        settings=plan_digest(record, binaries=False) if record is not None else "",
+        ci_run=started.ci_run,
+        shard=next((one.removeprefix("shard:") for one in started.selection if one.startswith("shard:")), ""),
+    )
+    return context.with_file(started.file)
+
+
+def _result_sentence(repetition: Repetition, runs: list[Verdict]) -> str:
+    """Return a scenario's summary, with the reason if it is invalid, because later readers do not have the record."""
+    findings = (finding for run in runs for finding in run.findings)
+    why = next(
+        (repetition for repetition in findings if repetition.about != "objective" and repetition.verdict == "invalid"), None
+    )
+    if repetition.verdict != "invalid" or why is None:
+        return repetition.sentence
+    return f"{repetition.sentence}: {why.sentence}{f'; {why.hint}' if why.hint else ''}"
+
+
+def _to_past_run(verdict: Verdict, record: Record) -> PastRun:
+    """Convert a run's verdict and record into the value that the history stores for it."""
+    begun, ended = run_time_span(record)
+    return PastRun(
+        run=verdict.run,
+        number=verdict.repeat,
+        verdict=verdict.verdict,
+        outcome=verdict.outcome,
+        environment=verdict.environment,
+        started=begun,
+        ended=ended,
+        environment_class=verdict.environment_class,
+        plan_digest=plan_digest(record),
+        journal_digest=verdict.journal_digest,
+        seed=verdict.seed,
+        tool=verdict.tool,
+        binaries=dict(verdict.binaries),
+        executables=deployed_executables(record),
+        faults=effective_faults(record),
+        objectives=past_objectives(verdict),
+        moment=verdict.moment,
+        spread=None if verdict.aimed else verdict.spread,
+    )
+
+
+def run_time_span(record: Record) -> tuple[int, int]:
+    """Return the times of a run's first and last event in ns since the epoch, or zeros if it never started."""
+    if record.started is None:
+        return 0, 0
+    return record.started.wall_ns, record.started.wall_ns + record.entries[-1].t - record.entries[0].t
+
+
+def plan_digest(record: Record, *, binaries: bool = True) -> str:
+    """Return the SHA-256 of a run's plan without its seed and injection timing, or an empty string without a plan.
+
+    Runs with the same digest did the same to the same kind of system. The timing is stored separately, so that older versions,
+    which do not know it, compute the same digest. Without ``binaries``, two builds of one environment have the same digest.
+    """
+    if record.started is None:
+        return ""
+    original = record.started.plan
+    always = structs.replace(original.scenario, spread=Duration(0))
+    encoded = encode(structs.replace(original, seed=0, moment=Duration(0), aimed=False, scenario=always))
+    for absent in _UNSET_STEP_FIELDS:
+        encoded = encoded.replace(absent, b"")
+    plan = msgspec.json.decode(encoded)
+    environment = plan["environment"]
+    for binary in () if binaries else environment["binaries"].values():
+        binary["digest"] = ""
+    plan["capabilities"].pop("conditions", None)  # only a capability; the steps show what the run did
+    external = (environment["metrics"] or {}).get("external") or {}
+    for section, added in (
+        (plan, _PLAN_DEFAULTS),
+        (plan["scenario"], _SCENARIO_DEFAULTS),
+        (environment, _ENVIRONMENT_DEFAULTS),
+        (environment["simulated"] or {}, _SIMULATED_DEFAULTS),
+        ((environment["simulated"] or {}).get("lease") or {}, _LEASE_DEFAULTS),
+        (environment["metrics"] or {}, _METRICS_DEFAULTS),
+        (external, _EXTERNAL_DEFAULTS),
+        (plan["scenario"]["steady_state"], _STEADY_STATE_DEFAULTS),
+        *((one, _CLIENT_DEFAULTS) for one in environment["clients"]),
+        *((one, _MEMBER_DEFAULTS) for one in environment["members"]),
+        *((one, _INDICATOR_DEFAULTS) for one in plan["scenario"]["indicators"]),
+        *((one["probe"] or {}, _PROBE_DEFAULTS) for one in plan["scenario"]["indicators"]),
+    ):
+        for key, default in added.items():
+            if key in section and section[key] == default:
+                del section[key]
+    return hashlib.sha256(encode(plan)).hexdigest()
+
+
+_UNSET_STEP_FIELDS: Final = (b',"dependency":null', b',"same":false', b',"between":null', b',"binary":false')
+"""The encoded fields of steps that do not use them. User text cannot contain them, because its quotes are escaped."""
+_PLAN_DEFAULTS: Final[dict[str, object]] = {"moment": "0s", "aimed": False}
+_SCENARIO_DEFAULTS: Final[dict[str, object]] = {"spread": "0s"}
+_ENVIRONMENT_DEFAULTS: Final[dict[str, object]] = {
+    "settings": {},
+    "lever_lag": "30s",
+    "tls": None,
+    "given": [],
+    "lease": "",
+    "dependencies": [],
+    "certificates": None,
+    "named_levers": {},
+    "drain": None,
+    "disk": 0,
+    "clock": "",
+}
+_SIMULATED_DEFAULTS: Final[dict[str, object]] = {"lease": None}
+_LEASE_DEFAULTS: Final[dict[str, object]] = {"store": ""}
+_METRICS_DEFAULTS: Final[dict[str, object]] = {"job": ""}
+_INDICATOR_DEFAULTS: Final[dict[str, object]] = {"alert": False}
+_EXTERNAL_DEFAULTS: Final[dict[str, object]] = {"select": ""}
+_STEADY_STATE_DEFAULTS: Final[dict[str, object]] = {"within": str(Duration(0))}
+_MEMBER_DEFAULTS: Final[dict[str, object]] = {"user": ""}
+_CLIENT_DEFAULTS: Final[dict[str, object]] = {"user": "", "once": False}
+_PROBE_DEFAULTS: Final[dict[str, object]] = {"asked_from": ""}
+"""The defaults of the fields that the oldest plans lack.
+
+A field at its default is left out of the digest, so that stored digests stay valid. Add every new plan field to these tables.
+"""
+
+
+def deployed_executables(record: Record) -> tuple[BinaryFacts, ...]:
+    """Return the environment's binaries as verified at deployment, each once, sorted by name."""
+    deployed = record.last(ev.DeployDone)
+    members = deployed[1].members if deployed is not None else ()
+    found = {member.executable.name: member.executable for member in members if member.executable is not None}
+    return tuple(found[name] for name in sorted(found))
+
+
+def effective_faults(record: Record) -> tuple[str, ...]:
+    """Return the kinds of faults that took effect on a member, in the order in which they were started."""
+    effective = {observed.node for _, observed in record.of(ev.EffectObserved) if observed.bit}
+    return tuple(dict.fromkeys(intent.fault for _, intent in record.of(ev.FaultIntended) if intent.node in effective))
+
+
+def past_objectives(verdict: Verdict) -> tuple[PastObjective, ...]:
+    """Convert every objective of a run for the history. Informational objectives keep their own verdict."""
+    joined = objective_verdicts(verdict)
+    return tuple(
+        _to_past_objective(finding, joined.get(finding.id, finding.verdict))
+        for finding in verdict.findings
+        if finding.about == "objective"
+    )
+
+
+def _to_past_objective(finding: Finding, verdict: VerdictName) -> PastObjective:
+    """Convert the evaluation of one objective in a run into the value that the history stores, with this verdict."""
+    measured = finding.measured
+    return PastObjective(
+        name=finding.id,
+        verdict=verdict,
+        sentence=finding.sentence,
+        indicator=finding.indicator,
+        informational=finding.informational,
+        lo=measured.lo if measured else None,
+        hi=measured.hi if measured else None,
+        limit=measured.limit if measured else None,
+        resolution=measured.resolution if measured else None,
+    )

@@ -1,0 +1,224 @@
+"""Parsing of location strings, and opening of the histories and remotes that they name.
+
+A history is a directory (with ``index.sqlite`` and ``artifacts/``), ``sqlite:///FILE`` or ``postgresql://…``. A remote is a
+directory, ``s3://bucket/prefix`` or ``git:PLACE#BRANCH``. Other locations are rejected, and so is a missing history unless it
+is to be created.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import tempfile
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.errors import HistoryProblem, UsageError
+from meshkit_chaos.git import without_password
+from meshkit_chaos.history import git_branch_store, s3_store
+from meshkit_chaos.history.file_store import FileStore, FolderStore, Store
+from meshkit_chaos.history.git_branch_store import GitBranchStore
+from meshkit_chaos.history.outage_retry import NO_RETRY, Retry
+from meshkit_chaos.history.project_identity_and_namespaces import (
+    MAIN_AREA,
+    NO_PROJECT,
+    Project,
+    active_entries,
+    entry_to_register,
+    remote_area_of,
+)
+from meshkit_chaos.history.project_registry import (
+    AREAS_DIRECTORY,
+    StoreArea,
+    existing_area,
+    projects_in_index,
+    register_in_index,
+    require_identity,
+)
+from meshkit_chaos.history.s3_store import BucketStore
+from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory, open_read_only
+
+if TYPE_CHECKING:
+    from meshkit_chaos.history.result_import_and_storage import History
+
+INDEX_FILE: Final = "index.sqlite"
+ARTIFACTS_DIRECTORY: Final = "artifacts"
+_SQLITE: Final = "sqlite:///"
+_POSTGRES: Final = ("postgresql://", "postgres://")
+_SCHEME_LIKE: Final = re.compile(r"[a-z][a-z0-9+-]+:")
+"""Matches anything that resembles a URL scheme, so that a misspelt scheme does not silently become a directory."""
+
+
+def open_history_at(
+    location: str,
+    clock: Clock,
+    *,
+    artifacts: str | None = None,
+    create: bool = False,
+    retry: Retry = NO_RETRY,
+    project: Project = NO_PROJECT,
+) -> History:
+    """Open a project's part of the history at a location, and create the history if ``create`` is set.
+
+    Raises UsageError or HistoryProblem.
+    """
+    main = _open_area(location, MAIN_AREA, clock, artifacts=artifacts, create=create, retry=retry)
+    try:
+        registered = (
+            [] if project is NO_PROJECT else retry(_load_or_register_project, main, project, create=create, warn=retry.warn)
+        )
+        area = existing_area(project, registered, where=main.database.name)
+    except BaseException:
+        main.close()
+        raise
+    if area == MAIN_AREA:
+        main.key_area = remote_area_of(project, registered)
+        return main
+    main.close()
+    return _open_area(location, area, clock, artifacts=artifacts, create=create, retry=retry)
+
+
+def _load_or_register_project(main: History, project: Project, *, create: bool, warn: Callable[[str], object]) -> list[Project]:
+    """Return the history's registered projects, after registering this one if ``create`` is set and it is new."""
+    with main.database.reading(snapshot=False) as connection:
+        registered = projects_in_index(connection)
+    require_identity(project, registered, where=main.database.name, writes=create)
+    if create and entry_to_register(project, registered) is not None:
+        if not registered and isinstance(main.store, FolderStore | BucketStore) and main.store.names(AREAS_DIRECTORY):
+            raise HistoryProblem(
+                f"the history in {main.database.name} has the files of several projects, but its database lists no project",
+                hint="run `meshkit-chaos history project NAME` for the first project, then `history rebuild` in each project",
+            )
+        namesakes = {one.repository for one in active_entries(registered) if project.name and one.name == project.name} - {""}
+        if namesakes and project.repository not in {*namesakes, ""}:
+            warn(
+                f"warning: {project.repository} joins the project {project} of {min(namesakes)}; if it is a different "
+                "project, rename it"
+            )
+        registered = register_in_index(main.database, project)
+    return registered
+
+
+def _open_area(location: str, area: str, clock: Clock, *, artifacts: str | None, create: bool, retry: Retry) -> History:
+    """Open the database and file store of one project's part (``area``) of a shared run history."""
+    from meshkit_chaos.history.database import open_postgres, open_sqlite  # noqa: PLC0415  # slow to import
+    from meshkit_chaos.history.result_import_and_storage import History  # noqa: PLC0415  # as above
+
+    if location.startswith(_POSTGRES):
+        store: Store = _open_artifact_store(artifacts, retry) if artifacts else MissingStore()
+        database = open_postgres(location.replace("postgres://", "postgresql://", 1), retry=retry, area=area)
+        return History(database, StoreArea(store, area) if area else store, clock, key_area=area)
+    index, store = _scope_to_area(*_resolve_sqlite_location(location, artifacts, retry), area)
+    _prepare_folder(index, create=create)
+    return History(open_sqlite(index), store, clock, key_area=area)
+
+
+def _scope_to_area(index: Path, store: Store, area: str) -> tuple[Path, Store]:
+    """Return the SQLite path and file store of one project's part (``area``) of a shared history.
+
+    ``index`` and ``store`` are those of the main part, and are returned unchanged if ``area`` is empty.
+    """
+    return (index.parent / AREAS_DIRECTORY / area / index.name, StoreArea(store, area)) if area else (index, store)
+
+
+@contextlib.contextmanager
+def open_history_for_reading(
+    location: str, clock: Clock, *, artifacts: str | None, retry: Retry, project: Project = NO_PROJECT
+) -> Iterator[History | ReadOnlyHistory]:
+    """Open a history briefly for reading only, without importing SQLAlchemy if possible. See ``open_history_at``."""
+    if not location.startswith(_POSTGRES):
+        index, store = _resolve_sqlite_location(location, artifacts, retry)
+        with open_read_only(index, store) as plain:
+            if plain is not None and existing_area(project, plain.projects(), where=str(index)) == MAIN_AREA:
+                yield plain
+                return
+    with open_history_at(location, clock, artifacts=artifacts, retry=retry, project=project) as history:
+        yield history
+
+
+def _resolve_sqlite_location(location: str, artifacts: str | None, retry: Retry) -> tuple[Path, Store]:
+    """Return the index path and the file store for a directory or ``sqlite:///`` location. Raises UsageError."""
+    if location.startswith(_SQLITE):
+        index = Path(location.removeprefix(_SQLITE))
+    elif "://" in location or location.startswith(git_branch_store.SCHEME):
+        raise UsageError(
+            f"{without_password(location)} is not a valid history location",
+            hint="use a directory, sqlite:///FILE or postgresql://…; for remotes, use `history push` and `history pull`",
+        )
+    else:
+        index = Path(location) / INDEX_FILE
+    return index, _open_artifact_store(artifacts, retry) if artifacts else FolderStore(index.parent / ARTIFACTS_DIRECTORY)
+
+
+def _prepare_folder(index: Path, *, create: bool) -> None:
+    """Create the directory for an index. Raises HistoryProblem if the index is missing and ``create`` is not set."""
+    if not create and not index.is_file():
+        raise HistoryProblem(
+            f"there is no history in {index.parent}",
+            hint="create one with `meshkit-chaos history import OUT` or `history pull REMOTE`, or pass another location with "
+            "--history",
+        )
+    try:
+        index.parent.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise HistoryProblem(f"{index.parent} cannot be created: {error.strerror}", hint="choose another --history") from error
+
+
+def _open_artifact_store(location: str, retry: Retry) -> Store:
+    """Open the directory or S3 bucket that ``--artifacts`` names. Raises UsageError for any other location."""
+    if location.startswith(s3_store.SCHEME):
+        return BucketStore(location, retry=retry)
+    if "://" in location or location.startswith(git_branch_store.SCHEME):
+        raise UsageError(f"--artifacts {without_password(location)} is neither a directory nor s3://bucket/prefix")
+    return FolderStore(Path(location))
+
+
+@contextlib.contextmanager
+def open_remote_store(location: str) -> Iterator[FileStore]:
+    """Open a directory, bucket or git branch to push to or pull from. Raises UsageError or HistoryProblem."""
+    if location.startswith(git_branch_store.SCHEME):
+        with tempfile.TemporaryDirectory(prefix="meshkit-chaos-git-") as scratch:
+            yield GitBranchStore(location, scratch=Path(scratch))
+    elif location.startswith(s3_store.SCHEME):
+        yield BucketStore(location)
+    elif "://" in location or (_SCHEME_LIKE.match(location) and not Path(location).is_dir()):
+        shown = without_password(location)
+        hint = f"use a directory (./{shown} if you mean one), s3://bucket/prefix, or git:PATH-OR-URL#branch"
+        raise UsageError(f"{shown} is not a valid remote", hint=hint)
+    else:
+        yield FolderStore(Path(location))
+
+
+class MissingStore:
+    """A placeholder store for a history without an artifacts location. Every operation raises UsageError."""
+
+    where: Final = "(no artifacts)"
+
+    def names(self, below: str = "") -> frozenset[str]:
+        """Raise UsageError, because no artifacts location is configured."""
+        del below
+        raise self._not_configured_error()
+
+    def read(self, name: str) -> bytes:
+        """Raise UsageError, because no artifacts location is configured."""
+        del name
+        raise self._not_configured_error()
+
+    def add(self, files: Mapping[str, bytes]) -> int:
+        """Raise UsageError, because no artifacts location is configured."""
+        del files
+        raise self._not_configured_error()
+
+    def remove(self, name: str) -> None:
+        """Raise UsageError, because no artifacts location is configured."""
+        del name
+        raise self._not_configured_error()
+
+    def _not_configured_error(self) -> UsageError:
+        """Build the error that reports that a PostgreSQL history needs an ``--artifacts`` location."""
+        return UsageError(
+            "a history in PostgreSQL needs a separate location for its evidence bundles",
+            hint="pass a directory or s3://… with --artifacts",
+        )

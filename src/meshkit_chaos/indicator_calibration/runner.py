@@ -1,0 +1,136 @@
+"""Run a calibration: one ordinary run for each outage, with the engine's journal, watchdog and verified rollback.
+
+The runs are recorded below ``runs/``, where ``recover`` finds them. No invocation log is written, so ``history import`` rejects
+the folder and a calibration can never count as a scenario's result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from meshkit_chaos.campaign.scenario_loop import RUNS, RunExecutor, RunRequest
+from meshkit_chaos.clock import Clock, ulid
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.indicator_calibration.indicator_reactions import evaluate_reaction
+from meshkit_chaos.indicator_calibration.outage_scenarios import OUTAGES, Outage, build_outage_scenario, default_hold
+from meshkit_chaos.indicator_calibration.results import BLIND, CalibrationResult, OutageResult
+from meshkit_chaos.judge.abort_and_crash_findings import judge_outcome
+from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence, determine_environment_state
+from meshkit_chaos.judge.run_validity_checks import judge_fault_effects, judge_not_run, judge_record_integrity
+from meshkit_chaos.plan import Capabilities, make_plan
+from meshkit_chaos.plan.feasibility import find_plan_rejections
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
+from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.model import Scenario, ScenarioFile
+from meshkit_chaos.slo import Duration
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Calibration:
+    """The settings of a calibration, which takes all members down to check that each indicator detects the outage.
+
+    ``file`` must have at least one indicator. ``hold`` is the length of each outage; None derives it from the indicators.
+    """
+
+    file: ScenarioFile
+    environment: EnvironmentDescription
+    capabilities: Capabilities
+    outages: tuple[Outage, ...] = OUTAGES
+    hold: Duration | None = None
+
+    @property
+    def outage_length(self) -> Duration:
+        """The length of each outage: ``hold``, or a default derived from the indicators."""
+        return self.hold or default_hold(self.file, self.environment)
+
+    @property
+    def scenarios(self) -> dict[Outage, Scenario]:
+        """The scenario to run for each kind of outage."""
+        return {one: build_outage_scenario(one, self.file, self.environment, hold=self.outage_length) for one in self.outages}
+
+
+def calibrate(
+    calibration: Calibration, *, out: Path, execute: RunExecutor, clock: Clock, stopped: Callable[[], str] = lambda: ""
+) -> CalibrationResult:
+    """Take all members down in each way that the environment supports, and report which indicators detect the outage.
+
+    ``stopped`` returns the reason to start no further run, if any. Raises EnvironmentDirty or JournalUnwritable if a run cannot
+    start.
+    """
+    results: list[OutageResult] = []
+    interrupted = ""
+    for outage, scenario in calibration.scenarios.items():
+        if reason := interrupted or stopped() or _explain_unsupported(calibration, scenario):
+            results.append(OutageResult(outage=outage, problem=reason))
+            continue
+        run = RunRequest(run=ulid(clock), folder=out / RUNS / scenario.id / "001", repeat=1, subject={})
+        try:
+            execute(make_plan(scenario, calibration.environment, calibration.capabilities, seed=0), run)
+        except CannotRun as error:
+            results.append(OutageResult(outage=outage, problem=error.with_hint))
+            continue
+        record = read_record(run.folder)
+        results.append(replace(_evaluate_outage(outage, record, calibration.file), record=str(run.folder)))
+        if results[-1].dirty:
+            interrupted = "the environment was left dirty"
+        elif (signal := record.first(ev.SignalReceived)) is not None:
+            interrupted = f"{signal[1].signal} received"
+    return _combine_results(calibration, results)
+
+
+def _explain_unsupported(calibration: Calibration, scenario: Scenario) -> str:
+    """Return why the environment cannot run an outage scenario; empty if it can."""
+    reasons = find_plan_rejections(scenario, calibration.environment, calibration.capabilities)
+    return "; ".join(f"{one.reason} ({one.hint})" if one.hint else one.reason for one in reasons)
+
+
+def _evaluate_outage(outage: Outage, record: Record, file: ScenarioFile) -> OutageResult:
+    """Build the result of one outage from its record: each indicator's reaction, and the state of the environment."""
+    state, reason, _ = determine_environment_state(record)
+    restored = state in ("clean", "untouched")
+    # Many clusters need an operator to start again after losing every member. That is harmless once they are torn down.
+    result = OutageResult(
+        outage=outage, rollback_problem="" if restored else reason, dirty=not (restored or complete_teardown_evidence(record))
+    )
+    if problem := _explain_incomplete_outage(record):
+        return replace(result, problem=problem)
+    (window,) = fault_windows(record)
+    reactions = (
+        evaluate_reaction(record, one, window, good_when_down=one.name in file.good_when_down) for one in file.indicators
+    )
+    return replace(result, reactions=tuple(reactions))
+
+
+def _explain_incomplete_outage(record: Record) -> str:
+    """Return why a calibration run's record does not show every member down for the whole outage; empty if it does."""
+    if (never_started := judge_not_run(record)) is not None:
+        return never_started.sentence
+    for finding in (judge_record_integrity(record), *judge_fault_effects(record)):
+        if finding.verdict == "invalid":
+            return f"{finding.sentence} ({finding.hint})" if finding.hint else finding.sentence
+    windows, aborted = fault_windows(record), record.first(ev.AbortDecided)
+    reverted_at = windows[0].revert_intended if windows else None
+    if reverted_at is None or record.crashed or (aborted is not None and aborted[0].t <= reverted_at):
+        return judge_outcome(record).sentence
+    return ""
+
+
+def _combine_results(calibration: Calibration, results: Sequence[OutageResult]) -> CalibrationResult:
+    """Combine the outages' results into a verdict, which is a failure if any indicator missed an outage."""
+    reactions = [reaction for result in results for reaction in result.reactions]
+    blind = tuple(dict.fromkeys(one.indicator for one in reactions if one.result in BLIND))
+    undecided = any(result.problem for result in results) or any(one.result == "inconclusive" for one in reactions)
+    return CalibrationResult(
+        verdict="fail" if blind else "inconclusive" if undecided else "pass",
+        blind=blind,
+        file=calibration.file.path,
+        environment=calibration.environment.name,
+        hold_ms=calibration.outage_length.ns // 10**6,
+        outages=tuple(results),
+    )

@@ -1,0 +1,88 @@
+"""A calibration result as text: a table of indicators by outage, the details, and a summary line."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from meshkit_chaos.indicator_calibration.results import CalibrationResult, OutageResult, Reaction, Result
+from meshkit_chaos.text_formatting import format_count, format_upper_bound
+
+_LABELS: Final[dict[Result, str]] = {
+    "expected": "stayed good (expected)",
+    "stayed-good": "STAYED GOOD",
+    "never-good": "NEVER GOOD",
+    "no-data": "NO DATA",
+    "inconclusive": "inconclusive",
+}
+
+
+def format_calibration(result: CalibrationResult, *, recover: str) -> str:
+    """Format a calibration result for the terminal. ``recover`` is the command that restores a dirty environment."""
+    sections = (_format_table(result), _format_details(result), _format_problems(result, recover), [_format_summary(result)])
+    return "\n\n".join(filter(None, ("\n".join(section) for section in sections))) + "\n"
+
+
+def _format_table(result: CalibrationResult) -> Iterator[str]:
+    """Yield the lines of a table with one row per indicator and one column per outage."""
+    ran = [outage for outage in result.outages if outage.reactions]
+    if not ran:
+        return
+    rows = [["indicator", *(f"{outage.outage} all members" for outage in ran)]]
+    rows += [[row[0].indicator, *map(_format_cell, row)] for row in zip(*(outage.reactions for outage in ran), strict=True)]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        yield "   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+
+
+def _format_cell(reaction: Reaction) -> str:
+    """Format an indicator's reaction to one outage as a table cell."""
+    if reaction.result != "noticed":
+        return _LABELS[reaction.result]
+    times = {"bad": reaction.bad_after_ms, "unknown": reaction.unknown_after_ms, "good": reaction.good_after_ms}
+    changes = sorted((ms, state) for state, ms in times.items() if ms is not None)
+    cell = ", ".join(f"{state} within {format_upper_bound(ms * 10**6)}" for ms, state in changes)
+    return f"{cell} (bad before)" if reaction.baseline == "bad" else cell
+
+
+def _format_details(result: CalibrationResult) -> Iterator[str]:
+    """Yield the details and hints for each indicator. A finding that is the same in both outages appears once."""
+    outages_by_finding: dict[tuple[str, str, str], list[str]] = {}
+    for outage in result.outages:
+        for reaction in outage.reactions:
+            if reaction.detail or reaction.hint:
+                finding = (reaction.indicator, reaction.detail or _LABELS[reaction.result], reaction.hint)
+                outages_by_finding.setdefault(finding, []).append(outage.outage)
+    for (indicator, detail, hint), outages in outages_by_finding.items():
+        yield f"{indicator} ({', '.join(outages)}): {detail}"
+        if hint:
+            yield f"  hint: {hint}"
+
+
+def _format_problems(result: CalibrationResult, recover: str) -> Iterator[str]:
+    """Yield messages about outages that could not be run or rolled back."""
+    for outage in result.outages:
+        if outage.problem:
+            yield f"could not {outage.outage} all members: {outage.problem}"
+            yield from _suggest_other_outage(outage, result)
+        if outage.dirty:
+            yield f"the environment is dirty after the {outage.outage}: {outage.rollback_problem}\n  hint: {recover}"
+        elif outage.rollback_problem:
+            yield f"note: the members did not recover from the {outage.outage}, and were torn down: {outage.rollback_problem}"
+
+
+def _suggest_other_outage(failed: OutageResult, result: CalibrationResult) -> Iterator[str]:
+    """Yield a hint to calibrate with ``--only`` the kind of outage that worked, if the ``failed`` kind never started."""
+    for outage in result.outages:
+        if outage.reactions and not failed.record and not outage.dirty:
+            yield f"  hint: use --only {outage.outage} to calibrate without it"
+
+
+def _format_summary(result: CalibrationResult) -> str:
+    """Return the final line, with the calibration's verdict."""
+    total = format_count(max(len(outage.reactions) for outage in result.outages), "indicator")
+    if result.verdict == "fail":
+        return f"✗ Fail: {len(result.blind)} of {total} did not detect the outage: {', '.join(result.blind)}"
+    if result.verdict == "inconclusive":
+        return "? Inconclusive: the calibration is incomplete"
+    return f"✓ Pass: {total} calibrated, none is blind"

@@ -1,0 +1,142 @@
+"""Evaluates objectives by their type, and checks the indicators that a rollback must restore.
+
+An objective that names an unknown indicator is inconclusive, as is everything else that cannot be determined.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+from typing import assert_never
+
+from msgspec import structs
+
+from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.judge.handover_false_outages import excuse_handovers
+from meshkit_chaos.judge.host_overload_exemption import excuse_shortages
+from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
+from meshkit_chaos.judge.recovery_objectives import judge_recovery_time, objective_finding
+from meshkit_chaos.judge.recovery_start_points import expected_sampling_end, observation_end, observed_points
+from meshkit_chaos.judge.runner_stalls import find_delayed_period, find_late_revert
+from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Indicator, Objective
+from meshkit_chaos.text_formatting import format_duration
+
+_FRESH_ROUNDS = 2.5  # the last round may be in flight, and one may be skipped
+
+
+def judge_objective(record: Record, objective: Objective, scenario: Scenario) -> Finding:
+    """Evaluate one objective (SLO) against a run's record, and return the finding.
+
+    The result is inconclusive if a stall of the runner process changed the run's planned timing.
+    """
+    indicator = next((known for known in scenario.indicators if known.name == objective.indicator), None)
+    if indicator is None:
+        sentence = f"objective {objective.id} names the indicator {objective.indicator!r}, which the scenario does not have"
+        return objective_finding(objective, "inconclusive", sentence)
+
+    def evaluate(variant: Record) -> Finding:
+        """Evaluate the objective on a variant of the record, as a ``stay`` objective or as a recovery time."""
+        match objective.form:
+            case "converge" | "recover":
+                return judge_recovery_time(variant, objective, indicator, scenario.objectives)
+            case "stay":
+                return judge_stay(variant, objective, indicator)
+            case _:
+                assert_never(objective.form)
+
+    result = excuse_handovers(record, indicator, evaluate(record), evaluate)
+    if result.verdict == "inconclusive":
+        return result
+    if delayed := find_late_revert(record):
+        reason = f"a stalled runner reverted {delayed} late, so the system had less time than planned before the next injection"
+    elif delayed_period := find_delayed_period(record):
+        if result.verdict == "fail" and evaluate(replace(record, excused=(*record.excused, delayed_period))).verdict == "fail":
+            return result  # it had failed before the stall
+        reason = f"{delayed_period.reason}, so the run did not follow its plan"
+    else:
+        return result
+    hint = "run it again on a less busy machine"
+    return structs.replace(result, verdict="inconclusive", sentence=f"{result.sentence}; but {reason}", hint=hint)
+
+
+def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:
+    """Yield a finding on whether each ``rollback.verify`` indicator was good in the end, if any fault was injected."""
+    if not fault_windows(record):
+        return
+    for name in scenario.rollback.verify:
+        indicator = next((known for known in scenario.indicators if known.name == name), None)
+        if indicator is None:
+            yield Finding(
+                about="environment",
+                id=f"verify-{name}",
+                verdict="inconclusive",
+                sentence=f"rollback.verify names the indicator {name!r}, which the scenario does not have",
+            )
+        else:
+            yield excuse_shortages(
+                record,
+                scenario,
+                _judge_restored_indicator(record, indicator),
+                partial(_judge_restored_indicator, indicator=indicator),
+            )
+
+
+def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
+    """Judge whether an indicator was good in its last sample after the rollback, which must be recent."""
+    since, seqs = _rollback_end(record)
+    points = observed_points(record, indicator)
+    last = next((point for point in reversed(points) if since is not None and point.start >= since), None)
+    ended = min(observation_end(record), expected_sampling_end(record))
+    name = indicator.name
+    verdict: VerdictName
+    if since is None:
+        verdict, sentence = "inconclusive", f"it is not known whether {name} was good after the rollback: no fault was reverted"
+    elif last is None:
+        verdict, sentence = (
+            "inconclusive",
+            f"it is not known whether {name} was good after the rollback: there is no later sample",
+        )
+    elif last.end + _FRESH_ROUNDS * sampling_interval(record, indicator) < ended:
+        ago = format_duration(ended - last.tick)
+        verdict, sentence = (
+            "inconclusive",
+            f"it is not known whether {name} was good at the end: its last sample was taken {ago} earlier",
+        )
+    elif last.state == "unknown":
+        verdict, sentence = "inconclusive", f"it is not known whether {name} was good after the rollback: {last.reason}"
+    elif last.state == "bad":
+        verdict, sentence = (
+            "fail",
+            f"{name} had not recovered after the rollback: {_format_value(last)}, expected {indicator.band}",
+        )
+        sentence += f" ({last.reason})" if last.reason else ""
+    else:
+        verdict, sentence = "pass", f"{name} was good after the rollback (its value was {_format_value(last)})"
+    return Finding(
+        about="environment",
+        id=f"verify-{name}",
+        verdict=verdict,
+        sentence=sentence,
+        hint=missing_metrics_hint(record, indicator.query) if verdict == "inconclusive" else "",
+        evidence=seqs,
+        indicator=name,
+    )
+
+
+def _rollback_end(record: Record) -> tuple[int | None, tuple[int, ...]]:
+    """Return when the last revert ended (or else when verification began), and the journal entries that show it."""
+    reverts = [(entry.t, entry.seq) for entry, _ in record.of(ev.RevertDone)]
+    verify = [(span.start, span.seq) for span in phase_spans(record) if span.phase == "verify"]
+    if not reverts:
+        return (verify[-1][0], (verify[-1][1],)) if verify else (None, ())
+    return reverts[-1][0], tuple(seq for _, seq in (*reverts[-1:], *verify[-1:]))
+
+
+def _format_value(point: IndicatorPoint) -> str:
+    return "no value" if point.value is None else f"{point.value:g}"

@@ -1,0 +1,72 @@
+"""Keeps an objective from passing only because a paused member accepted TCP connections.
+
+The kernel accepts connections for a paused process, so a probe that only connects has no evidence about that member. The
+objective is evaluated again as if those probes had failed. If that changes the result, it is inconclusive.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Collection, Sequence
+
+from msgspec.structs import replace
+
+from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.promql.series_and_storage_types import Series, label
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
+from meshkit_chaos.scenario.lint.probe_usage_in_queries import connect_only_probes
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Objective
+from meshkit_chaos.slo.probe import CONNECT_ONLY_HINT, PROBE_SERIES
+from meshkit_chaos.text_formatting import format_list
+
+_SUCCESS = PROBE_SERIES[0]
+
+
+def discount_connect_only_probes(
+    record: Record, scenario: Scenario, objective: Objective, *, result: Finding, judge: Callable[[Record], Finding]
+) -> Finding:
+    """Make an objective's result inconclusive if it relies on TCP connect probes of a paused member.
+
+    The kernel accepts connections for a paused process, so such probes prove nothing. ``result`` is the objective's finding on
+    the record, and ``judge`` evaluates the objective on another record.
+    """
+    pauses = [window for window in fault_windows(record) if window.fault == "pause" and window.injected is not None]
+    indicator = next((one for one in scenario.indicators if one.name == objective.indicator), None)
+    if result.verdict not in ("pass", "inconclusive") or not pauses or indicator is None:
+        return result
+    if not (probes := connect_only_probes(indicator, scenario.indicators)):
+        return result
+    failing = tuple(_fail_while_paused(one, probes, pauses) for one in record.samples.named(_SUCCESS))
+    samples = dataclasses.replace(record.samples, series={**record.samples.series, _SUCCESS: failing})
+    pessimistic = dataclasses.replace(record, samples=samples)
+    same_states = [one.state for one in series_of(pessimistic, indicator)] == [
+        one.state for one in series_of(record, indicator)
+    ]
+    # A time would be measured from the resumption of a member that the probe never saw fail, so it is no evidence either.
+    if same_states or (objective.type.measures == "share" and judge(pessimistic).verdict == result.verdict):
+        return result
+    members = format_list(dict.fromkeys(member for window in pauses for member in window.members))
+    sentence = (
+        f"{indicator.name} could not detect that {members} was frozen: the probe {probes[0]} only opens a connection, which "
+        "the kernel still accepts for a frozen process"
+    )
+    return replace(result, verdict="inconclusive", sentence=sentence, hint=CONNECT_ONLY_HINT, measured=None, share=None)
+
+
+def _fail_while_paused(series: Series, probes: Collection[str], pauses: Sequence[FaultWindow]) -> Series:
+    """Return a probe's success series with its successes set to 0 while its member was paused."""
+    if label(series.labels, "probe") not in probes:
+        return series
+    windows = [window for window in pauses if label(series.labels, "member") in window.members]
+    values = (
+        0.0 if value == 1 and any(_is_active_at(window, time) for window in windows) else value
+        for time, value in zip(series.times, series.values, strict=True)
+    )
+    return replace(series, values=tuple(values))
+
+
+def _is_active_at(window: FaultWindow, time: int) -> bool:
+    """Return whether a fault was injected, and its revert had not begun, at the given time."""
+    return window.injected is not None and window.injected <= time < (window.revert_intended or time + 1)

@@ -1,0 +1,95 @@
+"""A buffer of one member's fetched rows, which removes duplicates and counts late samples.
+
+Rows arrive oldest first within each fetch, and fetches overlap. Each row is released once, in time order. Recently released
+rows are remembered to distinguish late samples from repeated ones. The cost grows with the fetched rows, not with the buffered
+ones.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Iterable, Sequence
+from operator import attrgetter
+from typing import Final
+
+from meshkit_chaos.run_journal.sample_rows import HeaderCache, Row
+
+_TIME: Final = attrgetter("time")
+
+
+class RowBuffer:
+    """A time-ordered buffer of one member's samples fetched from a metrics server, which removes duplicates.
+
+    A row holds the samples with one timestamp, in server time. Rows that were taken out are remembered for ``kept`` ns, to
+    recognise samples that arrive late.
+    """
+
+    __slots__ = ("_headers", "_kept", "_late", "_released", "_waiting")
+
+    def __init__(self, headers: HeaderCache, *, kept: int) -> None:
+        self._headers, self._kept = headers, kept
+        self._waiting: deque[Row] = deque()
+        self._released: deque[Row] = deque()
+        self._late: dict[int, Row] = {}
+
+    def put(self, batches: Sequence[Sequence[Row]]) -> None:
+        """Merge rows of samples into the buffer, replacing known values. Each batch holds series that were scraped together."""
+        first = min(rows[0].time for rows in batches)
+        overlap: list[Row] = []
+        while self._waiting and self._waiting[-1].time >= first:
+            overlap.append(self._waiting.pop())
+        if len(batches) == 1 and not overlap:
+            self._waiting.extend(batches[0])
+            return
+        merged: dict[int, Row] = {}
+        for rows in (overlap, *batches):
+            for row in rows:
+                merged[row.time] = self._merge_rows(merged.get(row.time), row)
+        self._waiting.extend(merged[time] for time in sorted(merged))
+
+    def put_late(self, rows: Iterable[Row]) -> int:
+        """Note rows of samples whose time range has already left the buffer, and return how many samples are new.
+
+        Each late sample is counted once.
+        """
+        late = 0
+        known = {row.time: row for row in self._released} | self._late
+        for row in rows:
+            existing = known.get(row.time)
+            if existing is not None and existing.header is row.header:
+                continue
+            late += len(set(row.header.labels).difference(existing.header.labels if existing is not None else ()))
+            self._late[row.time] = known[row.time] = self._merge_rows(existing, row)
+        return late
+
+    def pop_until(self, end: int) -> list[Row]:
+        """Remove and return all buffered rows before the time ``end``."""
+        waiting = self._waiting
+        rows = []
+        while waiting and waiting[0].time < end:
+            rows.append(waiting.popleft())
+        self._released.extend(rows[bisect_left(rows, end - self._kept, key=_TIME) :])
+        while self._released and self._released[0].time < end - self._kept:
+            self._released.popleft()
+        self._late = {time: row for time, row in self._late.items() if time >= end - self._kept}
+        return rows
+
+    def without(self, names: set[str]) -> None:
+        """Remove the series of the named metrics from all buffered rows."""
+        kept = (self._without_metrics(row, names) for row in self._waiting)
+        self._waiting = deque(row for row in kept if row.values)
+
+    def _without_metrics(self, row: Row, names: set[str]) -> Row:
+        """Return a copy of a row without the series of the named metrics."""
+        indexes = [place for place, name in enumerate(row.header.names) if name not in names]
+        header = self._headers.get_or_create(tuple(row.header.labels[place] for place in indexes))
+        return Row(row.time, header, tuple(row.values[place] for place in indexes))
+
+    def _merge_rows(self, old: Row | None, new: Row) -> Row:
+        """Merge two rows of the same time. For a series in both, the newer value wins."""
+        if old is None or old.header is new.header:
+            return new
+        values = dict(zip(old.header.labels, old.values, strict=True))
+        values.update(zip(new.header.labels, new.values, strict=True))
+        return Row(new.time, self._headers.get_or_create(tuple(values)), tuple(values.values()))

@@ -1,0 +1,131 @@
+"""A scraper that fetches all members' metrics concurrently, in rounds on a fixed schedule.
+
+Samples get the labels ``instance`` and ``member``, and a target's own labels of these names become ``exported_…``, as in
+Prometheus. Each member gets an ``up`` sample of 1 or 0. A page with any problem yields only the cause, because a partial page
+is not evidence. A sample with its own timestamp is recorded with its age, because exporters may respond from a cache. The
+timeout must not exceed the interval.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import httpx2
+from msgspec import structs
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.indicators.scrape_completeness_checks import format_by_cause
+from meshkit_chaos.metric_collection.exposition_parser import MAX_PAGE_BYTES, MetricFilter, ParsedPage, parse_page
+from meshkit_chaos.metric_collection.metrics_page_fetcher import MetricsPage, ScrapeFailure, fetch_page
+from meshkit_chaos.metric_collection.target_labels import add_target_labels, label_scraped_samples
+from meshkit_chaos.metric_collection.ticker import Ticker
+from meshkit_chaos.promql.exporter_timestamp_storage import age_labels
+from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples, Sample
+from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.slo import Duration
+
+SCRAPE: Final = "scrape"
+_NS_PER_MS: Final = 10**6
+OnRound = Callable[[Round, MemberSamples], None]
+
+
+class Scraper:
+    """Scrapes the metrics of all members concurrently on a fixed schedule, however long the previous scrape took."""
+
+    def __init__(
+        self,
+        *,
+        targets: Mapping[str, str],
+        every: Duration,
+        timeout: Duration,
+        wanted: MetricFilter,
+        client: httpx2.AsyncClient,
+        clock: Clock,
+        on_round: OnRound,
+        max_page_bytes: int = MAX_PAGE_BYTES,
+    ) -> None:
+        if not Duration(0) < timeout <= every:
+            raise ValueError(f"a scrape's timeout is {timeout}; expected more than 0s and at most its interval, {every}")
+        self._targets, self._wanted, self._client = targets, wanted, client
+        self._timeout, self._max_page_bytes = timeout, max_page_bytes
+        self._clock, self._on_round = clock, on_round
+        # The deadline is tick + timeout, so rounds never overlap. A late start shortens the time left. With less than half
+        # left, a timeout would be the runner's fault and not the member's, so the round is skipped.
+        self._ticker = Ticker(every=every, grace=Duration(timeout.ns // 2), clock=clock)
+
+    @property
+    def skipped(self) -> int:
+        """The number of scheduled scrapes that were skipped because they would have started too late."""
+        return self._ticker.skipped
+
+    def stop(self) -> None:
+        """Make ``run`` return once the scrape in progress is complete."""
+        self._ticker.stop()
+
+    async def run(self) -> None:
+        """Scrape all members at every tick until stopped or cancelled."""
+        while (tick := await self._ticker.next()) is not None:
+            self._on_round(*await self._scrape_round(tick))
+
+    async def _scrape_round(self, tick: int) -> tuple[Round, dict[str, list[Sample]]]:
+        """Scrape all members once, and return the round with each member's samples."""
+        start = max(tick, self._clock.monotonic_ns())
+        within = Duration(tick + self._timeout.ns - start)
+        targets = dict(self._targets)
+        pages = await asyncio.gather(*(self._fetch(url, within=within, start=start) for url in targets.values()))
+        end = max(start, self._clock.monotonic_ns())
+        failed: dict[str, str] = {}
+        samples: dict[str, list[Sample]] = {}
+        wall_offset = self._clock.wall_ns() - self._clock.monotonic_ns()
+        # Parse only after all responses have arrived, because parsing would delay the outstanding ones.
+        for member, page in zip(targets, pages, strict=True):
+            found = self._parse_or_explain(page, member)
+            if isinstance(found, str):
+                failed[member] = found
+            own = [] if isinstance(found, str) else found.samples
+            samples[member] = label_scraped_samples(own, member=member, is_up=member not in failed)
+            if isinstance(found, ParsedPage) and found.instants:
+                samples[member] += _build_age_samples(found, member=member, at_ns=tick + wall_offset)
+        runner_failures = {
+            member: one.cause
+            for member, one in zip(targets, pages, strict=True)
+            if isinstance(one, ScrapeFailure) and one.instrument
+        }
+        return Round(
+            source=SCRAPE,
+            tick=tick,
+            start=start,
+            end=end,
+            failed=failed,
+            doubt=format_by_cause(runner_failures, "no result for {members}: {cause}"),
+            stalled=max((page.delay for page in pages if isinstance(page, MetricsPage)), default=0),
+            took=max((page.took for page in pages if isinstance(page, MetricsPage)), default=0),
+        ), samples
+
+    async def _fetch(self, url: str, *, within: Duration, start: int) -> MetricsPage | ScrapeFailure:
+        """Fetch one metrics page. Its ``delay`` includes the time since the ``start`` of the round."""
+        waited = max(0, self._clock.monotonic_ns() - start)
+        page = await fetch_page(
+            self._client, url, within=within, max_bytes=self._max_page_bytes, any_names=self._wanted.any_names
+        )
+        return structs.replace(page, delay=page.delay + waited) if isinstance(page, MetricsPage) else page
+
+    def _parse_or_explain(self, page: MetricsPage | ScrapeFailure, member: str) -> ParsedPage | str:
+        """Return the parsed page, or the reason why the scrape has no usable samples."""
+        if isinstance(page, ScrapeFailure):
+            return page.cause
+        parsed = parse_page(page.body, self._wanted, openmetrics=page.openmetrics, complete=page.whole, target=member)
+        if not parsed.problems:
+            return parsed
+        more = f" (and {len(parsed.problems) - 1} more)" if len(parsed.problems) > 1 else ""
+        return f"its metrics page cannot be used: {parsed.problems[0]}{more}"
+
+
+def _build_age_samples(page: ParsedPage, *, member: str, at_ns: int) -> list[Sample]:
+    """Return the age, at the Unix time ``at_ns``, of each sample that has its own timestamp."""
+    return [
+        (age_labels(add_target_labels(labels, member)), (at_ns - ms * _NS_PER_MS) / 10**9)
+        for labels, ms in page.instants.items()
+    ]

@@ -1,0 +1,175 @@
+"""Builds one binary with its configured command, and verifies the result.
+
+Every failure is reported as a problem in the ``BuiltBinary``: the command could not be run, failed, timed out, printed
+forbidden text, or produced no file or no native file. The command runs in its own session, and its whole process group is
+killed when it exits or times out.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import IO, Final
+
+from msgspec import Struct
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.native_binaries.binary_requirement_verification import (
+    NotReadable,
+    digest_of,
+    find_violations,
+    host_platform,
+    verify,
+)
+from meshkit_chaos.native_binaries.build_report import BuiltBinary
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.scenario.environment_file_model import BinaryDescription
+
+INHERITED_VARIABLES: Final = (
+    "PATH",
+    "HOME",
+    "USER",
+    "LOGNAME",
+    "LANG",
+    "LC_ALL",
+    "TZ",
+    "TMPDIR",
+    "CC",
+    "CXX",
+    "CFLAGS",
+    "LDFLAGS",
+)
+INHERITED_PREFIXES: Final = ("DOTNET_", "NUGET_PACKAGES", "CARGO_", "RUSTUP_", "RUSTFLAGS", "GO", "CGO_", "SOURCE_DATE_EPOCH")
+_MAX_LINE_BYTES: Final = 64 * 1024
+_MAX_FORBIDDEN_BYTES: Final = 4096
+_COLOUR: Final = re.compile(rb"\x1b\[[0-9;:]*[A-Za-z]")
+"""The colour codes that compilers put inside ``warning:`` when colour is forced, as it is in many pipelines."""
+_MAX_REPORTED: Final = 5
+_TAIL_BYTES: Final = 400
+
+
+class BuildContext(Struct, frozen=True, kw_only=True):
+    """The surroundings in which a binary is built: base directory, log directory, environment variables and clock.
+
+    Paths are relative to ``base``. ``seen`` holds this process's environment variables.
+    """
+
+    base: Path
+    logs: Path
+    seen: Mapping[str, str]
+    clock: Clock
+
+
+def build(binary: BinaryDescription, *, path: str, context: BuildContext) -> BuiltBinary:
+    """Build a binary if it has a build command, and verify the result. Build failures are returned, not raised."""
+    file = context.base / path
+    before = _digest_if_readable(file)
+    started_ns = context.clock.monotonic_ns()
+    log = context.logs / f"{binary.name}.log"
+    problems = list(_run_build(binary, context, log)) if binary.build else []
+    seconds = (context.clock.monotonic_ns() - started_ns) / 1e9
+    facts: BinaryFacts | None = None
+    try:
+        facts = verify(file, sbom=context.base / binary.sbom if binary.sbom else None)
+        wanted = binary.runtime or host_platform()
+        problems += find_violations(facts, requirement=binary.native, runtime=wanted, digest=binary.digest)
+    except NotReadable as error:
+        problems.append(f"the build did not produce its output: {error.message}")
+    return BuiltBinary(
+        name=binary.name,
+        ok=facts is not None and not problems,
+        problems=tuple(problems),
+        command=binary.build,
+        seconds=round(seconds, 3) if binary.build else 0.0,
+        log=log.name if binary.build else "",
+        unchanged=bool(binary.build and before and facts is not None and before == facts.digest),
+        facts=facts,
+    )
+
+
+def _digest_if_readable(file: Path) -> str:
+    """Return a file's SHA-256, or "" if the file cannot be read."""
+    try:
+        return digest_of(file)
+    except NotReadable:
+        return ""
+
+
+def _run_build(binary: BinaryDescription, context: BuildContext, log: Path) -> Iterator[str]:
+    """Run the build command with its output in ``log``, and yield each problem, including forbidden output."""
+    log.parent.mkdir(parents=True, exist_ok=True)
+    with log.open("wb+") as file:
+        yield from _run_command(binary, context, file)
+        yield from _find_forbidden_output(binary.forbid_output, file)
+
+
+def _run_command(binary: BinaryDescription, context: BuildContext, file: IO[bytes]) -> Iterator[str]:
+    """Run the build command with its output in ``file``, and yield a message if it cannot start, fails or times out."""
+    try:
+        child = subprocess.Popen(
+            binary.build,
+            env=build_variables(context.seen, binary.pass_on),
+            cwd=context.base / binary.folder,
+            stdin=subprocess.DEVNULL,
+            stdout=file,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+        )
+    except OSError as error:
+        yield f"the build cannot be run ({binary.build[0]}): {error.strerror}"
+        return
+    try:
+        status = child.wait(timeout=binary.timeout.seconds)
+    except subprocess.TimeoutExpired:
+        yield f"the build did not finish within {binary.timeout} and was killed; {_describe_last_output(file)}"
+        return
+    finally:
+        _kill_process_group(child)
+    if status:
+        how = f"exited with code {status}" if status > 0 else f"was killed by signal {-status}"
+        yield f"the build {how}; {_describe_last_output(file)}"
+
+
+def _kill_process_group(child: subprocess.Popen[bytes]) -> None:
+    """Kill a build's whole process group, so that nothing outlives the build, even after an interrupt."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(child.pid, signal.SIGKILL)
+    child.wait()
+
+
+def build_variables(environ: Mapping[str, str], extra: tuple[str, ...]) -> dict[str, str]:
+    """Return the environment variables for a build: those that compilers need, and the ``extra`` names.
+
+    The user's tokens are not passed on.
+    """
+    names = [name for name in environ if name in INHERITED_VARIABLES or name.startswith(INHERITED_PREFIXES) or name in extra]
+    return {"PATH": os.defpath, **{name: environ[name] for name in names}}
+
+
+def _describe_last_output(file: IO[bytes]) -> str:
+    size = file.seek(0, os.SEEK_END)
+    file.seek(max(0, size - _TAIL_BYTES))
+    tail = " / ".join(file.read().decode(errors="replace").strip().splitlines()[-3:])
+    return f"last output: {tail}" if tail else "it printed nothing"
+
+
+def _find_forbidden_output(texts: tuple[str, ...], file: IO[bytes]) -> Iterator[str]:
+    """Yield a message for the first few log lines that contain a forbidden text, ignoring colour codes."""
+    needles = [text.encode() for text in texts]
+    found = 0
+    file.seek(0)
+    rest = b""
+    while chunk := file.readline(_MAX_LINE_BYTES):
+        line = _COLOUR.sub(b"", rest + chunk)
+        rest = b"" if chunk.endswith(b"\n") else line[-_MAX_FORBIDDEN_BYTES:]  # a chunk of a long line may split a text
+        if any(text in line for text in needles):
+            found, rest = found + 1, b""
+            if found <= _MAX_REPORTED:
+                yield f"the build's output contains forbidden text: {line.decode(errors='replace').strip()[:300]}"
+    if found > _MAX_REPORTED:
+        yield f"and {found - _MAX_REPORTED} more such lines"

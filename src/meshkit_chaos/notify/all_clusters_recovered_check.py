@@ -1,0 +1,76 @@
+"""The check that a failure cause has recovered in every cluster in which it occurred.
+
+A cause in many clusters is reported once. Passes in other clusters prove nothing about a cluster that fails. The only I/O is
+queries to the history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.history.data_model import HistoryReader, ResultQuery
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_single_fanout
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.notify.failure_branch_grouping import OTHER_BRANCHES
+from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause
+from meshkit_chaos.notify.recurring_failure_history import (
+    BRANCH_RESULT_LIMIT,
+    INACTIVE_AFTER,
+    CauseHistory,
+    apply_renames,
+    count_clean_streak,
+    has_cause,
+)
+
+_FAILURE_LIMITS: Final = (10, 5000)
+"""How many failures to read, first and at most. A cluster that still fails is nearly always among the newest few."""
+
+
+def are_other_clusters_clean(
+    history: HistoryReader, cause_history: CauseHistory, causes: Sequence[Cause], *, branch: str, streak: int
+) -> bool:
+    """Return whether recurring failures have also stopped in every other cluster in which they occurred.
+
+    A cluster qualifies if its newest ``streak`` results on ``branch`` are free of ``causes``, or if it no longer runs the
+    scenario.
+    """
+    subject = {"branch": branch} if branch not in ("", OTHER_BRANCHES) else {}
+    for cause in causes:
+        names = (cause.scenario, *(was for was, now in cause_history.renames.items() if now == cause.scenario))
+        for cluster in _find_affected_clusters(history, cause_history, cause, ResultQuery(scenarios=names, subject=subject)):
+            found = history.results(
+                ResultQuery(scenarios=names, subject={"cluster": cluster, **subject}, newest=BRANCH_RESULT_LIMIT)
+            )
+            series = tuple(
+                one for one in apply_renames(found, cause_history.renames) if one.environment_class == cause.environment_class
+            )
+            if not series or series[0].at < cause_history.invocation.at - INACTIVE_AFTER.ns:
+                continue
+            if not cause_history.cluster and is_single_fanout(series):  # a temporary cluster: its successors were counted
+                continue
+            by_scenario = {(cause.scenario, cause.environment_class): series}
+            if count_clean_streak(replace(cause_history, line=by_scenario, every=by_scenario), [cause], branch) < streak:
+                return False
+    return True
+
+
+def _find_affected_clusters(
+    history: HistoryReader, cause_history: CauseHistory, cause: Cause, query: ResultQuery
+) -> Iterator[str]:
+    """Yield the clusters, other than the current invocation's, in which a recurring failure occurred, newest first."""
+    verdicts: tuple[VerdictName, ...] = ("inconclusive", "invalid", "not-run") if cause.kind in UNPROVEN_KINDS else ("fail",)
+    seen = {"", cluster_of(cause_history.invocation)}
+    for newest in _FAILURE_LIMITS:
+        failures = history.results(
+            structs.replace(query, environment_class=cause.environment_class, verdicts=verdicts, newest=newest)
+        )
+        for result in apply_renames(failures, cause_history.renames):
+            if cluster_of(result) not in seen and has_cause(result, cause):
+                seen.add(cluster_of(result))
+                yield cluster_of(result)
+        if len(failures) < newest or not any(map(cluster_of, failures)):
+            return

@@ -1,0 +1,278 @@
+"""The decision of which notifications to send for an invocation's results, to which channels, and why.
+
+The same inputs give the same notifications with the same keys. A notification is never decided twice, so processing an
+invocation again, or after it gained results, adds only what is new.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+
+from msgspec import structs
+
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion, Ticket
+from meshkit_chaos.notify.failure_branch_grouping import format_branch_suffix
+from meshkit_chaos.notify.failure_decisions import ChannelContext, decide_causes
+from meshkit_chaos.notify.failure_signature import Cause, short_hash
+from meshkit_chaos.notify.message_part_builders import list_owners
+from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
+from meshkit_chaos.notify.nightly_and_environment_messages import (
+    NightResults,
+    build_clean_again_message,
+    build_dirty_message,
+    build_summary_message,
+)
+from meshkit_chaos.notify.recurring_failure_history import (
+    apply_renames,
+    branch_of,
+    find_occurrences,
+    find_renames,
+    load_cause_history,
+    merge_results,
+)
+from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
+from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.slo import Duration
+
+_HALF_DAY = timedelta(hours=12)
+DIRTY_REMINDER_INTERVAL = Duration.parse("1d")
+"""The shortest time between two messages about an environment class that is repeatedly left dirty."""
+
+
+def decide_notifications(
+    invocation: PastInvocation,
+    scenarios: Sequence[PastScenario],
+    *,
+    history: HistoryReader,
+    deliveries: Sequence[Delivery],
+    routing: Routing,
+    now: int,
+) -> tuple[NotifyAction, ...]:
+    """Return the new notifications to send for one invocation, urgent ones first.
+
+    ``scenarios``: its results, which ``history`` may already hold. ``deliveries``: the earlier notifications, in any order.
+    Superseded ones may be omitted unless they report this invocation. ``now``: wall-clock ns.
+    """
+    scenarios = sorted(scenarios, key=lambda one: one.scenario)
+    past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly)
+    occurrences = find_occurrences(past)
+    night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
+    previous_night = _load_previous_night(night, history, past.renames) if night is not None else {}
+    known = {one.action.key for one in deliveries}
+    found: list[NotifyAction] = []
+    for channel in routing.channels:
+        known_threads = group_threads(deliveries, channel.id, renames=past.renames)
+        context = ChannelContext(
+            routing=routing,
+            channel=channel,
+            threads=known_threads,
+            history=history,
+            past=past,
+            occurrences=occurrences,
+            now=now,
+        )
+        found += _decide_dirty(context, scenarios)
+        found += decide_causes(context)
+        if night is not None:
+            found += _decide_summary(context, night, previous_night)
+    return tuple(sorted((one for one in found if one.key not in known), key=lambda one: not one.loud))
+
+
+def night_of(at: int) -> str:
+    """Return the ISO date of the nightly run to which a time (wall-clock ns) belongs: the date of that night's morning.
+
+    Nights last from noon to noon UTC, so that midnight does not split a nightly run.
+    """
+    return (datetime.fromtimestamp(at // 10**9, tz=UTC) + _HALF_DAY).date().isoformat()
+
+
+def summary_thread_key(invocation: PastInvocation) -> str:
+    """Return the key of the notification thread for the summary of the nightly run that an invocation is part of.
+
+    There is one such thread for each date and git branch.
+    """
+    return f"night:{night_of(invocation.at)}:{short_hash(invocation.subject.get('branch', ''))}"
+
+
+def _collect_night(
+    invocation: PastInvocation,
+    scenarios: Sequence[PastScenario],
+    history: HistoryReader,
+    routing: Routing,
+    *,
+    renames: dict[str, str],
+) -> NightResults | None:
+    """Collect all invocations and results of the nightly run (same date and branch) that this invocation is part of.
+
+    Returns None if the invocation is not a nightly run, or if no notification route accepts summaries.
+    """
+    wanted = any("summary" in route.occasions or not route.occasions for route in routing.routes)
+    if not wanted or not routing.nightly.items() <= invocation.subject.items():
+        return None
+    day = night_of(invocation.at)
+    end = int(datetime.fromisoformat(day).replace(tzinfo=UTC, hour=12).timestamp()) * 10**9
+    start = end - 24 * 3600 * 10**9
+    branch = invocation.subject.get("branch", "")
+    invocations = {one.invocation: one for one in history.invocations(since=start, before=end)}
+    night_invocations = {
+        name: one
+        for name, one in (invocations | {invocation.invocation: invocation}).items()
+        if one.subject.get("branch", "") == branch and routing.nightly.items() <= one.subject.items()
+    }
+    query = ResultQuery(subject={"branch": branch} if branch else {}, since=start, before=end, invalidated=True)
+    results = {
+        (one.invocation, one.scenario): one
+        for one in apply_renames(history.results(query), renames)
+        if one.invocation in night_invocations
+    }
+    results |= {(one.invocation, one.scenario): one for one in scenarios}
+    return NightResults(
+        day=day,
+        invocations=tuple(sorted(night_invocations.values(), key=lambda one: (one.at, one.invocation))),
+        results=tuple(sorted(results.values(), key=lambda one: (one.at, one.invocation, one.scenario))),
+    )
+
+
+def _load_previous_night(
+    night: NightResults, history: HistoryReader, renames: dict[str, str]
+) -> dict[str, tuple[PastScenario, ...]]:
+    """Return each scenario's results from the most recent earlier nightly run that ran it on the same git branch."""
+    first = night.invocations[0]
+    branch = first.subject.get("branch", "")
+    if not night.results:
+        return {}
+    renames = find_renames(night.results, history) | renames  # other shards may have renamed scenarios too
+    names = tuple(sorted({result.scenario for result in night.results} | renames.keys()))
+    query = ResultQuery(scenarios=names, subject={"branch": branch} if branch else {}, before=first.at, newest=4)
+    earlier: dict[str, list[PastScenario]] = {}
+    found = history.results(query)
+    # With many clusters, the newest few results may miss a failure.
+    bad = history.results(structs.replace(query, verdicts=("fail",))) if any(map(cluster_of, found)) else ()
+    for result in apply_renames(merge_results(found, bad), renames):
+        if branch_of(result) == branch:
+            earlier.setdefault(result.scenario, []).append(result)
+    return {
+        name: tuple(result for result in results if night_of(result.at) == night_of(results[0].at))
+        for name, results in earlier.items()
+    }
+
+
+def _decide_summary(
+    context: ChannelContext, night: NightResults, previous: dict[str, tuple[PastScenario, ...]]
+) -> Iterator[NotifyAction]:
+    """Yield the nightly summary notification for a channel, if a route sends summaries there."""
+    newest = context.past.invocation
+    event = RoutedEvent(
+        occasion="summary", scenarios=night.results, environment_class=_environment_class(night), subject=newest.subject
+    )
+    why = explain_route(context.routing, context.channel, event)
+    if not why:
+        return
+    branch = newest.subject.get("branch", "")
+    thread = get_thread(summary_thread_key(newest), context.threads)
+    verdicts = [(one.invocation, one.verdict) for one in night.invocations]
+    state_hash = short_hash(
+        verdicts, [(one.invocation, one.scenario, one.verdict, one.counts, one.environment) for one in night.results]
+    )
+    yield NotifyAction(
+        key=f"{context.channel.id}/{thread.key}/{state_hash}/summary",
+        channel=context.channel.id,
+        thread=thread.key,
+        occasion="summary",
+        message=build_summary_message(
+            context.routing, night, previous=previous, branch_suffix=format_branch_suffix(context.branch, context.past.nightly)
+        ),
+        reason=f"nightly run of {night.day}{f', {branch}' if branch else ''}: summary; {why}",
+        at=context.now,
+        edits=True,
+        replaces=tuple(one.action.key for one in thread.deliveries if one.state == "pending" and not one.attempts),
+        invocations=tuple(one.invocation for one in night.invocations),
+        turn=thread.turn,
+    )
+
+
+def _environment_class(night: NightResults) -> str:
+    """Return the first known environment class (such as a kind and size of cluster) in a nightly run's results, or ""."""
+    return next((one.environment_class for one in night.results if one.environment_class), "")
+
+
+def _decide_dirty(context: ChannelContext, scenarios: Sequence[PastScenario]) -> Iterator[NotifyAction]:
+    """Yield notifications about environments that a run left dirty (not restored), and about those that are clean again."""
+    classes: dict[str, list[PastScenario]] = {}
+    for result in scenarios:
+        classes.setdefault(result.environment_class, []).append(result)
+    cluster = context.past.cluster
+    for name, results in sorted(classes.items()):
+        cause = Cause(kind="dirty", environment_class=name, shared=cluster and f"cluster {cluster}")
+        thread = get_thread(cause.key, context.threads)
+        dirty = [result for result in results if result.environment == "dirty"]
+        clean = [result for result in results if result.environment == "clean"]
+        if dirty and not thread.covers(context.invocation):
+            yield from _decide_left_dirty(context, thread, cause, dirty)
+        elif clean and not dirty and thread.open and max(result.at for result in clean) > thread.failed_at:
+            yield from _decide_clean_again(context, thread, cause, clean[-1])
+
+
+def _decide_left_dirty(
+    context: ChannelContext, thread: Thread, cause: Cause, results: Sequence[PastScenario]
+) -> Iterator[NotifyAction]:
+    """Yield the notification that a run left its environment dirty (not restored), or a reminder if already reported."""
+    is_reminder = thread.open
+    why = _route_reason(context, "environment-dirty", results)
+    if not why:
+        return
+    due = thread.next_due(DIRTY_REMINDER_INTERVAL) if is_reminder else 0
+    yield NotifyAction(
+        key=f"{context.channel.id}/{cause.key}/{thread.episode + (not is_reminder)}/"
+        f"{thread.turn if is_reminder else 0}/environment-dirty",
+        channel=context.channel.id,
+        thread=cause.key,
+        occasion="still-failing" if is_reminder else "environment-dirty",
+        message=build_dirty_message(context.routing, cause, results),
+        reason=f"{cause.words}; {why}",
+        at=context.now,
+        loud=due <= context.now,
+        not_before=due if due > context.now else 0,
+        replaces=tuple(one.key for one in thread.waiting) if is_reminder else (),
+        invocations=(context.invocation,),
+        ticket=Ticket(wish="failing", failed_at=max(one.at for one in results), owner=next(iter(list_owners(results)), "")),
+        causes=(cause,),
+        episode=thread.episode if is_reminder else thread.episode + 1,
+        turn=thread.turn if is_reminder else 0,
+    )
+
+
+def _decide_clean_again(context: ChannelContext, thread: Thread, cause: Cause, result: PastScenario) -> Iterator[NotifyAction]:
+    """Yield the notification that an environment that was left dirty (not restored) is clean again, if it is routed here."""
+    why = _route_reason(context, "recovered", [result]) or _route_reason(context, "environment-dirty", [result])
+    if not why:
+        return
+    yield NotifyAction(
+        key=f"{context.channel.id}/{cause.key}/{thread.episode}/{thread.turn}/recovered",
+        channel=context.channel.id,
+        thread=cause.key,
+        occasion="recovered",
+        message=build_clean_again_message(context.routing, cause, result, reported_at=thread.now[0].action.at),
+        reason=f"{cause.words} before, and clean now; {why}",
+        at=context.now,
+        replaces=tuple(one.key for one in thread.waiting),
+        invocations=(context.invocation,),
+        ticket=Ticket(wish="clean", failed_at=thread.failed_at, clean=context.routing.rules.close_after),
+        causes=(cause,),
+        episode=thread.episode,
+        turn=thread.turn,
+    )
+
+
+def _route_reason(context: ChannelContext, occasion: Occasion, results: Sequence[PastScenario]) -> str:
+    """Return a sentence that explains why an event about these results is routed to the channel, or "" if it is not."""
+    event = RoutedEvent(
+        occasion=occasion,
+        scenarios=tuple(results),
+        environment_class=results[0].environment_class,
+        subject=context.past.invocation.subject,
+    )
+    return explain_route(context.routing, context.channel, event)

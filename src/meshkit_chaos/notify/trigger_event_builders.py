@@ -1,0 +1,131 @@
+"""The triggers of notifications: results, gate decisions, expiring overrides and a missing nightly run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from meshkit_chaos.errors import ChaosError, UsageError
+from meshkit_chaos.execution.report_file_writer import render_reports
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
+from meshkit_chaos.gate.release_check_workflow import try_store_decision
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
+from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.logs import logger
+from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
+from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
+from meshkit_chaos.notify.result_import_and_enqueue import Decider, DeciderFactory, EnqueueResult
+from meshkit_chaos.notify.routes_file import RoutesFile
+from meshkit_chaos.notify.routing_config_model import Routing
+
+
+def build_results_trigger(routing: Routing) -> DeciderFactory:
+    """Return a factory that creates, for one invocation's results, the function that decides its notifications."""
+    from meshkit_chaos.notify.result_notification_decisions import decide_notifications  # noqa: PLC0415  # start-up time
+
+    def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
+        """Return the function that decides which notifications to send about this invocation's results."""
+        return lambda history, deliveries, now: decide_notifications(
+            invocation, scenarios, history=history, deliveries=deliveries, routing=routing, now=now
+        )
+
+    return trigger_for
+
+
+def build_gate_triggers(routing: Routing, decisions: Sequence[Decision], overrides: Path | None) -> tuple[Decider, ...]:
+    """Return functions that decide which notifications to send about gate decisions and overrides that expire soon.
+
+    The overrides file is read immediately. Raises UsageError and DocumentError.
+    """
+    from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides  # noqa: PLC0415  # start-up time
+
+    def trigger_for(decision: Decision) -> Decider:
+        """Return the function that decides which notifications to send about this release gate decision."""
+        return lambda history, deliveries, now: decide_gate(
+            decision, history=history, deliveries=deliveries, routing=routing, now=now
+        )
+
+    entries = read_overrides_at(overrides, None)
+
+    def expiry_trigger(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
+        """Return the notifications to send about release gate overrides that expire soon."""
+        return decide_overrides(entries, history=history, deliveries=deliveries, routing=routing, now=now)
+
+    return (*map(trigger_for, decisions), *([expiry_trigger] if entries.entries else []))
+
+
+def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Callable[[str], None]) -> Decider:
+    """Return a function that decides which notifications to send if the scheduled nightly run is missing.
+
+    That function also passes the nightly run's status to ``report``. Raises UsageError if the policy has no schedule, and
+    DocumentError if it is invalid.
+    """
+    from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status  # noqa: PLC0415  # start-up time
+
+    nightly = read_policy(policy, None).nightly
+    if nightly is None:
+        raise UsageError(f"{policy} has no schedule for the nightly run", hint="add `nightly: {cron: …}` to it")
+
+    def decide(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
+        """Report whether the scheduled nightly run is missing, and return the notifications to send about that."""
+        report(describe_nightly_status(nightly, history=history, deliveries=deliveries, now=now))
+        return decide_nightly(nightly, history=history, deliveries=deliveries, routing=routing, now=now)
+
+    return decide
+
+
+def _enqueue_result(history: History, result: str, routes: RoutesFile) -> EnqueueResult:
+    """Enqueue the notifications for one result, which is a results directory to import or an invocation id."""
+    from meshkit_chaos.notify.result_import_and_enqueue import enqueue_for_stored, ingest_and_enqueue  # noqa: PLC0415  # start-up time
+
+    decide = build_results_trigger(routes.routing)
+    if Path(result).is_dir():
+        _, decided = ingest_and_enqueue(history, Path(result), decide, documents=render_reports)
+        return decided
+    return history.database.retry(enqueue_for_stored, history, result, decide)
+
+
+def resolve_invocation(history: History, name: str) -> str:
+    """Return the id of the invocation that ``name`` refers to: its own ULID, a run's ULID, or ``latest``.
+
+    Raises UsageError if the history has no such invocation.
+    """
+    if name == "latest":
+        newest = history.invocations()
+        name = newest[0].invocation if newest else name
+    found = history.invocation_of_run(name) or name
+    if history.invocation(found) is None:
+        raise UsageError(f"{name} is neither a results directory nor an invocation in this history", hint="check the path")
+    return found
+
+
+def enqueue(history: History, decide: Decider) -> EnqueueResult:
+    """Call ``decide`` and put the notifications that it returns in the outbox, retrying if the database is unavailable."""
+    from meshkit_chaos.notify.result_import_and_enqueue import enqueue_notifications as enqueue_decided  # noqa: PLC0415  # start-up time
+
+    return history.database.retry(enqueue_decided, history, decide)
+
+
+def enqueue_notifications(
+    history: History, routes: RoutesFile, *, results: Sequence[str], decisions: Sequence[Decision], triggers: Sequence[Decider]
+) -> tuple[EnqueueResult, int]:
+    """Store results and gate decisions in the history, and put their messages in the outbox.
+
+    ``results`` are directories or invocation ids. Returns the new messages and the number of results that were rejected.
+    """
+    decided, rejected = EnqueueResult(), 0
+    for result in [result if Path(result).is_dir() else resolve_invocation(history, result) for result in results]:
+        try:
+            decided += _enqueue_result(history, result, routes)
+        except UsageError:
+            raise
+        except ChaosError as error:
+            rejected += 1
+            logger.warning(f"{result}: rejected: {error.message}\nhint: {error.hint}")
+    for decision in decisions:
+        try_store_decision(history.store, decision)
+    for decide in triggers:
+        decided += enqueue(history, decide)
+    store_delivery_records(history, decided.changed_keys)
+    return decided, rejected

@@ -1,0 +1,177 @@
+"""The Azure Pipelines platform: parse its pipelines and templates, and format its log commands."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from meshkit_chaos.errors import Problem, UsageError
+from meshkit_chaos.pipelines.deployment_approver_lookup import azure_approver
+from meshkit_chaos.pipelines.parsed_workflow_model import (
+    Job,
+    PipelineDefinition,
+    PipelineStep,
+    list_items,
+    node_at,
+    scalar_or_list,
+    scalar_text,
+)
+from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform, Level
+from meshkit_chaos.pipelines.settings import Cluster
+from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
+
+
+class Azure(CiPlatform):
+    """The support for Azure Pipelines as a CI platform: its pipeline syntax, logging commands and approvals."""
+
+    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:
+        """Return the jobs and steps of an Azure pipeline or template, or None if the YAML file is neither."""
+        if all(root.child(key) is None for key in ("stages", "jobs", "steps", "extends")):
+            return None
+        return PipelineDefinition(
+            path=path, platform=self.name, reusable=True, jobs=tuple(_parse_jobs(root)), root=root, lines=lines
+        )
+
+    def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
+        """Return whether a step's script runs with ``errexit`` and with ``pipefail``. Azure sets neither."""
+        return False, False
+
+    def find_specific_problems(self, definition: PipelineDefinition) -> tuple[Problem, ...]:
+        """Return no problems, because there are no pipeline checks that apply only to Azure."""
+        return ()
+
+    def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
+        """Return the ``condition:`` line that runs ``job`` only if the release gate job that it depends on succeeded."""
+        return f"condition: eq(dependencies.{min(gates.keys() & set(job.needs))}.result, 'Succeeded')"
+
+    def can_succeed_undecided(self, gate: Job) -> bool:
+        """Return False, because on Azure a release gate job cannot succeed without having reached a decision."""
+        return False
+
+    def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str:
+        """Return a hint on adding the attempt number to an artifact's name, so that a rerun can publish it again."""
+        return f"artifact: {name}-$(System.StageAttempt)-$(System.JobAttempt), and download {name}-*/**"
+
+    def annotation(self, level: Level, line: str) -> str:
+        """Return the Azure logging command that shows a line of text as an error or a warning."""
+        return f"##vso[task.logissue type={level}]{line.replace('%', '%AZP25')}"
+
+    def publish_summary(self, markdown: Path) -> str:
+        """Return the Azure logging command that shows a Markdown file on the pipeline run's summary page."""
+        return f"##vso[task.uploadsummary]{markdown.resolve()}\n"
+
+    def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
+        """Return who, other than the ``authors``, approved a pipeline run, given Azure's list of approvals as JSON.
+
+        Raises UsageError if ``environment`` is given, because Azure's approvals do not name one.
+        """
+        if environment:
+            message = "--environment is not supported for Azure, whose approvals do not name an environment"
+            raise UsageError(message, hint="remove --environment")
+        return azure_approver(approvals, authors=authors)
+
+    def secret_name_problem(self, name: str) -> None:
+        """Return None, because no secret name is rejected for Azure."""
+        return
+
+    def cluster_secret_notes(self, cluster: Cluster) -> Iterator[str]:
+        """Yield instructions for storing a cluster's secrets in an Azure variable group and as secure files."""
+        group = f"chaos-cluster-{cluster.id}"
+        if cluster.secrets:
+            yield f"{cluster.id}: give the variable group {group} the secret variables {', '.join(cluster.secrets)}"
+        for name in cluster.secret_files:
+            yield f"{cluster.id}: upload the secure file {group}.{name}"
+
+    def repository_notes(self, repository: Path) -> tuple[str, ...]:
+        """Return no warnings, because nothing in a repository is known to keep the generated Azure pipelines from running."""
+        return ()
+
+
+def _template_paths(*names: str) -> dict[str, str]:
+    """Map the template of each named pipeline to the path of the file that it generates."""
+    return {f"{name}.yml.j2": f"azure-pipelines/chaos-{name}.yml" for name in names}
+
+
+AZURE: Final = Azure(
+    name="azure",
+    title="Azure",
+    templates=_template_paths("nightly", "on-demand", "release-gate", "pull-request", "recover", "run-steps", "setup"),
+    notification_templates=_template_paths("tell", "watch"),
+    comparison_templates=_template_paths("compare"),
+    file_patterns=("azure-pipelines*.yml", "azure-pipelines*.yaml", "azure-pipelines/*.yml", "azure-pipelines/*.yaml"),
+    always="condition: always()",
+    condition_key="condition",
+    tolerance_key="continueOnError",
+    untrusted_value=re.compile(
+        r"\$\{\{\s*parameters\..*?\}\}|\$\((?:Build\.SourceBranch(?:Name)?|Build\.SourceVersionMessage|Build\.RequestedFor\w*"
+        r"|System\.PullRequest\.\w+)\)",
+        re.IGNORECASE,
+    ),
+    job_token=None,
+    secrets_place="the pipeline",
+    schedule_warning="Azure stops schedules when the organisation is not used, including that of chaos-watch",
+    single_runner_hint="an Azure job runs in a single pool",
+    no_pages_hint="on Azure, the dashboard is published as the artifact chaos-dashboard",
+)
+
+
+def _find_script(step: YamlNode) -> YamlNode | None:
+    """Return the YAML node of an Azure step's inline script, or None if it has none."""
+    scripts = (step.child(key) for key in ("bash", "script", "pwsh", "powershell"))
+    return next((script for script in scripts if script is not None), None) or node_at(step, "inputs", "script")
+
+
+def _parse_jobs(root: YamlNode) -> Iterator[Job]:
+    """Yield the jobs of all stages. The top-level steps of a template or pipeline count as one job."""
+    for stage in _flatten_items(root.child("stages")):
+        yield from _parse_jobs(stage)
+    for node in _flatten_items(root.child("jobs")):
+        name = scalar_text(node.child("job")) or scalar_text(node.child("deployment")) or scalar_text(node.child("template"))
+        yield Job(
+            id=name,
+            node=node,
+            position=(node.line, node.column),
+            steps=tuple(_parse_steps(node)),
+            needs=_parse_dependencies(node),
+            condition=node.child("condition"),
+            continue_on_error=node.child("continueOnError"),
+        )
+    if root.child("steps") is not None:
+        yield Job(id="", node=root, position=(root.line, root.column), steps=tuple(_parse_steps(root)))
+
+
+def _parse_dependencies(job: YamlNode) -> tuple[str, ...]:
+    """Return the names in a job's ``dependsOn``, including those under a ``${{ if … }}:`` condition."""
+    keys = job.children if isinstance(job.children, dict) else {}
+    parents = [job, *(job.child(key) for key in keys if key.startswith("${{"))]
+    return tuple(name for parent in parents for name in scalar_or_list(node_at(parent, "dependsOn")))
+
+
+_DEPLOYMENT_HOOKS: Final = ("preDeploy", "deploy", "routeTraffic", "postRouteTraffic")
+
+
+def _parse_steps(job: YamlNode) -> Iterator[PipelineStep]:
+    """Yield the steps of an Azure job, including those in the hooks of a ``runOnce`` deployment."""
+    step_lists = [job.child("steps")]
+    strategy: Any = node_at(job, "strategy", "runOnce")
+    step_lists += [node_at(strategy, phase, "steps") for phase in _DEPLOYMENT_HOOKS]
+    step_lists += [node_at(strategy, "on", end, "steps") for end in ("failure", "success")]
+    for step_list in step_lists:
+        for node in _flatten_items(step_list):
+            yield PipelineStep(node=node, script=_find_script(node), shell="bash" if node.child("bash") is not None else "")
+
+
+def _flatten_items(node: YamlNode | None) -> Iterator[YamlNode]:
+    """Yield the items of a YAML list, including those nested under ``${{ if … }}:`` and ``${{ each … }}:``.
+
+    An item that has ordinary keys next to such an expression is yielded as it is.
+    """
+    for item in list_items(node):
+        keys = tuple(item.children) if isinstance(item.children, dict) else ()
+        if not keys or not all(key.startswith("${{") for key in keys):
+            yield item
+            continue
+        for key in keys:
+            yield from _flatten_items(item.child(key))

@@ -1,0 +1,160 @@
+"""Pipeline checks that apply only to GitHub Actions: skipped releases, dropped runs and unpinned actions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from meshkit_chaos.errors import Problem
+from meshkit_chaos.pipelines.job_classification import (
+    DEPLOY_PAGES,
+    always_runs,
+    called_file,
+    is_gate,
+    node_position,
+    only_exports_dashboard,
+    only_notifies,
+    problem_at,
+    runs_command,
+    targets_enterprise_server,
+)
+from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, node_at, scalar_text
+from meshkit_chaos.pipelines.pinned_github_actions import DEPRECATED_COMMITS, PINS
+from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
+
+_STATUS_FUNCTION: Final = re.compile(r"\b(?:always|cancelled|failure)\(\)")
+"""A condition with one of these functions is always evaluated. Others are evaluated only after success."""
+
+
+def github_problems(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Run all pipeline checks that are specific to GitHub Actions."""
+    yield from _find_skipped_releases(definition)
+    yield from _find_gates_without_output(definition)
+    yield from _find_unpinned_actions(definition)
+    if not targets_enterprise_server(definition):
+        yield from _find_dropped_runs(definition)
+
+
+def release_condition(job: Job, gates: Mapping[str, Job]) -> str:
+    """Return the ``if:`` line that runs a GitHub job only if all jobs that it needs succeeded and allowed the release.
+
+    ``gates`` holds the jobs that check the release gate, by id.
+    """
+    terms = ["!cancelled()"]
+    for name in job.needs:
+        terms.append(f"needs.{name}.result == 'success'")
+        if name in gates and called_file(gates[name]):
+            terms.append(f"needs.{name}.outputs.open == 'true'")
+    existing = scalar_text(job.condition).strip().removeprefix("${{").removesuffix("}}").strip()
+    if existing and not _STATUS_FUNCTION.search(existing) and existing != "success()":
+        terms.append(f"({existing})" if "||" in existing else existing)
+    return f"if: ${{{{ {' && '.join(terms)} }}}}"
+
+
+def _find_skipped_releases(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find jobs after a gate that GitHub can skip even though the gate opened.
+
+    GitHub skips a job without a status function if any direct or indirect dependency was skipped. The decision of a gate that
+    always runs would then have no effect.
+    """
+    gates = {job.id: job for job in definition.jobs if is_gate(job)}
+    for job in definition.jobs:
+        is_dashboard = only_exports_dashboard(job) or any(step.text("uses").startswith(DEPLOY_PAGES) for step in job.steps)
+        if is_gate(job) or only_notifies(job) or is_dashboard or _STATUS_FUNCTION.search(scalar_text(job.condition)):
+            continue
+        earlier_gates = [
+            name for name in _transitive_needs(definition, job) if name in gates and _can_open_after_skip(gates[name])
+        ]
+        if earlier_gates:
+            position = job.position if job.condition is None else node_position(job.condition)
+            message = f"{job.id} is skipped even if {earlier_gates[0]} opens, whenever an earlier or nested job was skipped"
+            yield problem_at(definition, position, "release-skipped", message, release_condition(job, gates))
+
+
+def _can_open_after_skip(gate: Job) -> bool:
+    """Return whether a release gate job can succeed although a job before it, or inside its workflow, was skipped."""
+    return bool(called_file(gate)) or (bool(gate.needs) and gate.condition is not None and always_runs(gate.condition))
+
+
+def _transitive_needs(definition: PipelineDefinition, job: Job) -> tuple[str, ...]:
+    """Return the ids of all jobs that a job depends on directly or indirectly, the nearest first."""
+    needs = {other.id: other.needs for other in definition.jobs}
+    found: dict[str, None] = {}
+    pending = list(job.needs)
+    while pending:
+        name = pending.pop(0)
+        if name not in found:
+            found[name] = None
+            pending += needs.get(name, ())
+    return tuple(found)
+
+
+def _find_gates_without_output(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find a reusable gate workflow that lacks the output ``open``, which a release job needs to check."""
+    entry = node_at(definition.root, "on", "workflow_call")
+    gate = next((job for job in definition.jobs if is_gate(job)), None)
+    if entry is None or gate is None or node_at(entry, "outputs", "open") is not None:
+        return
+    workflow_hint = f'below `workflow_call:` write `outputs: {{open: {{value: "${{{{ jobs.{gate.id}.outputs.open }}}}"}}}}`'
+    job_hint = (
+        f', add `outputs: {{open: "${{{{ steps.decision.outputs.open }}}}"}}` to {gate.id}, `id: decision` to its step, and '
+        '`echo open=true >> "$GITHUB_OUTPUT"` after `gate check`'
+    )
+    message = "the gate has no output that shows that it opened, so a release job cannot check it"
+    yield problem_at(
+        definition,
+        node_position(entry),
+        "release-skipped",
+        message,
+        workflow_hint if called_file(gate) else workflow_hint + job_hint,
+    )
+
+
+def _find_dropped_runs(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find GitHub jobs that run scenarios or notify, and that their concurrency group can cancel while they wait."""
+    for job in definition.jobs:
+        group = job.node.child("concurrency")
+        if group is None or not runs_command(job, "run", "notify send", "notify watch"):
+            continue
+        if scalar_text(group.child("cancel-in-progress")) != "true" and scalar_text(group.child("queue")) != "max":
+            message = f"if two {job.id} jobs are waiting for a third, the first of them is cancelled"
+            yield problem_at(definition, node_position(group), "waiting-run-dropped", message, "concurrency: queue: max")
+
+
+_COMMIT: Final = re.compile(r"[0-9a-f]{40}|sha256:[0-9a-f]{64}")
+_UPGRADE_NOTES: Final = {
+    "d3f86a106a0bac45b974a628896c90dbdf5c8093": ", which extracts a single artifact directly into `path`, without a "
+    "subdirectory; `pipelines init --force` writes "
+    "steps that handle both layouts"
+}
+"""Behaviour changes to mention when recommending an upgrade, by the action's old commit."""
+
+
+def _find_unpinned_actions(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find actions that are not pinned to a commit, or are pinned to one with a deprecated Node.js version."""
+    nodes: Iterable[YamlNode | None] = [
+        *(node_at(job.node, "uses") for job in definition.jobs),
+        *(step.child("uses") for step in definition.steps()),
+    ]
+    for node in nodes:
+        name, _, version = scalar_text(node).rpartition("@")
+        if node is not None and version in DEPRECATED_COMMITS:
+            current = PINS[name.partition("/")[2].replace("-", "_")]
+            message = f"{name} at this commit needs a Node.js version that GitHub has deprecated"
+            yield problem_at(
+                definition, node_position(node), "old-runtime", message, f"uses: {current}{_UPGRADE_NOTES.get(version, '')}"
+            )
+        if (
+            node is not None
+            and scalar_text(node)
+            and not scalar_text(node).startswith(("./", "$"))
+            and not _COMMIT.fullmatch(version)
+        ):
+            yield problem_at(
+                definition,
+                node_position(node),
+                "unpinned-action",
+                f"{scalar_text(node)} is not pinned to a commit",
+                f"write {name or scalar_text(node)}@ followed by the full commit hash, with the version as a comment",
+            )

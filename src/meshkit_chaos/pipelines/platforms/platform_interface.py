@@ -1,0 +1,112 @@
+"""The interface of a CI platform. It covers every difference between platforms, and has no defaults."""
+
+from __future__ import annotations
+
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from meshkit_chaos.errors import Problem
+from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep
+from meshkit_chaos.pipelines.settings import Cluster
+from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
+
+Level = Literal["error", "warning"]
+
+
+@dataclass(frozen=True, kw_only=True)
+class CiPlatform(ABC):
+    """The interface to a CI platform, such as GitHub Actions, for generating, parsing and checking its pipelines.
+
+    Its templates are in ``pipelines/templates/NAME``.
+    """
+
+    name: str
+    title: str
+    """The name for messages."""
+    templates: Mapping[str, str]
+    """The path in the repository of each template that is always written. ``setup.yml.j2`` is required."""
+    notification_templates: Mapping[str, str]
+    """The templates that are written if there is a routes file."""
+    comparison_templates: Mapping[str, str]
+    """The templates that are written with ``--compare``. Without any, that option is rejected."""
+    file_patterns: tuple[str, ...]
+    """The globs of the files that ``pipelines check`` reads by default."""
+    always: str
+    """The YAML line that makes a job or step run even after a failure, for hints."""
+    condition_key: str
+    """The key of the condition of a job or step."""
+    tolerance_key: str
+    """The key that lets a job or step fail without failing the pipeline."""
+    untrusted_value: re.Pattern[str]
+    """The pattern of the CI expressions that interpolate untrusted text into a script."""
+    job_token: str | None
+    """The variable in which every job gets a token for opening tickets, if there is one."""
+    secrets_place: str
+    """Where users create secrets, to complete "create secrets in …"."""
+    schedule_warning: str
+    """The condition under which the platform stops running scheduled pipelines."""
+    single_runner_hint: str | None
+    """Why a job can name only one runner label; None if it can name several."""
+    no_pages_hint: str | None
+    """Where the dashboard is published instead of a website; None if ``--pages`` is supported."""
+
+    @abstractmethod
+    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:
+        """Return the jobs and steps of a pipeline file, or None if the file is not for this platform."""
+
+    @abstractmethod
+    def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
+        """Return whether the step's script runs with ``errexit``, and whether with ``pipefail``."""
+
+    @abstractmethod
+    def find_specific_problems(self, definition: PipelineDefinition) -> Iterable[Problem]:
+        """Run the pipeline checks that apply only to this platform."""
+
+    @abstractmethod
+    def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
+        """Return the YAML line that runs the CI job ``job`` only if the release gates that it depends on have opened."""
+
+    @abstractmethod
+    def can_succeed_undecided(self, gate: Job) -> bool:
+        """Return whether a release gate job can succeed without a decision on this CI platform.
+
+        If so, a release job must also check the gate job's output ``open``.
+        """
+
+    @abstractmethod
+    def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str | None:
+        """Return how to name an artifact so that a rerun can publish it, or None if a rerun can reuse the name."""
+
+    @abstractmethod
+    def annotation(self, level: Level, line: str) -> str:
+        """Return the CI logging command that shows ``line`` as an error or a warning on the pipeline run's page.
+
+        The text must not be able to issue a command.
+        """
+
+    @abstractmethod
+    def publish_summary(self, markdown: Path) -> str:
+        """Show a Markdown file on the run's page. Return the commands for the CI agent that this needs, if any."""
+
+    @abstractmethod
+    def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
+        """Return who approved a pipeline run, given the platform's list of approvals.
+
+        Raises ChaosError unless someone other than the ``authors`` approved it.
+        """
+
+    @abstractmethod
+    def secret_name_problem(self, name: str) -> str | None:
+        """Return a hint on renaming a secret if the CI platform does not allow its name, and otherwise None."""
+
+    @abstractmethod
+    def cluster_secret_notes(self, cluster: Cluster) -> Iterable[str]:
+        """Return instructions on where to create the CI secrets that one cluster's job needs."""
+
+    @abstractmethod
+    def repository_notes(self, repository: Path) -> Iterable[str]:
+        """Warn about anything in the repository that keeps the generated pipelines from running."""

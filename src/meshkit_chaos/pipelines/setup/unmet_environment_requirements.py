@@ -1,0 +1,123 @@
+"""Find what an environment needs in CI that neither the pipeline settings nor the runner provide.
+
+Each unmet requirement is described in a sentence, together with the option that fixes it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.command_allowlist import environment_commands, scenario_commands
+from meshkit_chaos.environments.install_hints import package_of
+from meshkit_chaos.environments.kinds.driver import load_driver
+from meshkit_chaos.pipelines.settings import PipelineSettings
+from meshkit_chaos.pipelines.setup.required_secret_variables import find_secret_files
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+
+_OWN_PACKAGE: Final = re.compile(r"(?<![\w/])meshkit[-_.]chaos(?:\[(?P<extras>[^\]]*)\]|(?!\w))", re.IGNORECASE)
+_STANDARD_PROGRAMS: Final = re.compile(r"sh|bash|env|python3?")
+_ENABLE_NAMESPACES: Final = "sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 && sudo chmod 666 /dev/net/tun"
+
+
+def describe_unmet_needs(
+    environment: EnvironmentDescription, name: str, settings: PipelineSettings, folder: Path
+) -> Iterator[str]:
+    """Yield a sentence for each thing that an environment lacks to run in CI, prefixed with its file ``name``."""
+    for need in (*_unmet_by_settings(environment, settings, folder), *_unmet_by_runner(environment, settings)):
+        yield f"{name}: {need}"
+    if environment.lease:
+        yield (
+            f"{name}: its lease {environment.lease} works only if MESHKIT_CHAOS_HISTORY points to the same database on "
+            "every runner"
+        )
+
+
+def _unmet_by_settings(environment: EnvironmentDescription, settings: PipelineSettings, folder: Path) -> Iterator[str]:
+    """Yield a sentence for each pipeline option or secret file that would keep the environment from running in CI."""
+    if not settings.allow_commands and (count := _describe_command_count(environment, folder / settings.file)):
+        yield f"its nightly runs need {count}, which are rejected unless you add --allow-commands"
+    built = any(binary.build for binary in environment.binaries.values())
+    if built and not settings.native:
+        yield "it has binaries that must be built first; add --native"
+    if settings.native and not environment.binaries:
+        yield "it has no binaries, so its nightly runs would be rejected; generate its pipelines without --native"
+    if missing := find_secret_files(environment):
+        yield (
+            f"a secret is read from the file {missing[0]}, which CI jobs do not have; use a variable (`env:`), which "
+            "becomes a CI secret"
+        )
+
+
+def _unmet_by_runner(environment: EnvironmentDescription, settings: PipelineSettings) -> Iterator[str]:
+    """Yield a sentence for each package, program or permission that the environment needs and the CI runner lacks."""
+    programs = _required_programs(environment)
+    wanted = [("lab", "etcd comes")] if "etcd" in programs else []  # the extra does not provide /usr/bin/etcd
+    wanted += [("network", "its isolated network comes")] if environment.network is not None else []
+    for extra, prefix in wanted:
+        if _lacks_extra(settings, extra):
+            yield f"{prefix} with the extra `{extra}`, which is missing from --install; install meshkit-chaos[{extra}] there"
+    if settings.runs_on:
+        return
+    yield from load_driver(environment).describe_ci_requirements(environment)
+    if environment.network is not None and not any("userns" in line for line in settings.install):
+        yield f"hosted runners do not allow creating a network unless --install also runs '{_ENABLE_NAMESPACES}'"
+    if environment.clock and not any("faketime" in line for line in settings.install):
+        yield "clock faults do not work on hosted runners unless --install also runs 'sudo apt-get install --yes faketime'"
+    names = sorted({Path(program).name for program in programs - {"etcd"}})
+    if missing := [_format_with_package(program) for program in names if not _is_installed(program, settings)]:
+        yield (
+            f"its members run {', '.join(missing)}; install that with --install too, or use --runs-on to choose a runner that "
+            "has it"
+        )
+
+
+def _describe_command_count(environment: EnvironmentDescription, scenario_file: Path) -> str:
+    """Return a phrase such as "2 commands from your YAML files", or "" if there are none.
+
+    It counts the external commands in the environment and the scenarios that need ``--allow-commands``.
+    """
+    uses = environment_commands(environment)
+    if scenario_file.is_file():
+        scenarios = load_scenarios(scenario_file.read_bytes(), path=str(scenario_file), environment=environment).value
+        if scenarios is not None:
+            uses = (*environment_commands(environment, used_by=scenarios.scenarios), *scenario_commands(scenarios.scenarios))
+    return f"{len(uses)} command{'s' if len(uses) > 1 else ''} from your YAML files" if uses else ""
+
+
+def _required_programs(environment: EnvironmentDescription) -> set[str]:
+    """Return the programs that members and clients run and that must be installed on the machine.
+
+    These are named without a directory or belong to a known package. Shells and Python are excluded.
+    """
+    commands = tuple(member.command for member in environment.all_programs)
+    first = [command[0] for command in commands if command]
+    named = {environment.vars.get(word.removeprefix("${var.").removesuffix("}"), word) for word in first}
+    installed = {name for name in named if package_of(name) or not re.search(r"[/$]", name)}
+    return {name for name in installed if not _STANDARD_PROGRAMS.fullmatch(name)}
+
+
+def _is_installed(program: str, settings: PipelineSettings) -> bool:
+    """Return whether the install commands mention the program or its Debian package."""
+    return any(word in line for line in settings.install for word in (program, package_of(program) or program))
+
+
+def _format_with_package(program: str) -> str:
+    """Return the program's name, followed by its Debian package if that has another name."""
+    package = package_of(program)
+    return f"{program} (Debian's {package})" if package not in {"", program} else program
+
+
+def _lacks_extra(settings: PipelineSettings, extra: str) -> bool:
+    """Return whether the pipeline's install commands install ``meshkit-chaos`` without this optional pip extra.
+
+    The result is False if that is unclear.
+    """
+    installs = [found["extras"] or "" for line in settings.install for found in _OWN_PACKAGE.finditer(line)]
+    installed_separately = any(
+        name in line for line in settings.install for name in {"lab": ["etcd"], "network": ["pyroute2"]}[extra]
+    )
+    return bool(installs) and not installed_separately and not any(extra in extras for extras in installs)

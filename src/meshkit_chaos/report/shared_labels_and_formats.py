@@ -1,0 +1,192 @@
+"""The labels, symbols, sentences and number formats that all reports share, so that they use the same terms."""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from meshkit_chaos.judge.exit_code import exit_code
+from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID
+from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
+from meshkit_chaos.judge.final_environment_state import TORN_DOWN_HINT
+from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.judge.recovery_objectives import HOLD_LONGER
+from meshkit_chaos.judge.verdict_and_finding_types import (
+    EnvironmentName,
+    Finding,
+    InvocationVerdict,
+    Measurement,
+    OutcomeName,
+    Verdict,
+    VerdictName,
+)
+from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
+from meshkit_chaos.run_journal.executable_info import is_simulated
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count, format_duration, format_interval, format_lower_bound
+
+VERDICT_LABELS: Final[dict[VerdictName, str]] = {
+    "pass": "Pass",
+    "fail": "Fail",
+    "inconclusive": "Inconclusive",
+    "invalid": "Invalid",
+    "not-run": "Not run",
+}
+VERDICT_SYMBOLS: Final[dict[VerdictName, str]] = {"pass": "✓", "fail": "✗", "inconclusive": "?", "invalid": "!", "not-run": "–"}
+VERDICT_MEANINGS: Final[dict[VerdictName, str]] = {
+    "pass": "every objective that counts was measured and met",
+    "fail": "an objective was missed",
+    "inconclusive": "the measurements are incomplete, or too close to a limit to decide",
+    "invalid": "the experiment did not work as planned, so it shows nothing about the system",
+    "not-run": "never started",
+}
+ENVIRONMENT_STATES: Final[dict[EnvironmentName, str]] = {
+    "clean": "clean: everything was rolled back, and that was verified",
+    "dirty": "dirty: the rollback did not restore it",
+    "unknown": "unknown: the rollback was not verified",
+    "untouched": "untouched: nothing was injected",
+}
+SIMULATED_NOTE: Final = "simulated: no real member ran, so this is no evidence about a real build"
+OUTCOME_LABELS: Final[dict[OutcomeName, str]] = {
+    "completed": "the run completed",
+    "aborted": "the run was aborted",
+    "crashed": "the run crashed",
+    "not-run": "the run never started",
+}
+# The sort order of verdicts in reports, with those that need attention first.
+URGENCY: Final[dict[VerdictName, int]] = {"fail": 0, "invalid": 1, "inconclusive": 2, "not-run": 3, "pass": 4}
+
+
+def describe_environment_state(state: EnvironmentName, runs: Sequence[Verdict]) -> str:
+    """Describe the state in which runs left their environment, noting if it was torn down or had no faults."""
+    if state == "dirty" and was_torn_down(runs):
+        return "dirty: the rollback did not restore it, and it has since been torn down"
+    fault_free = [any(finding.id == FAULT_FREE_ID for finding in run.findings) for run in runs]
+    return "clean: no fault was injected" if state == "clean" and fault_free and all(fault_free) else ENVIRONMENT_STATES[state]
+
+
+def was_torn_down(runs: Sequence[Verdict]) -> bool:
+    """Return whether runs failed to restore their environments, but all of those have since been torn down.
+
+    Nothing needs recovering in that case.
+    """
+    dirty = [run for run in runs if run.environment == "dirty"]
+    return bool(dirty) and all(any(finding.hint == TORN_DOWN_HINT for finding in run.findings) for run in dirty)
+
+
+def was_simulated(invocation: InvocationVerdict) -> bool:
+    """Return whether any run of an invocation used a simulated system."""
+    return any(is_simulated(run.binaries) for run in invocation.runs)
+
+
+def describe_exit_code(invocation: InvocationVerdict) -> str:
+    """Return an invocation's exit code with an explanation, such as "exit 1: an objective was missed"."""
+    meanings = {
+        0: "exit 0: every scenario passed",
+        1: "exit 1: an objective was missed",
+        2: "exit 2: not a pass, because evidence is missing or invalid",
+        3: "exit 3: the environment was left dirty; run `meshkit-chaos recover` first"
+        if not was_torn_down(invocation.runs)
+        else "exit 3: the environment was left dirty, but has since been torn down, so there is nothing to recover",
+    }
+    return meanings[exit_code(invocation)]
+
+
+def count_verdicts(verdicts: Iterable[VerdictName]) -> tuple[tuple[VerdictName, int], ...]:
+    """Return each verdict that occurs with its count, the most urgent first."""
+    tally = Counter(verdicts)
+    return tuple((name, tally[name]) for name in sorted(tally, key=URGENCY.__getitem__))
+
+
+def format_number(value: float, digits: int) -> str:
+    """Format a number with at most ``digits`` decimals, no trailing zeros, and a typographic minus sign."""
+    text = f"{value:.{digits}f}"
+    text = text.rstrip("0").rstrip(".") if "." in text else text
+    return "0" if text == "-0" else text.replace("-", "−")
+
+
+def format_span(ns: int) -> str:
+    """Format a duration in nanoseconds with a suitable unit and a typographic minus sign."""
+    return format_duration(ns).replace("-", "−")
+
+
+def format_measurement(measured: Measurement) -> str:
+    """Format a measured time as ``1.42–1.63 s``, rounded outward, or as ``> 3.2 s`` if no recovery was seen.
+
+    ``0 s`` means that the indicator was already good again.
+    """
+    return f"> {format_lower_bound(measured.lo)}" if measured.hi is None else format_interval(measured.lo, measured.hi)
+
+
+def format_limit(measured: Measurement) -> str:
+    """Format the time limit of a measured objective."""
+    return format_duration(measured.limit)
+
+
+def counting_findings(verdict: Verdict) -> tuple[Finding, ...]:
+    """Return the findings that affect a run's verdict, the most urgent first, and objectives first among equals."""
+    relevant = (finding for finding in verdict.findings if not finding.informational)
+    return tuple(sorted(relevant, key=lambda finding: (URGENCY[finding.verdict], finding.about != "objective")))
+
+
+def _deciding_findings(verdict: Verdict) -> list[Finding]:
+    """Return the findings (results of objectives and checks) that determined a run's verdict, most informative first."""
+    found = [finding for finding in counting_findings(verdict) if finding.verdict == verdict.verdict]
+    if verdict.verdict == "inconclusive" and verdict.outcome in ("aborted", "crashed"):
+        return sorted(found, key=lambda finding: finding.about != "outcome")
+    return sorted(found, key=lambda finding: -limit_usage(finding)) if verdict.verdict == "fail" else found
+
+
+def limit_usage(finding: Finding) -> float:
+    """Return a finding's measured time as a multiple of its limit, or 0 if it has no time or no limit."""
+    measured = finding.measured
+    if measured is None or not measured.limit:
+        return 0.0
+    return (measured.lo if measured.hi is None else measured.hi) / measured.limit
+
+
+def find_run_hint(verdict: Verdict) -> str:
+    """Return the first troubleshooting hint for a run that did not pass, or "".
+
+    The hint about an overloaded host comes first, because it explains the others. A hint from any finding but the main one is
+    prefixed with that finding's sentence.
+    """
+    findings = _deciding_findings(verdict) if verdict.verdict != "pass" else []
+    for finding in sorted(findings, key=lambda finding: finding.id != MACHINE_RESOURCES_ID):
+        hint = finding.hint.partition(FAULT_FREE_HINT)[0].rstrip("; ")
+        if hint:
+            return hint if finding is findings[0] else f"{finding.sentence}: {hint}"
+    return ""
+
+
+def explain_run_verdict(verdict: Verdict) -> str:
+    """Return one sentence that explains why a run has its verdict."""
+    deciding = _deciding_findings(verdict)
+    if not deciding:
+        return f"{OUTCOME_LABELS[verdict.outcome]}; there are no further details"
+    if verdict.verdict != "pass":
+        return deciding[0].sentence
+    met = sum(finding.about == "objective" for finding in deciding)
+    held = sum(finding.about == "assumption" for finding in deciding)
+    if (fault_free := next((finding for finding in deciding if finding.id == FAULT_FREE_ID), None)) is not None:
+        return f"{format_count(met, 'objective')} met; {fault_free.sentence}"
+    passed = f"{format_count(met, 'objective')} met, {format_count(held, 'validity check')} passed"
+    if any(HOLD_LONGER in finding.sentence for finding in deciding):
+        return f"{passed}; the revert may have caused the recovery, so {HOLD_LONGER}"
+    return passed
+
+
+def format_repro_command(file: str, verdict: Verdict) -> str:
+    """Return the shell command that repeats a run with the same seed, variables and injection offset."""
+    argv = ["meshkit-chaos", "run", one_line(verdict.scenario), "--file", one_line(file), "--seed", str(verdict.seed)]
+    for name in verdict.given:
+        argv += ["--var", escape_unprintable(f"{name}={verdict.variables.get(name, '')}")]
+    argv += ["--moment", str(Duration(verdict.moment))] if verdict.moment is not None else []
+    return shlex.join(argv)
+
+
+def format_subject(subject: dict[str, str]) -> str:
+    """Format the labels of the build under test as ``key=value`` pairs, or as "not specified"."""
+    return ", ".join(one_line(f"{key}={value}") for key, value in subject.items()) or "not specified"

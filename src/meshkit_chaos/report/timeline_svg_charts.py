@@ -1,0 +1,143 @@
+"""SVG charts of a run's phases and faults over time, and of an objective's measured times against its limit."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from markupsafe import Markup
+
+from meshkit_chaos.judge.verdict_and_finding_types import Measurement, VerdictName
+from meshkit_chaos.report import svg_elements
+from meshkit_chaos.report.chart_axes import TimeAxis
+from meshkit_chaos.report.event_descriptions import format_members, format_offset
+from meshkit_chaos.report.indicator_plot import draw_time_labels
+from meshkit_chaos.report.shared_labels_and_formats import format_limit, format_measurement, format_span
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, PhaseSpan
+
+_PHASE_ROW_HEIGHT: Final = 24
+_LANE_HEIGHT: Final = 38
+_CHAR_WIDTH: Final = 7.2  # pixels, slightly overestimated
+_DESKTOP_WIDTH: Final = 900.0
+_PHONE_WIDTH: Final = 330.0
+_FAULT_PHASES: Final = frozenset({"inject", "hold", "revert"})
+
+
+def draw_timeline(
+    phases: Sequence[PhaseSpan], *, windows: Sequence[FaultWindow], axis: TimeAxis, roles_by_node: Mapping[str, str]
+) -> Markup:
+    """Draw a run's timeline as SVG: a row of phases, and a lane for each fault in order of injection."""
+    height = _PHASE_ROW_HEIGHT + 8 + len(windows) * _LANE_HEIGHT
+    lanes = [
+        part
+        for index, window in enumerate(windows)
+        for part in _draw_fault_lane(
+            window, axis=axis, y=_PHASE_ROW_HEIGHT + 8 + index * _LANE_HEIGHT, role=roles_by_node.get(window.node, "")
+        )
+    ]
+    return svg_elements.drawing(
+        *(svg_elements.vertical_line(axis.at(t), top=_PHASE_ROW_HEIGHT, bottom=height, class_="grid") for t, _ in axis.ticks()),
+        *(_draw_phase(span, axis=axis) for span in phases if span.end > axis.start and span.start < axis.end),
+        *lanes,
+        *draw_time_labels(axis, y=height + 14),
+        height=height + 20,
+        label=_describe_timeline(phases, windows, axis=axis),
+        class_="time-line",
+    )
+
+
+def _describe_timeline(phases: Sequence[PhaseSpan], windows: Sequence[FaultWindow], *, axis: TimeAxis) -> str:
+    """Return the alternative text of a run's timeline, which lists its phases and faults with their times."""
+    parts = [
+        f"{span.phase} from {format_offset(span.start, axis.zero)} to {format_offset(span.end, axis.zero)}" for span in phases
+    ]
+    parts += [_describe_fault_window(window, axis=axis) for window in windows]
+    return "Timeline of the run: " + "; ".join(parts) + "."
+
+
+def _describe_fault_window(window: FaultWindow, *, axis: TimeAxis) -> str:
+    """Describe when a fault was started, acknowledged and reverted, relative to the axis's zero."""
+    name = f"{window.fault} {format_members(window.members)} started at {format_offset(window.intended, axis.zero)}"
+    acked = "never acknowledged" if window.injected is None else f"acknowledged at {format_offset(window.injected, axis.zero)}"
+    reverted = "never reverted" if window.reverted is None else f"reverted at {format_offset(window.reverted, axis.zero)}"
+    return f"{name}, {acked}, {reverted}"
+
+
+def _draw_phase(span: PhaseSpan, *, axis: TimeAxis) -> Markup:
+    """Draw a phase as an SVG block with its name. If the block is too narrow, the name is only a tooltip."""
+    x = axis.at(span.start)
+    width = axis.at(span.end) - x
+    label_width = len(span.phase) * _CHAR_WIDTH + 10
+    fits = "" if width * _PHONE_WIDTH / 100 >= label_width else " wide-only"
+    tip = svg_elements.element(
+        "title", f"{span.phase}, {format_span(span.end - span.start)}, from {format_offset(span.start, axis.zero)}"
+    )
+    tone = "phase active" if span.phase in _FAULT_PHASES else "phase"
+    inside = [tip, svg_elements.element("rect", x=0, y=0, width="100%", height=_PHASE_ROW_HEIGHT, class_=tone)]
+    if width * _DESKTOP_WIDTH / 100 >= label_width:
+        inside.append(svg_elements.element("text", span.phase, x=6, y=16, class_=f"phase-label{fits}"))
+    return svg_elements.element(
+        "svg", *inside, x=svg_elements.percent(x), y=0, width=svg_elements.percent(width), height=_PHASE_ROW_HEIGHT
+    )
+
+
+def _draw_fault_lane(window: FaultWindow, *, axis: TimeAxis, y: float, role: str) -> list[Markup]:
+    """Draw one fault as a horizontal SVG bar in a run's timeline, with its name.
+
+    The bar is solid while the fault was active, hatched during its injection and revert, and open-ended if it was never
+    reverted.
+    """
+    injected = window.injected if window.injected is not None else window.intended
+    revert_start = window.revert_intended if window.revert_intended is not None else window.reverted
+    end = window.reverted if window.reverted is not None else axis.end
+    solid_end = revert_start if revert_start is not None else end
+    parts = [
+        _draw_fault_segment(axis, window.intended, injected, y=y, class_="fault moving", title="being injected"),
+        _draw_fault_segment(axis, injected, solid_end, y=y, class_="fault", title="active"),
+        _draw_fault_segment(axis, solid_end, end, y=y, class_="fault moving", title="being reverted"),
+    ]
+    name = f"{window.fault} {format_members(window.members)}" + (f" ({role})" if role else "")
+    if window.failed:
+        name += ", injection failed"
+    if window.outstanding:
+        name += ", never reverted →"
+    x = axis.at(window.intended)
+    place, anchor = (x, "start") if x < 60 else (axis.at(end), "end")
+    parts.append(svg_elements.text(name, x=place, y=y + 13, anchor=anchor, class_="fault-label"))
+    return parts
+
+
+def _draw_fault_segment(axis: TimeAxis, start: int, end: int, *, y: float, class_: str, title: str) -> Markup:
+    """Draw one part of a fault's bar in a run's timeline as an SVG rectangle, with its times in a tooltip."""
+    x = axis.at(start)
+    tip = f"{title} from {format_offset(start, axis.zero)} to {format_offset(end, axis.zero)}"
+    return svg_elements.rect(x, axis.at(end) - x, y=y + 19, height=12, class_=class_, title=tip)
+
+
+def draw_interval_bar(measured: Sequence[tuple[Measurement, VerdictName]]) -> Markup:
+    """Draw an objective's measured time in each run as an SVG bar against its limit.
+
+    The limit is at three quarters of the width, unless longer times need more space.
+    """
+    due = max((m.limit for m, _ in measured), default=0)
+    reach = max((m.lo if m.hi is None else m.hi for m, _ in measured), default=0)
+    full = max(due * 4 / 3, reach * 1.08, 1.0)
+    blocks = []
+    for measurement, verdict in measured:
+        lo = 100 * measurement.lo / full
+        hi = 100.0 if measurement.hi is None else 100 * measurement.hi / full
+        blocks.append(svg_elements.rect(lo, max(hi - lo, 1.5), y=4, height=10, class_=f"mark {verdict} block"))
+    x = 100 * due / full
+    words = "; ".join(
+        f"{format_measurement(measurement)} against a limit of {format_limit(measurement)}: {verdict}"
+        for measurement, verdict in measured
+    )
+    return svg_elements.drawing(
+        svg_elements.horizontal_line(0, 100, y=9, class_="rail"),
+        svg_elements.rect(x, 100 - x, y=1, height=16, class_="beyond"),
+        *blocks,
+        svg_elements.vertical_line(x, top=0, bottom=18, class_="due"),
+        height=18,
+        label=words or "not measured",
+        class_="interval-bar",
+    )

@@ -1,0 +1,88 @@
+"""Checks the steady state at the end of a baseline, and waits for it while the system is not steady.
+
+The results go to the state machine, and the journal records for each indicator whether it held.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.run import state_machine_messages as do
+from meshkit_chaos.run.live_indicators import LiveIndicators
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Duration
+
+
+def startup_indicators(scenario: Scenario) -> tuple[str, ...]:
+    """Return the indicators that must be good once the system has started.
+
+    These are the steady state's indicators or, if a scenario without faults has none, those of its objectives.
+    """
+    from_objectives = dict.fromkeys(objective.indicator for objective in scenario.objectives) if scenario.quiet else ()
+    return scenario.steady_state.indicators or tuple(from_objectives)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SteadyStateMonitor:
+    """Checks and waits for the steady-state indicators, and reports the results to the state machine.
+
+    ``await_samples`` waits until everything sampled so far is visible.
+    """
+
+    indicators: tuple[str, ...]
+    clock: Clock
+    live_indicators: Callable[[], LiveIndicators]
+    await_samples: Callable[[], Awaitable[None]]
+    emit: Callable[[ev.AnyEvent], None]
+    notify: Callable[[do.Input], None]
+
+    async def wait_until_good(self, within: Duration) -> bool:
+        """Wait at most ``within`` for each steady-state indicator to be good, and return whether all of them were."""
+        now, live = self.clock.monotonic_ns(), self.live_indicators()
+        results = await asyncio.gather(*(live.wait_until_good(name, after=now, within=within) for name in self.indicators))
+        return all(met for met, _ in results)
+
+    async def wait_for_outages_to_end(self, limits: Mapping[str, int], *, until: int) -> None:
+        """Wait for each indicator that is not good now, for at most its limit in ns, and not beyond ``until``."""
+        now, live = self.clock.monotonic_ns(), self.live_indicators()
+        waits = {name: Duration(max(0, min(ns, until - now))) for name, ns in limits.items() if live.last(name).state != "good"}
+        await asyncio.gather(*(live.wait_until_good(name, after=now, within=within) for name, within in waits.items()))
+
+    async def await_steady_state(self, command: do.AwaitSteadyState) -> None:
+        """Wait for the steady state to return, and notify the state machine whether it did in time."""
+        self.notify(do.SteadyStateWaitResult(await self.wait_until_good(Duration(command.within))))
+
+    async def await_settled(self, command: do.AwaitSettled) -> None:
+        """Wait until every indicator has stayed good for its stabilisation time, then end the settle phase early.
+
+        This fires the state machine's ``settled`` timer.
+        """
+        await asyncio.sleep((command.after - self.clock.monotonic_ns()) / 1e9)
+        await self.live_indicators().wait_until_settled(after=command.after)
+        self.notify(do.TimerFired("settled"))
+
+    async def check_baseline(self, command: do.CheckSteadyState) -> None:
+        """Record whether each indicator was good throughout the baseline, and notify the state machine.
+
+        If the command has an end time, the check ends early once the steady state is violated.
+        """
+        cut_short = bool(command.until) and await self._becomes_unsteady(command)
+        if not cut_short:
+            await self.await_samples()
+        held = not cut_short
+        for name in self.indicators:
+            good, detail = self.live_indicators().check_good_since(name, command.since, min_samples=0 if cut_short else 2)
+            if cut_short and good:  # for a baseline that ended early, record only the cause
+                continue
+            held = held and good
+            self.emit(ev.SteadyStateChecked(indicator=name, held=good, detail=detail))
+        self.notify(do.SteadyStateResult(held))
+
+    async def _becomes_unsteady(self, command: do.CheckSteadyState) -> bool:
+        """Wait until the end of the baseline, and return true as soon as an indicator is not good."""
+        left = Duration(max(0, command.until - self.clock.monotonic_ns()))
+        return await self.live_indicators().wait_until_unsteady(self.indicators, since=command.since, within=left)

@@ -1,0 +1,174 @@
+"""Runs undo calls and compares members with their fingerprint, for the engine, the watchdog and ``recover``.
+
+Problems, including lever errors, are returned as messages and not raised.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import LeverCall, MemberState
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ReadinessCheck
+from meshkit_chaos.slo import Duration
+
+ReadyOf = Callable[[str], ReadinessCheck | None]
+"""A function that returns the readiness condition of a member or dependency by name, or None if it has none."""
+Pull = Callable[[LeverCall], Awaitable[None]]
+ANY_DIGEST: Final = "any"
+"""A wildcard digest that matches every other digest."""
+BUILD_DIFFERENCES: Final = ("runs another binary", "was started with other arguments")
+"""The messages for a member that has changed, but may work as well as before."""
+TIMED_OUT: Final = "it did not finish in time"
+_READY_TIMEOUT: Final = Duration(2 * 10**9)
+_OBSERVE_TIMEOUT_S: Final = 300.0
+"""A safety limit for an environment that never responds. A run without active faults has no other deadline."""
+
+
+async def run_undo_calls(
+    environment: Environment, calls: tuple[LeverCall, ...], within_ns: int, *, last_error: str = "", pull: Pull | None = None
+) -> str:
+    """Run the actions (lever calls) that undo a fault, in parallel across members.
+
+    Return the errors, or an empty string on success. ``last_error`` comes from an earlier attempt, and is repeated if this one
+    times out without details. ``pull`` runs each call in place of the environment.
+    """
+    by_member: dict[str, list[LeverCall]] = {}
+    for call in calls:
+        by_member.setdefault(call.member, []).append(call)
+    tasks = [asyncio.create_task(_pull_in_order(pull or environment.pull, member_calls)) for member_calls in by_member.values()]
+    try:
+        await asyncio.wait(tasks, timeout=max(within_ns, 0) / 1e9)
+    finally:
+        for task in tasks:
+            task.cancel()
+        results = await asyncio.gather(*tasks, return_exceptions=True)
+    message = "; ".join(TIMED_OUT if isinstance(one, BaseException) else one for one in results if one)
+    return (
+        f"{message}; before that: {last_error.removeprefix(f'{TIMED_OUT}; before that: ')}"
+        if message == TIMED_OUT and last_error
+        else message
+    )
+
+
+async def _pull_in_order(pull: Pull, calls: list[LeverCall]) -> str:
+    """Run one member's actions (lever calls) in order with ``pull``, and return the first error or an empty string.
+
+    An action that is cancelled while waiting adds what it was waiting for as a note to the exception, which is included.
+    """
+    try:
+        for call in calls:
+            await pull(call)
+    except asyncio.CancelledError as error:
+        return ": ".join((TIMED_OUT, *getattr(error, "__notes__", ())))
+    except Exception as error:  # noqa: BLE001  # whatever failed, the other members must still be reverted
+        return str(error) or type(error).__name__
+    return ""
+
+
+def diff_fingerprints(before: dict[str, MemberState], after: dict[str, MemberState]) -> tuple[str, ...]:
+    """Describe how two snapshots of the members' states differ.
+
+    Process identities are ignored, so a restart is no difference.
+    """
+    out = [f"{name} is missing" for name in before if name not in after]
+    out += [f"{name} was not there before" for name in after if name not in before]
+    for name in before.keys() & after.keys():
+        was, now = before[name], after[name]
+        if was.up != now.up:
+            out.append(f"{name} is {'up' if now.up else 'down'}")
+        elif was.paused != now.paused:
+            out.append(f"{name} is {'paused' if now.paused else 'not paused'}")
+        if was.up and now.up and was.binary_digest not in {ANY_DIGEST, now.binary_digest}:
+            out.append(f"{name} {BUILD_DIFFERENCES[0]}")
+        if was.up and now.up and was.configuration_digest not in {ANY_DIGEST, now.configuration_digest}:
+            out.append(f"{name} {BUILD_DIFFERENCES[1]}")
+        if now.membership == "unknown":
+            out.append(f"it is unknown whether {name} is still a member")
+        elif was.membership != now.membership:
+            out.append(f"{name} is {'a member' if now.membership == 'in' else 'not a member'}")
+        out += [f"the links of {name} are still affected by {layer}" for layer in now.layers if layer not in was.layers]
+        out += [f"the links of {name} are no longer affected by {layer}" for layer in was.layers if layer not in now.layers]
+        out += [f"{name} is still affected by {layer}" for layer in now.conditions if layer not in was.conditions]
+        out += [
+            f"{name} is no longer affected by {layer}" for layer in was.conditions if now.up and layer not in now.conditions
+        ]
+    return tuple(sorted(out))
+
+
+def ignore_digests(before: Mapping[str, MemberState]) -> dict[str, MemberState]:
+    """Return a copy of the member states whose digests match any binary and configuration.
+
+    This is for comparisons after the system was redeployed from outside.
+    """
+    return {
+        name: structs.replace(state, binary_digest=ANY_DIGEST, configuration_digest=ANY_DIGEST)
+        for name, state in before.items()
+    }
+
+
+def find_changed_members(
+    before: Mapping[str, MemberState], after: Mapping[str, MemberState], *, among: Collection[str]
+) -> frozenset[str]:
+    """Return the members in ``among`` whose state differs between two snapshots."""
+    both = before.keys() & after.keys() & set(among)
+    return frozenset(name for name in both if diff_fingerprints({name: before[name]}, {name: after[name]}))
+
+
+async def compare_with_fingerprint(
+    environment: Environment,
+    before: dict[str, MemberState] | None,
+    *,
+    ready: ReadyOf | None = None,
+    touched: Collection[str] = (),
+) -> tuple[dict[str, MemberState] | None, tuple[str, ...]]:
+    """Observe the members, and return their states and how they differ from ``before``.
+
+    If the observation fails or times out, the states are None and the failure counts as a difference. The ``touched`` members
+    had a fault, and must also pass their ``ready`` check.
+    """
+    try:
+        async with asyncio.timeout(_OBSERVE_TIMEOUT_S):
+            after = await environment.observe()
+            if before is None:
+                return after, ("the original state of the members was not recorded",)
+            differences = diff_fingerprints(before, after)
+            if ready is not None and not differences:
+                unready = await describe_not_ready(environment, ready, [name for name in touched if before[name].up])
+                differences = tuple(unready.values())
+    except EnvironmentProblem as error:
+        return None, (f"it could not be observed: {error.message}",)
+    except TimeoutError:
+        return None, (f"it could not be observed within {_OBSERVE_TIMEOUT_S:g} s",)
+    return after, differences
+
+
+async def describe_not_ready(environment: Environment, ready: ReadyOf, names: Iterable[str]) -> dict[str, str]:
+    """Run the readiness checks of the named members, and return a message for each one that fails."""
+    checks = {name: when.check for name in names if (when := ready(name)) is not None}
+    results = await asyncio.gather(*(environment.check(name, check, _READY_TIMEOUT) for name, check in checks.items()))
+    return {
+        name: f"{name} is up but not ready: {result.detail or 'its readiness check fails'}"
+        for name, result in sorted(zip(checks, results, strict=True), key=lambda pair: pair[0])
+        if not result.ok
+    }
+
+
+def describe_not_running(states: Mapping[str, MemberState]) -> tuple[str, ...]:
+    """Return a message for each member that is down or paused. No earlier state is needed for this."""
+    return tuple(
+        f"{name} is {'paused' if state.paused else 'down'}" for name, state in states.items() if state.paused or not state.up
+    )
+
+
+async def describe_not_serving(environment: Environment, description: EnvironmentDescription) -> tuple[str, ...]:
+    """Return a message for each member or dependency that is down, paused or not ready."""
+    if problems := describe_not_running(await environment.observe()):
+        return problems
+    names = (*environment.capabilities().members, *description.dependency_names)
+    return tuple((await describe_not_ready(environment, description.readiness_check_of, names)).values())

@@ -1,0 +1,227 @@
+"""Restores the members of a persistent environment to their state before a run, for the watchdog and ``recover``.
+
+A lever's report of success is not trusted. Any member that differs from its fingerprint is restored, even if the record shows a
+successful revert or no fault targeted it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Final
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.protocol import Environment, RemembersDoubt
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, lever_name
+from meshkit_chaos.run.fault_rollback_verification import (
+    compare_with_fingerprint,
+    describe_not_ready,
+    describe_not_running,
+    diff_fingerprints,
+    ignore_digests,
+    run_undo_calls,
+)
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import kind_of
+
+UNDO_TIMEOUT_NS: Final = 30 * 10**9
+_POLL_INTERVAL_S: Final = 1.0
+_MIN_READY_TIMEOUT_NS: Final = 3 * 10**9
+"""The minimum time that a member gets to become ready again. Its environment may allow more."""
+EventRecorder = Callable[[ev.AnyEvent], None]
+
+
+class MemberRestorer:
+    """Restores the members to their state before a run, after the process that executed the run is gone.
+
+    ``description`` is the environment as it is registered now, which may define better actions (levers) than the one in the
+    run's record.
+    """
+
+    def __init__(
+        self,
+        environment: Environment,
+        description: EnvironmentDescription,
+        record: Record,
+        *,
+        record_event: EventRecorder,
+        clock: Clock,
+    ) -> None:
+        self._environment = environment
+        self._description = description
+        self._record = record
+        self._record_event = record_event
+        self._clock = clock
+        self._windows = tuple(reversed(fault_windows(record)))
+        before = next((event.members for _, event in record.of(ev.FingerprintTaken) if event.when == "before"), None)
+        deployed = any(event.detail.startswith(ev.REDEPLOYED) for _, event in record.of(ev.MemberDied))
+        self._before = ignore_digests(before) if deployed and before is not None else before
+        self._problems: dict[str, str] = {}
+
+    async def restore(self) -> tuple[str, ...]:
+        """Revert the run's faults, newest first, wait for late effects, and verify the members.
+
+        Return the remaining problems, including errors of the undo actions. The result is empty if everything is restored.
+        """
+        self._record_event(ev.RollbackStarted(reason="the runner is gone"))
+        unconfirmed = find_unconfirmed_injections(self._record)
+        if isinstance(self._environment, RemembersDoubt):
+            self._environment.doubt({member for window in unconfirmed for member in window.members})
+        changed_members = await self._find_changed_members()
+        for window in self._windows:
+            if (
+                window.outstanding
+                or window in unconfirmed
+                or changed_members is None
+                or changed_members.keys() & set(window.members)
+            ):
+                await self._revert(window.node, window.members, window.undo)
+        for window in self._windows[:-1]:  # an older fault on the same member may have kept a newer one from being undone
+            if window.node in self._problems and self._overlaps_older(window):
+                await self._revert(window.node, window.members, window.undo)
+        await self._start_untargeted_members()
+        await self._restart_unready_members()
+        await self._undo_late_effects(unconfirmed)
+        self._record_event(ev.RollbackFinished(left=tuple(self._problems)))
+        differences = await self._verify()
+        return (*differences, *self._problems.values()) if differences else ()
+
+    def _overlaps_older(self, window: FaultWindow) -> bool:
+        """Return whether an older fault that has not been reverted targets one of the same members as this fault."""
+        older = self._windows[self._windows.index(window) + 1 :]
+        return any(one.outstanding and set(one.members) & set(window.members) for one in older)
+
+    async def _find_changed_members(self) -> dict[str, MemberState] | None:
+        """Return the current states of the members that differ from before the run, or None if observation fails."""
+        after, _ = await compare_with_fingerprint(self._environment, self._before)
+        return None if after is None else {name: after[name] for name in after if self._has_changed(name, after)}
+
+    def _has_changed(self, member: str, after: Mapping[str, MemberState]) -> bool:
+        """Return whether a member differs from its recorded state before the run or, without one, is not running."""
+        if self._before is None:
+            return bool(describe_not_running({member: after[member]}))
+        return member in self._before and bool(diff_fingerprints({member: self._before[member]}, {member: after[member]}))
+
+    async def _revert(self, node: str, members: tuple[str, ...], calls: tuple[LeverCall, ...]) -> None:
+        """Run the undo calls of one injection, record the intent and the outcome, and remember any error."""
+        within = undo_timeout_ns(self._description)
+        deadline = self._clock.monotonic_ns() + within
+        self._record_event(ev.RevertIntended(node=node, members=members, calls=calls, deadline=deadline))
+        problem = await run_undo_calls(self._environment, calls, within)
+        self._problems.pop(node, None)
+        if problem:
+            self._problems[node] = problem
+        self._record_event(ev.RevertFailed(node=node, reason=problem) if problem else ev.RevertDone(node=node))
+
+    async def _start_untargeted_members(self) -> None:
+        """Start or resume the members that are down or paused although no fault targeted them.
+
+        They may have failed along with the targets, or have been stopped from outside.
+        """
+        levers = self._environment.capabilities().levers
+        targeted = {member for window in self._windows for member in window.members}
+        changed_members = await self._find_changed_members() if self._before is not None else None
+        for name, state in (changed_members or {}).items():
+            call = Resume(name) if state.paused else Start(name)
+            if name not in targeted and (state.paused or not state.up) and lever_name(call) in levers:
+                await self._revert(f"{name} (no active fault)", (name,), (call,))
+
+    async def _restart_unready_members(self) -> None:
+        """Kill and restart the targeted members that are running but do not become ready in time."""
+        if not kind_of(self._description).restarts_unready or self._before is None:
+            return
+        touched = {member for window in self._windows for member in window.members if self._before[member].up}
+        until = self._clock.monotonic_ns() + ready_timeout_ns(self._description)
+        while unready := await self._find_unready_members(touched):
+            if self._clock.monotonic_ns() >= until:
+                for name in unready:
+                    await self._revert(f"{name} (did not become ready)", (name,), (Kill(name), Start(name)))
+                return
+            await asyncio.sleep(_POLL_INTERVAL_S)
+
+    async def _find_unready_members(self, members: Collection[str]) -> tuple[str, ...]:
+        """Return the given members that are up but not ready."""
+        try:
+            states = await self._environment.observe()
+            running = [name for name in members if name in states and not describe_not_running({name: states[name]})]
+            return tuple(await describe_not_ready(self._environment, self._description.readiness_check_of, running))
+        except EnvironmentProblem:  # the verification reports this
+            return ()
+
+    async def _undo_late_effects(self, unconfirmed: Collection[FaultWindow]) -> None:
+        """Watch the targets of injections that were never seen to take effect, and revert again if they do so late."""
+        until = late_effect_deadline(self._record, unconfirmed, self._description, self._clock)
+        while unconfirmed and self._clock.monotonic_ns() < until:
+            await asyncio.sleep(_POLL_INTERVAL_S)
+            changed_members = await self._find_changed_members() or {}
+            for window in unconfirmed:
+                if changed_members.keys() & set(window.members):
+                    await self._revert(window.node, window.members, window.undo)
+
+    async def _verify(self) -> tuple[str, ...]:
+        """Compare the members with their state before the run, record the result, and return the differences.
+
+        Only readiness is waited for, because a resumed member may need a moment.
+        """
+        touched = {member for window in self._windows for member in window.members}
+        until = self._clock.monotonic_ns() + ready_timeout_ns(self._description)
+        while True:
+            after, differences = await compare_with_fingerprint(
+                self._environment, self._before, ready=self._description.readiness_check_of, touched=touched
+            )
+            if not differences or self._clock.monotonic_ns() >= until or await self._find_changed_members() != {}:
+                break
+            await asyncio.sleep(_POLL_INTERVAL_S)
+        if after is not None:
+            differences = differences if self._before is not None else describe_not_running(after)
+            self._record_event(ev.FingerprintTaken(when="after", members=after))
+        self._record_event(ev.EnvironmentVerified(clean=not differences, differences=differences))
+        return differences
+
+
+def find_unconfirmed_injections(record: Record) -> tuple[FaultWindow, ...]:
+    """Return the injections that were started but never seen to take effect, newest first. They may still act."""
+    affected: dict[str, set[str]] = {}
+    for _, event in record.of(ev.EffectObserved):
+        if event.bit:
+            affected.setdefault(event.node, set()).add(event.member)
+    windows = reversed(fault_windows(record))
+    return tuple(one for one in windows if one.injected is None or set(one.members) - affected.get(one.node, set()))
+
+
+def late_effect_deadline(
+    record: Record, unconfirmed: Collection[FaultWindow], description: EnvironmentDescription, clock: Clock
+) -> int:
+    """Return the monotonic time until which injections that were never seen to take effect may still do so.
+
+    A recorded failure may be long past, so its age is measured with the wall clock.
+    """
+    lag = kind_of(description).max_effect_delay(description).ns
+    if not lag or record.started is None:
+        return 0
+    began = record.started.wall_ns - record.entries[0].t
+
+    def abandoned_times() -> Iterator[int]:
+        """Yield the wall-clock time at which each unconfirmed injection failed, or the current time if unknown."""
+        nodes = {window.node for window in unconfirmed}
+        failed = {event.node: entry.t + began for entry, event in record.of(ev.FaultFailed)}
+        for node in nodes:
+            yield min(failed.get(node, clock.wall_ns()), clock.wall_ns())
+
+    latest = max(abandoned_times(), default=0)
+    return clock.monotonic_ns() + max(0, latest + lag - clock.wall_ns())
+
+
+def ready_timeout_ns(description: EnvironmentDescription) -> int:
+    """Return how long a running member may take to become ready. One that was isolated must first rejoin its peers."""
+    return max(_MIN_READY_TIMEOUT_NS, description.longest_readiness_timeout.ns)
+
+
+def undo_timeout_ns(description: EnvironmentDescription) -> int:
+    """Return the time limit for one revert. Each command gets its full timeout, and members are reverted in parallel."""
+    if not kind_of(description).remote:
+        return UNDO_TIMEOUT_NS + description.longest_named_lever_timeout.ns
+    return UNDO_TIMEOUT_NS + description.lever_timeout.ns * 3 + description.max_action_duration.ns

@@ -1,0 +1,471 @@
+"""The event loop around the state machine: it executes each command, and feeds the outcome back.
+
+The engine contains no rules about chaos experiments. An exception in a task becomes an input of the state machine, so the
+rollback always runs. Reverts, verification and teardown are never cancelled.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Final
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.errors import ChaosError, JournalUnwritable
+from meshkit_chaos.faults import CATALOGUE, MemberState
+from meshkit_chaos.indicators import JournalFacts
+from meshkit_chaos.metric_collection.guard_rail_state import IndicatorReading
+from meshkit_chaos.plan import STEADY_STATE_TIMEOUT, Plan, UntilNode
+from meshkit_chaos.run import state_machine_messages as do
+from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, startup_indicators
+from meshkit_chaos.run.fault_executor import FaultExecutor
+from meshkit_chaos.run.fault_rollback_verification import compare_with_fingerprint, ignore_digests
+from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
+from meshkit_chaos.run.required_observation_time import revert_outage_waits, stay_outage_waits
+from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
+from meshkit_chaos.run.scenario_prerequisite_checks import check_prerequisites
+from meshkit_chaos.run.state_machine import State, expected_unavailable, step
+from meshkit_chaos.run.unexpected_exits import DeathDetector
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import Journal
+from meshkit_chaos.scenario.environment_kinds.registry import kind_of
+from meshkit_chaos.slo import Duration
+
+_SIGNAL_GRACE_S: Final = 0.01
+_WRITE_AHEAD_EVENTS: Final = (ev.FaultIntended, ev.DeployIntended)
+
+
+CollectLogs = Callable[[], Awaitable[list[ev.LogCollected | ev.ProblemNoted]]]
+
+
+class Engine:
+    """Executes one plan in one environment and writes its journal.
+
+    ``run`` returns the outcome. Failures of the run are recorded, not raised.
+    """
+
+    def __init__(
+        self,
+        plan: Plan,
+        environment: Environment,
+        journal: Journal,
+        clock: Clock,
+        *,
+        deploys: bool,
+        make_sampler: Callable[[], RunSampler],
+        collect_logs: CollectLogs | None = None,
+        find_leaks: Callable[[], list[ev.SecretLeaked]] = list,
+        flush_every_s: float = FLUSH_EVERY_S,
+    ) -> None:
+        self._plan = plan
+        self._environment = environment
+        self._journal = journal
+        self._clock = clock
+        self._collect_logs = collect_logs
+        self._find_leaks = find_leaks
+        self._facts = JournalFacts(journal.opening)
+        journal.follow(self._facts.add)
+        self._state = State(plan=plan, deploys=deploys)
+        self._inputs: asyncio.Queue[tuple[do.Input, int]] = asyncio.Queue()
+        self._action_tasks: set[asyncio.Task[None]] = set()
+        self._cleanup_tasks: set[asyncio.Task[None]] = set()
+        self._timers: list[asyncio.TimerHandle] = []
+        self._executor = FaultExecutor(plan, environment, clock, emit=self.emit, notify=self._notify)
+        sink = SampleSink(
+            record=self._append,
+            keep=journal.write_block,
+            on_unwritable=self._on_journal_error,
+            on_error=self._on_background_error,
+        )
+        self._collector = SampleCollector(make_sampler, self._build_live_indicators, sink, flush_every_s=flush_every_s)
+        self._steady_state = SteadyStateMonitor(
+            indicators=startup_indicators(plan.scenario),
+            clock=clock,
+            live_indicators=lambda: self._collector.live_indicators,
+            await_samples=self._await_samples,
+            emit=self.emit,
+            notify=self._notify,
+        )
+        self._before: dict[str, MemberState] | None = None
+        self._deaths: DeathDetector | None = None
+        self._pending_intents: dict[str, tuple[str, ...]] = {}
+        self._journal_error = ""
+        self._outcome: ev.Outcome | None = None
+
+    async def run(self) -> ev.Outcome:
+        """Execute the run by driving its state machine until the end, and return the run's outcome."""
+        self._notify(do.Begin())
+        try:
+            if not self._state.deploys:
+                self._start_sampling()
+            while self._outcome is None:
+                message, now = await self._inputs.get()
+                self._state, commands = step(self._state, message, now)
+                if isinstance(message, ev.FaultIntended):
+                    self._pending_intents.pop(message.node, None)
+                for command in commands:
+                    self._dispatch(command)
+        finally:
+            await self._stop_all()
+        return self._outcome
+
+    @property
+    def finished(self) -> bool:
+        """Whether the run has ended, after which nothing may be written to its journal."""
+        return self._outcome is not None
+
+    def emit(self, event: ev.AnyEvent, *, sync: bool = False) -> None:
+        """Append an event to the run's journal and pass it to the state machine, unless the run has finished.
+
+        An intent, which announces a fault or deployment in advance, raises JournalUnwritable if it cannot be recorded. Any
+        other event still reaches the state machine.
+        """
+        if self.finished and isinstance(event, _WRITE_AHEAD_EVENTS):
+            raise JournalUnwritable("the run has finished, so no action can be added to its journal")
+        if isinstance(event, ev.FaultIntended) and CATALOGUE[event.fault].excuses:
+            self._pending_intents[event.node] = event.members
+            if self._deaths is not None:
+                self._deaths.expect_fault(event.members)
+        if not self.finished:
+            self._inputs.put_nowait((event, self._append(event, sync=sync)))
+
+    def _append(self, event: ev.AnyEvent, *, sync: bool = False) -> int:
+        """Append an event to the journal and return its timestamp.
+
+        A failed write aborts the run, and raises JournalUnwritable only for a fault or deployment intent.
+        """
+        must_be_on_disk = isinstance(event, _WRITE_AHEAD_EVENTS)
+        if self._journal_error and must_be_on_disk:
+            raise JournalUnwritable(self._journal_error)
+        try:
+            return self._journal.append(event, sync=sync).t
+        except JournalUnwritable as error:
+            self._on_journal_error(error)
+            if must_be_on_disk:
+                raise
+        try:  # the reserved disk space has just been released
+            return self._journal.append(event, sync=sync).t
+        except JournalUnwritable:
+            return self._clock.monotonic_ns()
+
+    def _on_journal_error(self, error: JournalUnwritable) -> None:
+        """Handle the first failed journal write: release the reserved disk space, and notify the state machine."""
+        if not self._journal_error:
+            self._journal_error = f"{error.message} ({error.hint})"
+            self._journal.release_reserve()
+            self._notify(do.JournalLost(self._journal_error))
+
+    def _notify(self, message: do.Input) -> None:
+        """Queue an input for the state machine without recording it in the journal."""
+        self._inputs.put_nowait((message, self._clock.monotonic_ns()))
+
+    def _dispatch(self, command: do.Command) -> None:  # noqa: C901, PLR0912  # one case per command
+        """Execute a command of the state machine, in a background task if it needs to wait."""
+        match command:
+            case do.Write():
+                self._append(command.event)
+            case do.Deploy():
+                self._start_action(self._deploy())
+            case do.CheckPrerequisites():
+                self._start_action(self._check_prerequisites())
+            case do.CheckSteadyState():
+                self._start_action(self._steady_state.check_baseline(command))
+            case do.AwaitSteadyState():
+                self._start_action(self._steady_state.await_steady_state(command))
+            case do.TakeFingerprint():
+                self._start_action(self._take_fingerprint())
+            case do.SetTimer():
+                self._set_timer(command)
+            case do.Inject():
+                self._start_action(self._executor.inject(command))
+            case do.Adjust():
+                self._start_action(self._executor.adjust(command.node))
+            case do.AwaitCondition():
+                self._start_action(self._await_condition(command.node))
+            case do.AwaitSettled():
+                self._start_action(self._steady_state.await_settled(command))
+            case do.StopActing():
+                self._start_cleanup(self._await_cancelled(self._cancel_actions()))
+            case do.Revert():
+                self._start_cleanup(self._executor.revert(command))
+            case do.Verify():
+                self._start_cleanup(self._verify_rollback())
+            case do.ObserveFinalState():
+                self._start_cleanup(self._observe_final_state())
+            case do.Teardown():
+                self._start_cleanup(self._teardown())
+            case do.Finish():
+                self._start_cleanup(self._finish(command.outcome))
+
+    def _start_action(self, work: Coroutine[Any, Any, None]) -> None:
+        """Start a background task that is cancelled if the run aborts, such as an injection or a check."""
+        self._start_task(work, self._action_tasks)
+
+    def _start_cleanup(self, work: Coroutine[Any, Any, None]) -> None:
+        """Start a task, such as a revert or teardown, that keeps running if the run aborts."""
+        self._start_task(work, self._cleanup_tasks)
+
+    def _start_task(self, work: Coroutine[Any, Any, None], tasks: set[asyncio.Task[None]]) -> None:
+        """Start a task, and keep it in ``tasks`` until it ends."""
+        task = asyncio.create_task(work)
+        tasks.add(task)
+        task.add_done_callback(lambda done: self._on_task_done(done, tasks))
+
+    def _on_task_done(self, task: asyncio.Task[None], tasks: set[asyncio.Task[None]]) -> None:
+        """Remove a finished task from ``tasks``. If it raised an exception, record that and abort the run."""
+        tasks.discard(task)
+        if task.cancelled() or (error := task.exception()) is None:
+            return
+        reason = str(error) if isinstance(error, ChaosError) else f"{type(error).__name__}: {error}"
+        self._append(ev.ProblemNoted(where="engine", message=reason))
+        if tasks is self._action_tasks:
+            self._notify(do.EngineFailed(reason))
+        else:
+            self._outcome = "aborted"  # the cleanup itself failed: leave the journal open for the watchdog
+            self._notify(do.EngineFailed(reason))
+
+    def _cancel_actions(self) -> set[asyncio.Task[None]]:
+        """Cancel the background tasks that an abort must stop, such as injections, and return them.
+
+        This must happen in the same loop iteration that records the abort, or a ready task could still record its intent to
+        inject.
+        """
+        stopping = set(self._action_tasks)
+        for task in stopping:
+            task.cancel()
+        return stopping
+
+    async def _await_cancelled(self, tasks: set[asyncio.Task[None]]) -> None:
+        """Wait until the cancelled tasks have ended, so that no further injection can begin, and notify the state machine.
+
+        The watchdog handles a task that never ends.
+        """
+        if tasks:
+            await asyncio.wait(tasks)
+        self._notify(do.ActingStopped())
+
+    def _set_timer(self, command: do.SetTimer) -> None:
+        """Schedule a ``TimerFired`` input for the state machine at the monotonic time that the command gives."""
+        delay = max(0, command.at - self._clock.monotonic_ns()) / 1e9
+        loop = asyncio.get_running_loop()
+        self._timers.append(loop.call_later(delay, self._notify, do.TimerFired(command.name)))
+
+    async def _deploy(self) -> None:
+        """Deploy the environment, record the intent and the outcome, and start sampling."""
+        deadline = self._clock.monotonic_ns() + self._plan.limit.ns
+        self.emit(
+            ev.DeployIntended(marker=self._environment.marker, data=self._environment.data_folder, deadline=deadline),
+            sync=True,
+        )
+        try:
+            members = await self._environment.deploy()
+        except ChaosError as error:
+            self.emit(ev.DeployFailed(reason=error.with_hint))
+            return
+        self._start_sampling()
+        self.emit(ev.DeployDone(members=members))
+
+    def _start_sampling(self) -> None:
+        """Start the sampler and the background watchers for members, the gateway and runner stalls."""
+        self._collector.start(
+            self._watch_members,
+            lambda: watch_gateway(self._environment, self.emit),
+            lambda: self._executor.stalls.watch(self._append),
+        )
+
+    def _build_live_indicators(self, sampler: RunSampler) -> LiveIndicators:
+        """Build the object that evaluates the scenario's indicators (SLIs) during the run, from a sampler's data."""
+        return LiveIndicators(
+            self._plan.scenario,
+            sampler.recorder,
+            self._facts,
+            on_trip=self._on_guard_tripped,
+            on_change=self._on_indicator_changed,
+            lag=self._plan.sample_lag,
+            patience=self._slow_server_allowance,
+            describe_problem=sampler.current_problem,
+            accelerate=sampler.set_accelerated,
+        )
+
+    def _on_background_error(self, error: BaseException) -> None:
+        """Abort the run because a background task raised an exception."""
+        self._notify(do.EngineFailed(f"{type(error).__name__}: {error}"))
+
+    def _expected_unavailable(self) -> frozenset[str]:
+        """Return the members that an active fault has stopped or may crash.
+
+        This includes the targets of injections that the state machine has not yet been notified of, because their actions may
+        already have run.
+        """
+        return expected_unavailable(self._state).union(*self._pending_intents.values())
+
+    def _on_indicator_changed(self, reading: IndicatorReading) -> None:
+        """Record in the journal that an indicator has become good, bad or unknown."""
+        self._append(ev.IndicatorChanged(indicator=reading.indicator, state=reading.state, detail=reading.detail))
+
+    def _on_guard_tripped(self, indicator: str, detail: str) -> None:
+        """Record that a guard rail (abort condition) has tripped, so that the state machine aborts the run."""
+        self.emit(ev.GuardTripped(indicator=indicator, detail=detail))
+
+    async def _check_prerequisites(self) -> None:
+        """Check the prerequisites, enable the guard rails, and report the result to the state machine."""
+        all_met = await check_prerequisites(
+            self._plan, self._environment, self._collector.live_indicators, self._clock, emit=self.emit
+        )
+        if all_met:  # a system that has just started needs time to reach its steady state, which the baseline then checks
+            await self._steady_state.wait_until_good(STEADY_STATE_TIMEOUT)
+        if not self._plan.quiet:  # guard rails exist to end faults, so a run without faults is observed to its end
+            self._collector.live_indicators.enable_guard_rails()
+        self._notify(do.PrerequisitesResult(all_met))
+
+    @property
+    def _slow_server_allowance(self) -> Duration:
+        """The extra time to wait for samples from a slow external metrics server, or zero if the run uses none."""
+        metrics = self._plan.environment.metrics
+        return metrics.external.slow_response_allowance if metrics is not None and metrics.external is not None else NO_LAG
+
+    async def _await_samples(self) -> None:
+        """Wait for samples that a slow metrics server has not delivered within its usual lag."""
+        cutoff = self._clock.monotonic_ns() - self._plan.sample_lag.ns - 2 * self._plan.round_every.ns
+        await self._collector.live_indicators.wait_for_samples(cutoff, within=self._slow_server_allowance)
+
+    async def _take_fingerprint(self) -> None:
+        """Record the state of all members before the first fault, and start detecting deaths."""
+        self._before = await self._environment.observe()
+        self._deaths = DeathDetector(self._before)
+        self.emit(ev.FingerprintTaken(when="before", members=self._before), sync=True)
+
+    async def _await_condition(self, node_id: str) -> None:
+        """Wait until the indicator of an ``until`` step reaches the required state, and record whether it did in time."""
+        node = next(node for node in self._plan.nodes if node.id == node_id)
+        assert isinstance(node, UntilNode)
+        met, detail = await self._collector.live_indicators.wait_for_state(
+            node.indicator, node.state, after=self._clock.monotonic_ns(), within=node.timeout
+        )
+        self.emit(ev.ConditionDone(node=node_id, met=met, detail=detail))
+
+    async def _verify_rollback(self) -> None:
+        """Wait, up to the rollback's time limit, until the members and indicators are restored. Record the result."""
+        if not self._state.abort and self._collector.started:
+            await self._await_samples()
+        await self._executor.undo_late_effects(self._before)
+        within = self._plan.scenario.rollback.within
+        until = self._clock.monotonic_ns() + within.ns
+        if not self._state.abort and self._collector.started:
+            live = self._collector.live_indicators
+            watched = stay_outage_waits(self._plan) | revert_outage_waits(self._plan, live.last_good(), live.revert_times())
+            await self._steady_state.wait_for_outages_to_end(watched, until=until)
+        await self._check_members()
+        while True:
+            await self._await_verified_indicators(until)
+            (
+                after,
+                differences,
+            ) = await self._compare_with_fingerprint()  # the wait took time, and the verdict must reflect the current state
+            if not differences or self._before is None or self._clock.monotonic_ns() >= until:
+                break
+            await asyncio.sleep(0.05)  # a member may serve, learn that another one leads, and restart
+        if after is not None and self._record_deaths(
+            after, self._expected_unavailable()
+        ):  # deaths during the wait for indicators
+            after, differences = await self._compare_with_fingerprint()
+        if after is not None:
+            self.emit(ev.FingerprintTaken(when="after", members=after))
+        self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
+
+    async def _observe_final_state(self) -> None:
+        """End a run without faults: wait for late samples and ongoing outages, then observe the members once more."""
+        await self._await_samples()
+        until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
+        await self._steady_state.wait_for_outages_to_end(stay_outage_waits(self._plan), until=until)
+        await self._check_members()
+        self._notify(do.FinalStateObserved())
+
+    async def _compare_with_fingerprint(self) -> tuple[dict[str, MemberState] | None, tuple[str, ...]]:
+        """Return the current member states, and how they differ from the snapshot (fingerprint) taken before the faults.
+
+        In a persistent environment, targeted members must also be ready. In one that is torn down, the objectives cover that.
+        """
+        ready = None if self._state.deploys else self._plan.environment.readiness_check_of
+        return await compare_with_fingerprint(
+            self._environment, self._before, ready=ready, touched=self._executor.targeted_members
+        )
+
+    async def _await_verified_indicators(self, until: int) -> None:
+        """Wait until the indicators in ``rollback.verify`` are good, or until the monotonic time ``until``."""
+        now = self._clock.monotonic_ns()
+        left = Duration(max(0, until - now))
+        if self._collector.started:
+            live = self._collector.live_indicators
+            names = self._plan.scenario.rollback.verify
+            await asyncio.gather(*(live.wait_until_good(name, after=now, within=left) for name in names))
+
+    async def _teardown(self) -> None:
+        """Stop sampling, collect the members' logs, and tear down the environment."""
+        await self._collector.stop()
+        deadline = self._clock.monotonic_ns() + kind_of(self._plan.environment).teardown_within.ns
+        self.emit(ev.TeardownIntended(marker=self._environment.marker, deadline=deadline), sync=True)
+        for logged in await self._try_collect_logs():
+            self._append(logged)
+        leftovers = await self._environment.teardown()
+        self.emit(ev.TeardownDone(left=leftovers), sync=True)
+
+    async def _try_collect_logs(self) -> list[ev.LogCollected | ev.ProblemNoted]:
+        """Collect the members' logs. A failure is returned as an event, so that it cannot prevent the teardown."""
+        try:
+            return await self._collect_logs() if self._collect_logs is not None else []
+        except (ChaosError, OSError) as error:
+            return [ev.ProblemNoted(where="logs", message=str(error))]
+
+    async def _finish(self, outcome: ev.Outcome) -> None:
+        """Stop sampling, record any leaked secrets, and write the journal's final entry."""
+        await self._collector.stop()
+        await asyncio.sleep(_SIGNAL_GRACE_S)  # handle a signal that arrived while the teardown blocked this thread
+        for leaked in self._find_leaks():
+            self._append(leaked)
+        self._outcome = "aborted" if self._state.abort else outcome
+        self._append(ev.RunFinished(outcome=self._outcome), sync=True)
+        self._notify(do.TimerFired("over"))  # wake the loop
+
+    async def _watch_members(self) -> None:
+        """Poll the members in the background, to detect any that exit without an active fault."""
+        while True:
+            await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
+            if self._state.stage not in ("verifying", "tearing", "over"):
+                await self._check_members()
+
+    async def _check_members(self) -> None:
+        """Observe the members once, update the evidence of active faults, and record unexpected deaths."""
+        if self._deaths is None:
+            return
+        under_fault, revision = self._expected_unavailable(), self._executor.revision
+        states = (await compare_with_fingerprint(self._environment, self._before))[
+            0
+        ] or {}  # a failed observation proves nothing
+        if states:
+            self._executor.add_observation(revision, states)
+        self._record_deaths(states, under_fault | self._expected_unavailable())
+
+    def _record_deaths(self, states: dict[str, MemberState], under_fault: frozenset[str]) -> bool:
+        """Record the members that died, and return whether one of them was in fact redeployed from outside.
+
+        After a redeployment, binaries and configurations are no longer compared with the fingerprint.
+        """
+        died = tuple(self._deaths.detect(states, under_fault)) if self._deaths is not None else ()
+        for event in died:
+            self.emit(event)
+        deployed = any(event.detail.startswith(ev.REDEPLOYED) for event in died)
+        if deployed and self._before is not None:
+            self._before = ignore_digests(self._before)
+        return deployed
+
+    async def _stop_all(self) -> None:
+        """Cancel all timers and tasks, stop sampling, and wait for the tasks to end."""
+        for timer in self._timers:
+            timer.cancel()
+        await self._collector.stop()
+        for task in self._action_tasks | self._cleanup_tasks:
+            task.cancel()
+        await asyncio.gather(*self._action_tasks, *self._cleanup_tasks, return_exceptions=True)

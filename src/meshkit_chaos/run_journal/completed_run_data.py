@@ -1,0 +1,218 @@
+"""The record of one run as an immutable value, and the phases and fault windows derived from it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import TypeVar, cast
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from meshkit_chaos.faults import CATALOGUE, LeverCall, Start
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.slo import PhaseName
+
+E = TypeVar("E")
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExcusedPeriod:
+    """A period in which bad samples are not attributed to the system under test, with the reason."""
+
+    start: int
+    end: int
+    reason: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Record:
+    """The journal entries and samples of one run.
+
+    ``damage``: messages about the parts that could not be read. ``digest``: the SHA-256 of the journal's bytes. ``excused``:
+    periods in which bad samples count as unknown; the evaluation sets these, and they are not recorded.
+    """
+
+    entries: tuple[ev.Entry, ...]
+    samples: Samples = field(default_factory=Samples)
+    damage: tuple[str, ...] = ()
+    digest: str = ""
+    excused: tuple[ExcusedPeriod, ...] = ()
+    _cache: dict[str, object] = field(default_factory=dict, init=False, repr=False, compare=False)
+
+    def cached(self, key: str, compute: Callable[[], T]) -> T:
+        """Return the value cached under ``key``, computing it on first use. It must depend only on the record and the key."""
+        if key not in self._cache:
+            self._cache[key] = compute()
+        return cast("T", self._cache[key])
+
+    def of(self, event_type: type[E]) -> Iterator[tuple[ev.Entry, E]]:
+        """Yield (entry, event) for every journal entry whose event has the given type."""
+        for entry in self.entries:
+            if isinstance(entry.event, event_type):
+                yield entry, entry.event
+
+    def first(self, event_type: type[E]) -> tuple[ev.Entry, E] | None:
+        """Return the first (entry, event) with the given event type, or None."""
+        return next(self.of(event_type), None)
+
+    def last(self, event_type: type[E]) -> tuple[ev.Entry, E] | None:
+        """Return the last (entry, event) with the given event type, or None."""
+        found = None
+        for pair in self.of(event_type):
+            found = pair
+        return found
+
+    @property
+    def started(self) -> ev.RunStarted | None:
+        """The ``run.started`` event, or None if the journal does not begin with one."""
+        head = self.entries[0].event if self.entries else None
+        return head if isinstance(head, ev.RunStarted) else None
+
+    @property
+    def crashed(self) -> bool:
+        """Whether the journal does not end with ``run.finished``."""
+        return not (self.entries and isinstance(self.entries[-1].event, ev.RunFinished))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PhaseSpan:
+    """The period of one phase of a run, in monotonic ns. A phase that never ended lasts until the last journal entry."""
+
+    phase: PhaseName
+    start: int
+    end: int
+    seq: int
+
+
+def phase_spans(record: Record) -> tuple[PhaseSpan, ...]:
+    """Return the phases of a run in order. A phase may occur more than once (hold, inject, hold).
+
+    Only the last baseline counts as one. Earlier baselines were not steady, and count as waiting for prerequisites.
+    """
+    entered: list[tuple[ev.Entry, PhaseName]] = [(entry, event.phase) for entry, event in record.of(ev.PhaseEntered)]
+    baselines = [index for index, (_, phase) in enumerate(entered) if phase == "baseline"]
+    for index in baselines[:-1]:
+        entered[index] = (entered[index][0], "prerequisites")
+    if not entered:  # the record ends before its first phase
+        return ()
+    ends = [entry.t for entry, _ in entered[1:]] + [record.entries[-1].t if record.entries else 0]
+    return tuple(
+        PhaseSpan(phase=phase, start=entry.t, end=end, seq=entry.seq) for (entry, phase), end in zip(entered, ends, strict=True)
+    )
+
+
+class FaultWindow(Struct, frozen=True, kw_only=True):
+    """The timeline of one fault injection, from its start to the end of its revert. A time is None if it was not reached.
+
+    ``intended`` and ``injected``: when the injection's actions began and were acknowledged. ``revert_intended`` and
+    ``reverted``: the same for the revert. An action that starts a member returns only once the member is ready, so ``acted``
+    and ``undone`` are when its process was running; recovery times are measured from there. ``restarts``: the injection itself
+    restarts its members. ``starting``: the earliest time at which they can have started. ``seqs``: the journal entries of this
+    injection.
+    """
+
+    node: str
+    fault: str
+    members: tuple[str, ...]
+    undo: tuple[LeverCall, ...]
+    deadline: int
+    intended: int
+    injected: int | None = None
+    acted: int | None = None
+    revert_intended: int | None = None
+    reverted: int | None = None
+    undone: int | None = None
+    restarts: bool = False
+    starting: int | None = None
+    failed: str = ""
+    revert_failed: str = ""
+    seqs: tuple[int, ...] = ()
+
+    @property
+    def outstanding(self) -> bool:
+        """Whether the fault may still be active, because no successful revert was recorded."""
+        return self.reverted is None
+
+    @property
+    def silences(self) -> bool:
+        """Whether the fault may stop or pause its members, so that they need not respond. True for an unknown fault."""
+        return self.fault not in CATALOGUE or CATALOGUE[self.fault].excuses
+
+
+def fault_windows(record: Record) -> tuple[FaultWindow, ...]:
+    """Return the injection and revert times of every fault that a run began to inject, in order. The result is cached."""
+    return record.cached("fault windows", lambda: _build_fault_windows(record))
+
+
+def _build_fault_windows(record: Record) -> tuple[FaultWindow, ...]:
+    """Build the timeline of each fault injection and its revert from a run's journal entries."""
+    windows: dict[str, FaultWindow] = {}
+    for entry in record.entries:
+        update_fault_windows(windows, entry)
+    return tuple(windows.values())
+
+
+def update_fault_windows(windows: dict[str, FaultWindow], entry: ev.Entry) -> bool:
+    """Update the timelines of a run's fault injections in place with one journal entry.
+
+    ``windows`` holds the timelines by plan node. Return whether the entry concerned a fault.
+    """
+    match entry.event:
+        case ev.FaultIntended() as intent:
+            windows[intent.node] = _open_window(intent, entry.t)
+        case (ev.FaultInjected() | ev.FaultFailed() | ev.RevertIntended() | ev.RevertDone() | ev.RevertFailed()) as event if (
+            event.node in windows
+        ):
+            windows[event.node] = _apply_event(windows[event.node], event, entry.t)
+        case _:
+            return False
+    node = entry.event.node
+    windows[node] = replace(windows[node], seqs=(*windows[node].seqs, entry.seq))
+    return True
+
+
+def _open_window(intent: ev.FaultIntended, t: int) -> FaultWindow:
+    """Start the timeline of a fault injection from the event that announced it at time ``t``."""
+    return FaultWindow(
+        node=intent.node,
+        fault=intent.fault,
+        members=intent.members,
+        undo=intent.undo,
+        deadline=intent.deadline,
+        intended=t,
+        restarts=any(isinstance(call, Start) for call in intent.calls),
+    )
+
+
+_WindowEvent = ev.FaultInjected | ev.FaultFailed | ev.RevertIntended | ev.RevertDone | ev.RevertFailed
+
+
+def _apply_event(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindow:
+    """Return a fault injection's timeline, updated with a later event about its injection or revert at time ``t``.
+
+    Of several revert attempts, the first start and the last success count.
+    """
+    match event:
+        case ev.FaultInjected():
+            return replace(window, injected=t, acted=_action_end(event.running, t), starting=event.starting)
+        case ev.FaultFailed():
+            return replace(window, failed=event.reason)
+        case ev.RevertIntended():
+            return window if window.revert_intended is not None else replace(window, revert_intended=t)
+        case ev.RevertDone():
+            return replace(window, reverted=t, undone=_action_end(event.running, t), starting=window.starting or event.starting)
+        case ev.RevertFailed():
+            return replace(window, revert_failed=event.reason)
+
+
+def _action_end(running: int | None, acknowledged: int) -> int:
+    """Return when an action took effect: when its member was running, if known, and at the latest when acknowledged."""
+    return acknowledged if running is None else min(running, acknowledged)
+
+
+def outstanding_faults(record: Record) -> tuple[FaultWindow, ...]:
+    """Return the injections that may still be active, newest first, which is the order in which to revert them."""
+    return tuple(reversed([window for window in fault_windows(record) if window.outstanding]))

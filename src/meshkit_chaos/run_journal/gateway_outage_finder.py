@@ -1,0 +1,26 @@
+"""Finds the outages of the gateway, the server through which the members are reached, in a record."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record
+from meshkit_chaos.run_journal.events import ProblemNoted
+
+GATEWAY: Final = "the way to the members"
+"""The ``where`` value of a ``problem.noted`` event that reports a gateway outage."""
+NOTED_WITHIN_NS: Final = 3 * 10**9
+"""How long before it was recorded a gateway outage may have begun."""
+
+
+def find_gateway_outages(record: Record) -> tuple[ExcusedPeriod, ...]:
+    """Return a period for each outage of the gateway, the server through which the members are reached.
+
+    Bad samples in these periods are not blamed on the system under test. Each lasts until the end of the run, because the
+    outage may have taken members down too, or kept a fault active for longer than planned.
+    """
+    return tuple(
+        ExcusedPeriod(start=entry.t - NOTED_WITHIN_NS, end=record.entries[-1].t, reason=event.message)
+        for entry, event in record.of(ProblemNoted)
+        if event.where == GATEWAY
+    )

@@ -1,0 +1,95 @@
+"""The capabilities of a Docker Compose environment, as determined from its file."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy, beyond_netem
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.compose.settings import ComposeSettings
+from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
+from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Duration
+
+
+def compose_settings_of(description: EnvironmentDescription) -> ComposeSettings:
+    """Return the Docker Compose settings of an environment of ``kind: compose``."""
+    return description.settings_as(ComposeSettings)
+
+
+def container_policy_limitation(policy: LinkPolicy) -> str:
+    """Return why a network fault's packet rules cannot be applied between containers, or an empty string if they can.
+
+    Packet selection and loss bursts do not use netem there, so netem's limits do not apply to them.
+    """
+    return beyond_netem(structs.replace(policy, only="all", port="", loss_burst=1.0))
+
+
+class ComposeKind(EnvironmentKind):
+    """The capabilities of a Docker Compose environment, which supports container actions and network faults."""
+
+    outlives_boots = True
+    teardown_within = Duration(60 * 10**9)
+
+    def deploys_system(self, description: EnvironmentDescription) -> bool:
+        """Return whether the tool deploys the Compose project itself, instead of using one that is already running."""
+        return not compose_settings_of(description).project
+
+    def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        """Return the actions (levers) that work on containers: process and network actions, and leave and
+        join if configured.
+        """
+        return (*LIFECYCLE_LEVERS, *LINK_LEVERS, *(MEMBERSHIP_LEVERS if description.membership is not None else ()))
+
+    def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+        """Return the lasting changes (conditions) that faults can apply: CPU and memory limits, and any
+        user-defined actions.
+        """
+        return ("limit-cpu", "limit-memory", *(("named-lever",) if description.named_levers else ()))
+
+    def can_detect_restart(self, description: EnvironmentDescription) -> bool:
+        """Return True, because Docker shows when a member's process was replaced."""
+        return True
+
+    def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        """Return the names of the ``${member.…}`` templates that have a value for every container."""
+        return ("member.name", "member.index", "member.host", "member.container")
+
+    def unsupported_policy_reason(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
+        """Return why a network fault's packet rules cannot be applied between containers, or an empty string if they can."""
+        return container_policy_limitation(policy)
+
+    def missing_levers_hint(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+        """Return advice for a fault that needs actions (``levers``) which this Compose environment does not support."""
+        if "leave" in levers and self.deploys_system(description):
+            return f"add `membership` to {description.path}, to define how members leave and join"
+        if "named-lever" in levers:
+            return f"add `named_levers` to {description.path}"
+        return "containers do not support this: define a custom action (`named_levers`), or use kind `process`"
+
+    def find_rejections(self, scenario: Scenario, description: EnvironmentDescription) -> Iterator[PlanRejection]:
+        """Yield a reason why the scenario cannot run on Compose for each probe that is to be sent from a client.
+
+        Probes cannot run inside a container.
+        """
+        for indicator in scenario.indicators:
+            if indicator.probe is not None and indicator.probe.asked_from:
+                reason = (
+                    f"the probe {indicator.name} is sent from {indicator.probe.asked_from}, but probes cannot run inside a "
+                    "container"
+                )
+                yield PlanRejection(reason=reason, hint="remove `from`, or use the client's own metrics")
+
+    def max_effect_delay(self, description: EnvironmentDescription) -> Duration:
+        """Return how long after an action on a container timed out it may still take effect.
+
+        The delay is fixed. It is needed because Docker completes a request even after its sender has died.
+        """
+        return Duration(3 * 10**9)
+
+
+KIND: Final = ComposeKind()

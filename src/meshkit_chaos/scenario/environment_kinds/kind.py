@@ -1,0 +1,96 @@
+"""The interface through which each kind of environment states its capabilities, based only on its file.
+
+Other code uses this interface, and never compares the kind's name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
+from meshkit_chaos.scenario.model import FaultStep, Scenario
+from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES
+from meshkit_chaos.slo import Duration
+
+LIFECYCLE_LEVERS: Final[tuple[LeverName, ...]] = ("kill", "stop", "start", "pause", "resume")
+LINK_LEVERS: Final[tuple[LeverName, ...]] = ("shape", "unshape")
+MEMBERSHIP_LEVERS: Final[tuple[LeverName, ...]] = ("leave", "join")
+
+
+class EnvironmentKind:
+    """The base class that states what a kind of environment, such as Compose or Kubernetes, can do.
+
+    By default, it supports no actions on members.
+    """
+
+    virtual = False
+    """Whether the environment runs in virtual time and executes no commands."""
+    remote = False
+    """Whether actions are requests to another system.
+
+    Such a request may take ``lever_timeout``, and take effect up to ``lever_lag`` after it timed out.
+    """
+    outlives_boots = False
+    """Whether members can still exist after this machine reboots."""
+    restarts_unready = False
+    """Whether recovery may kill and restart a member that runs but never becomes ready after its fault."""
+    counts_packets = True
+    """Whether the packets that a link fault affected can be counted.
+
+    If not, the fault counts as effective if it was active throughout.
+    """
+    look_every_s = 0.5
+    """The interval in seconds between checks for members that exited unexpectedly."""
+    teardown_within = Duration(10 * 10**9)
+    """The teardown time after which a runner counts as hung."""
+
+    def deploys_system(self, description: EnvironmentDescription) -> bool:
+        """Return whether this tool deploys and tears down the system under test."""
+        return True
+
+    def extra_deploy_time(self, description: EnvironmentDescription) -> Duration:
+        """Return how much time deployment and teardown may need beyond starting and stopping the members."""
+        return Duration(0)
+
+    def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        """Return the actions (levers), such as kill or pause, that this environment can run on its members."""
+        return ()
+
+    def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+        """Return the conditions, such as CPU or memory limits, that this environment can apply to its members."""
+        return ()
+
+    def can_detect_restart(self, description: EnvironmentDescription) -> bool:
+        """Return whether the environment can detect that a member's process was replaced."""
+        return False
+
+    def supports_drain(self, description: EnvironmentDescription) -> bool:
+        """Return whether faults may drain a member before they stop it (the ``drain`` parameter) in this environment."""
+        return description.drain is not None
+
+    def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        """Return the names of the ``${…}`` templates, such as ``member.host``, that have a value for every member."""
+        return MEMBER_TEMPLATES
+
+    def missing_levers_hint(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+        """Return advice for a fault that needs actions (``levers``) which this environment does not support."""
+        return "choose another fault"
+
+    def unsupported_policy_reason(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
+        """Return why this environment cannot apply a network fault's packet rules, or an empty string if it can."""
+        return ""
+
+    def unsupported_target_reason(self, description: EnvironmentDescription, step: FaultStep) -> str:
+        """Return why a step's fault cannot be injected into its target, or an empty string if it can."""
+        return ""
+
+    def find_rejections(self, scenario: Scenario, description: EnvironmentDescription) -> Iterable[PlanRejection]:
+        """Return the kind-specific reasons why a scenario cannot run in this environment."""
+        return ()
+
+    def max_effect_delay(self, description: EnvironmentDescription) -> Duration:
+        """Return how long after an action on a member timed out it may still take effect. Local signals have no delay."""
+        return description.lever_lag if self.remote else Duration(0)

@@ -1,0 +1,102 @@
+"""The capabilities of a Kubernetes environment, as determined from its file.
+
+The cluster itself is checked for missing features before each run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, EnvironmentKind
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import POD_TEMPLATES, KubernetesSettings
+from meshkit_chaos.scenario.model import FaultStep
+from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES
+from meshkit_chaos.slo import Duration
+
+
+def chaos_mesh_limitation(policy: LinkPolicy) -> str:
+    """Return why a Chaos Mesh NetworkChaos cannot express a network fault's packet rules, or an empty string if it can."""
+    if policy.only != "all":
+        return "Chaos Mesh cannot select packets between two pods by protocol or port"
+    if policy.loss_burst != 1:
+        return "Chaos Mesh cannot drop packets in bursts of a given length: remove `burst`"
+    if policy.jitter.ns and (policy.distribution != "uniform" or policy.in_order):
+        return "Chaos Mesh supports only uniform jitter that may reorder packets: remove `distribution` and `order`"
+    if policy.rate and structs.replace(policy, rate=0, seed=0) != LinkPolicy():
+        return "Chaos Mesh cannot combine a rate limit with other effects in one fault"
+    return ""
+
+
+class KubernetesKind(EnvironmentKind):
+    """The capabilities of a Kubernetes environment, in which actions on members are requests to the API server."""
+
+    remote = True
+    outlives_boots = True
+    counts_packets = False
+    look_every_s = 1.0
+    teardown_within = Duration(300 * 10**9)
+
+    def deploys_system(self, description: EnvironmentDescription) -> bool:
+        """Return whether the tool deploys the system from manifests, instead of using one that is already running."""
+        return description.settings_as(KubernetesSettings).deploy is not None
+
+    def extra_deploy_time(self, description: EnvironmentDescription) -> Duration:
+        """Return the time to allow for deploying the manifests and tearing them down; zero if nothing is deployed."""
+        deploy = description.settings_as(KubernetesSettings).deploy
+        return deploy.within + self.teardown_within if deploy is not None else Duration(0)
+
+    def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        """Return the process and network actions (levers) that work on pods. Pause and resume need a helper pod."""
+        missing = ("pause", "resume") if description.settings_as(KubernetesSettings).pause_helper is None else ()
+        return tuple(lever for lever in (*LIFECYCLE_LEVERS, *LINK_LEVERS) if lever not in missing)
+
+    def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+        """Return the lasting changes (conditions) that faults can apply: CPU and memory limits, and any
+        user-defined actions.
+        """
+        return ("limit-cpu", "limit-memory", *(("named-lever",) if description.named_levers else ()))
+
+    def can_detect_restart(self, description: EnvironmentDescription) -> bool:
+        """Return True, because Kubernetes shows when a member's process was replaced."""
+        return True
+
+    def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        """Return the names of the ``${…}`` templates, such as ``member.pod``, that have a value for every member."""
+        return (*(name for name in MEMBER_TEMPLATES if name != "member.dir"), *POD_TEMPLATES)
+
+    def missing_levers_hint(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+        """Return advice for a fault that needs actions (``levers``) which this Kubernetes environment does not support."""
+        if "pause" in levers:
+            return (
+                "a helper pod is needed to freeze the member: add `pause_helper: {image: busybox:1.37}` to "
+                f"{description.path}"
+            )
+        if "named-lever" in levers:
+            return f"add `named_levers` to {description.path}"
+        return "choose another fault, or define a custom action under `named_levers`"
+
+    def unsupported_policy_reason(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
+        """Return why Chaos Mesh cannot apply a network fault's packet rules, or an empty string if it can."""
+        return chaos_mesh_limitation(policy)
+
+    def unsupported_target_reason(self, description: EnvironmentDescription, step: FaultStep) -> str:
+        """Return why a ``stop`` fault cannot stop its target by scaling down, or an empty string if there is no obstacle.
+
+        With ``stop_by: scaling``, only the last member can be stopped.
+        """
+        last = description.members[-1].name
+        if (
+            step.fault == "stop"
+            and step.target.names != (last,)
+            and description.settings_as(KubernetesSettings).stop_by == "scaling"
+        ):
+            return f"scaling down stops only the last member: write target: {{names: [{last}]}}, or use another `stop_by`"
+        return ""
+
+
+KIND: Final = KubernetesKind()

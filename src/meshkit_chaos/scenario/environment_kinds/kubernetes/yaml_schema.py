@@ -1,0 +1,120 @@
+"""The YAML schema of ``kind: kubernetes`` environment files: the workload, and how to reach and stop its pods."""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final
+
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
+    ConnectionMethod,
+    KubernetesSettings,
+    ManifestFiles,
+    PauseHelper,
+    StopMethod,
+)
+from meshkit_chaos.scenario.yaml_schema.member_drain_request import DrainText
+from meshkit_chaos.scenario.yaml_schema.metric_sources import require_exactly_one
+from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS, EnvironmentText
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.yaml_loading.field_types import Identifier, Line, PositiveDuration, optional_key, required_key
+from meshkit_chaos.yaml_loading.field_validator_annotations import Field, model_validator
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
+
+DEFAULT_HOST: Final = "${member.name}"
+DEFAULT_LEVER_TIMEOUT: Final = Duration(10 * 10**9)
+DEFAULT_STOP_TIMEOUT: Final = Duration(40 * 10**9)
+
+
+class WorkloadText(StrictModel):
+    """The workload whose pods are the members. The members are named after it: ``etcd-0``, ``etcd-1`` and so on."""
+
+    ONE_OF: ClassVar[tuple[str, ...]] = ("statefulset", "deployment")
+
+    statefulset: Identifier | None = optional_key("The name of a StatefulSet.", examples=["etcd"])
+    deployment: Identifier | None = optional_key("The name of a Deployment.", examples=["gateway"])
+    count: Annotated[int, Field(ge=1, le=MAX_MEMBERS)] = required_key(
+        "The number of replicas. The blast radius is planned for this number, so a run is rejected if the workload has a "
+        "different one.",
+        examples=[3],
+    )
+    container: Identifier | None = optional_key(
+        "The container that is the member. The default is the one that `kubectl logs` shows."
+    )
+
+    @model_validator(mode="after")
+    def _require_one_workload(self) -> WorkloadText:
+        """Reject a workload that does not set exactly one of ``statefulset`` and ``deployment``."""
+        require_exactly_one(self, self.ONE_OF)
+        return self
+
+
+class PauseHelperText(StrictModel):
+    """A helper pod on the member's node, which freezes the member."""
+
+    image: Line = required_key("An image that has `sh`, `grep` and `sleep`. May contain variables.", examples=["busybox:1.37"])
+    namespace: Line | None = optional_key(
+        "The namespace of the helper pod, if the members' namespace does not allow `hostPID`. May contain variables.",
+        PauseHelper.namespace,
+    )
+
+
+class ManifestsText(StrictModel):
+    """The Kubernetes manifests that are deployed for each run, into a new namespace."""
+
+    manifests: Annotated[list[Line], Field(min_length=1)] = required_key(
+        "Manifest files, directories of manifests, or directories with a kustomization, relative to this file. May contain "
+        "variables.",
+        examples=[["k8s/"]],
+    )
+    within: PositiveDuration | None = optional_key("How long the members may take to become ready.", ManifestFiles.within)
+
+
+class KubernetesText(EnvironmentText):
+    """An environment file of `kind: kubernetes`."""
+
+    members: WorkloadText = required_key(  # type: ignore[assignment]  # pods are not listed by name
+        "The workload whose pods are the members.", examples=[{"statefulset": "etcd", "count": 3}]
+    )
+    context: Line | None = optional_key(
+        "The kubeconfig context. The default is the current context or, inside a pod, the pod's service account. May contain "
+        "variables.",
+        KubernetesSettings.context,
+        examples=["staging"],
+    )
+    namespace: Line | None = optional_key(
+        "The namespace in which the system is already running. May contain variables.",
+        KubernetesSettings.namespace,
+        examples=["mesh"],
+    )
+    deploy: ManifestsText | None = optional_key(
+        "Instead of `namespace`: the manifests to deploy.", examples=[{"manifests": ["k8s/"]}]
+    )
+    host: Line | None = optional_key(
+        "The value of `${member.host}`: a name that the tool maps to the member's pod without DNS. With TLS, use a name from "
+        "the member's certificate.",
+        default=DEFAULT_HOST,
+        examples=["${member.name}.etcd.mesh.svc"],
+    )
+    reach: ConnectionMethod | None = optional_key(
+        "How the tool connects to members. `proxy`: through the API server's proxy, or by port-forward for traffic that the "
+        "proxy cannot carry. `direct`: to the pods' IP addresses. `auto`: `direct` with a pod's service account, and `proxy` "
+        "otherwise.",
+        KubernetesSettings.reach,
+    )
+    stop_by: StopMethod | None = optional_key(
+        "How a member is stopped. `eviction` respects disruption budgets. `scaling` keeps the last member of a StatefulSet "
+        "down without Chaos Mesh.",
+        KubernetesSettings.stop_by,
+    )
+    stop_within: PositiveDuration | None = optional_key(
+        "How long a member may take to exit. This must be longer than its pod's grace period.", default=DEFAULT_STOP_TIMEOUT
+    )
+    drain: DrainText | None = optional_key(
+        "The request that drains a member before it is stopped by a fault with `drain: first`."
+    )
+    pause_helper: PauseHelperText | None = optional_key(
+        "The helper pod that the fault `pause` needs. It also measures `cpu-pressure` and `memory-pressure`.",
+        examples=[{"image": "busybox:1.37"}],
+    )
+    lever_timeout: PositiveDuration | None = optional_key(
+        "How long the cluster may take to inject or revert a fault.", default=DEFAULT_LEVER_TIMEOUT
+    )

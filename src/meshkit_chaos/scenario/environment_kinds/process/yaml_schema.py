@@ -1,0 +1,144 @@
+"""The YAML schema of ``kind: process`` environment files: how members and clients are started and isolated."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+from meshkit_chaos.scenario.environment_file_model import ClientDescription, EnvironmentDescription, NetworkSettings
+from meshkit_chaos.scenario.environment_kinds.process.backing_service_yaml_schema import MAX_DEPENDENCIES, DependencyText
+from meshkit_chaos.scenario.environment_kinds.process.certificates_yaml_schema import CertificatesText
+from meshkit_chaos.scenario.yaml_schema.binaries import BinaryText
+from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentList
+from meshkit_chaos.scenario.yaml_schema.member_drain_request import DrainText
+from meshkit_chaos.scenario.yaml_schema.membership_api_requests import MembershipText
+from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import EnvironmentText
+from meshkit_chaos.scenario.yaml_schema.shared_process_keys import Files, Ports, ReadyText, user_key
+from meshkit_chaos.yaml_loading.field_types import (
+    TAG_PREFIX,
+    DiskSize,
+    Identifier,
+    Line,
+    PositiveDuration,
+    Text,
+    VariableName,
+    optional_key,
+    required_key,
+)
+from meshkit_chaos.yaml_loading.field_validator_annotations import Discriminator, Field, Tag
+from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
+
+MAX_CLIENTS = 20
+
+
+class ClientText(StrictModel):
+    """A client that is deployed with the system under test, such as a load generator."""
+
+    name: Identifier = required_key(
+        "The name of the client. Its metrics get this value in the label `member`.", examples=["load"]
+    )
+    command: ArgumentList = required_key("The client's command, as a list of arguments (no shell). May contain templates.")
+    env: dict[VariableName, Text] | None = optional_key(
+        "The client's environment variables. May contain templates.", ClientDescription.env
+    )
+    ports: Ports | None = optional_key(
+        "The names of the ports that the client needs. Refer to them as `${member.port.NAME}`.", examples=[["metrics"]]
+    )
+    metrics: Line | None = optional_key("The URL of the client's metrics. May contain templates.", ClientDescription.metrics)
+    ready: ReadyText | None = optional_key(
+        "The client's readiness check. Without it, the deployment does not wait for the client."
+    )
+    user: Line | None = user_key("this client runs, instead of the common user")
+    once: bool | None = optional_key(
+        "The client runs once and exits, for example to form the cluster. The next client starts afterwards. A non-zero exit "
+        "code fails the deployment.",
+        ClientDescription.once,
+    )
+
+
+class NetworkText(StrictModel):
+    """Optional settings for the members' private network."""
+
+    mtu: Annotated[int, Field(ge=576, le=65_521)] | None = optional_key("The MTU of every link, in bytes.", NetworkSettings.mtu)
+    backend: Literal["auto", "userspace", "netem"] | None = optional_key(
+        "What injects network faults: the tool's own software switch (`userspace`), or the kernel's `netem`. `auto` uses the "
+        "switch.",
+        NetworkSettings.backend,
+    )
+
+
+def _network_union_tag(value: Any) -> str | None:
+    """Return the pydantic union tag for a YAML ``network`` value (a word or a mapping), or None if it is neither."""
+    return TAG_PREFIX + ("settings" if isinstance(value, dict) else "word") if isinstance(value, dict | str) else None
+
+
+AnyNetwork = Annotated[
+    Annotated[Literal["isolated"], Tag(TAG_PREFIX + "word")] | Annotated[NetworkText, Tag(TAG_PREFIX + "settings")],
+    Discriminator(
+        _network_union_tag, custom_error_type="union", custom_error_message="`network` is the word isolated, or a mapping"
+    ),
+]
+
+
+class ProcessText(EnvironmentText):
+    """An environment file of `kind: process`, whose members are processes on this machine."""
+
+    command: ArgumentList | None = optional_key(
+        "The command that starts a member, as a list of arguments (no shell). May contain templates."
+    )
+    user: Line | None = user_key("members, clients and dependencies run")
+    files: Files | None = optional_key(
+        "Files to create for each member, keyed by their path in its directory. They are written once, at deployment, so a "
+        "restarted member keeps its own changes. May contain templates.",
+        examples=[{"mesh.conf": "listen ${member.host}:${member.port.client}\n"}],
+    )
+    logs: list[Line] | None = optional_key(
+        "Log files to collect in addition to standard output, relative to the member's directory.",
+        as_list_field(EnvironmentDescription.logs),
+        examples=[["data/x.log"]],
+    )
+    stop_within: PositiveDuration | None = optional_key(
+        "How long a member may take to exit after its main process receives SIGTERM.", EnvironmentDescription.stop_within
+    )
+    drain: DrainText | None = optional_key(
+        "The request that drains a member before it is stopped by a fault with `drain: first`.",
+        examples=[{"http": {"method": "POST", "url": "http://${member.host}:${member.port.control}/drain"}}],
+    )
+    binaries: dict[Identifier, BinaryText] | None = optional_key(
+        "The executables under test. Use `${binary.NAME}` as the first argument of a command.",
+        examples=[{"meshkit": {"path": "out/meshkit"}}],
+    )
+    clients: Annotated[list[ClientText], Field(max_length=MAX_CLIENTS)] | None = optional_key(
+        "Programs that are deployed with the members and send them requests during a run, such as load generators."
+    )
+    dependencies: Annotated[list[DependencyText], Field(max_length=MAX_DEPENDENCIES)] | None = optional_key(
+        "Services that the members depend on, such as a message bus or a store. They start before the members, and faults "
+        "can target them.",
+        examples=[[{"name": "store", "command": ["redis-server", "--port", "${member.port.client}"], "ports": ["client"]}]],
+    )
+    network: AnyNetwork | None = optional_key(
+        "Put each member in its own network namespace, so that network faults can be injected (only `kind: process`). Write "
+        "`isolated`, or a mapping with settings. `${member.host}` is then the member's own address.",
+        examples=["isolated"],
+    )
+    disk: DiskSize | None = optional_key(
+        "Give each member and dependency its own file system of this size, at `${member.dir}` (only `kind: process`). Faults "
+        "can then fill it or slow it down without affecting the machine's disk, on which it uses only the space that is "
+        "written. Requires root.",
+        examples=["256mb"],
+    )
+    clock: Literal["wall", "all"] | None = optional_key(
+        "Give each member its own clock, which faults can change (only `kind: process`). `wall` changes only the time of "
+        "day, and `all` also changes the monotonic clock. Requires `libfaketime`, and members that read the time through the "
+        "C library.",
+        examples=["wall"],
+    )
+    membership: MembershipText | None = optional_key(
+        "How members leave and join the cluster, through its own API. Required for the fault `membership-surge`."
+    )
+    certificates: CertificatesText | None = optional_key(
+        "Issue TLS certificates for the members in each run (only `kind: process`). `${certificate.cert}`, "
+        "`${certificate.key}` and `${certificate.authority}` are the paths of a member's files. The tool's own checks trust "
+        "these certificates. Required for certificate faults.",
+        examples=[{"port": "client"}],
+    )

@@ -1,0 +1,41 @@
+"""Building and linting of ``kind: simulated`` environment files."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SimulatedMesh
+from meshkit_chaos.scenario.environment_kinds.process.document import build_programs, lint_programs
+from meshkit_chaos.scenario.environment_kinds.simulated.yaml_schema import SimulatedText, SimulationText
+from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat
+from meshkit_chaos.scenario.yaml_schema.simulated_lease import lint_lease
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value, field_default
+from meshkit_chaos.yaml_loading.problem_collector import Location
+
+
+def _build_description(text: SimulationText, shared: EnvironmentDescription) -> EnvironmentDescription:
+    """Complete the shared environment description with the programs and timing of a simulated system."""
+    settings = text.simulated or SimulatedText()
+    lease = settings.lease.value() if settings.lease else None
+    election = settings.election or (Duration(0) if lease else field_default(SimulatedMesh.election))
+    return structs.replace(
+        build_programs(text, shared), simulated=build_value(SimulatedMesh, settings, election=election, lease=lease)
+    )
+
+
+def _lint_description(text: SimulationText, description: EnvironmentDescription, at: Location) -> None:
+    """Report problems in the programs and the leader lease of a simulated environment."""
+    assert description.simulated is not None
+    lint_programs(text, description, at)
+    lint_lease(description.simulated.lease, description.dependency_names, at=at.child("simulated", "lease"))
+
+
+DOCUMENT: Final = KindFileFormat(
+    summary="a simulated system, with no real processes",
+    grammar=SimulationText,
+    build=_build_description,
+    lint=_lint_description,
+)

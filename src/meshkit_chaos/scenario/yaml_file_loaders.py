@@ -1,0 +1,177 @@
+"""The loaders of scenario files and environment files.
+
+Each takes a file's bytes and the path to show in messages. It returns the frozen value with any warnings, or all problems at
+once. The caller reads the file.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Any
+
+from msgspec import Struct
+from pydantic_core import ValidationError
+
+from meshkit_chaos.errors import Problem
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MetricsSettings
+from meshkit_chaos.scenario.environment_kinds.yaml_schema_selection import select_grammar
+from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
+from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
+from meshkit_chaos.scenario.lint.whole_scenario_rules import lint_plans, lint_scenarios, lint_unused_indicators
+from meshkit_chaos.scenario.model import ScenarioFile
+from meshkit_chaos.scenario.yaml_schema.scenarios import DefaultsText, ScenariosText
+from meshkit_chaos.scenario.yaml_to_model.environment import build_environment_description
+from meshkit_chaos.scenario.yaml_to_model.indicators import LintContext, build_indicators
+from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft, build_scenario_draft
+from meshkit_chaos.slo import Duration, Indicator
+from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
+from meshkit_chaos.yaml_loading.model_lookup_by_path import KeyPath
+from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
+from meshkit_chaos.yaml_loading.schema_validation import (
+    LoadResult,
+    make_load_result,
+    merge_with_yaml_problems,
+    validate_against_model,
+)
+from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode, parse_yaml
+from meshkit_chaos.yaml_loading.validation_errors import to_problems, validation_errors
+
+__all__ = ["LoadResult", "load_environment", "load_scenarios"]
+
+
+def load_scenarios(
+    data: bytes,
+    *,
+    path: str,
+    environment: EnvironmentDescription | None = None,
+    round_every: Duration | None = None,
+    exported: ExportedSeries | None = None,
+    find_rejections: RejectionFinder | None = None,
+) -> LoadResult[ScenarioFile]:
+    """Parse, validate and lint a scenario file. Checks that need an environment run only if one is given.
+
+    ``round_every`` is the scrape interval, by default the environment's or 200ms. Queries are checked against ``exported``, the
+    series that a target exports. ``find_rejections`` finds reasons why a scenario cannot be planned, and is called only if
+    there are no other errors.
+    """
+    parsed = parse_yaml(data, path=path)
+    if parsed.root is None:
+        return make_load_result(None, parsed.problems)
+    validated = _validate_scenarios(parsed.root, path=path)
+    findings = ProblemCollector(path, parsed.root)
+    drafts: list[ScenarioDraft] = []
+    indicators: tuple[Indicator, ...] = ()
+    if validated.text is not None:
+        metrics = environment.metrics if environment is not None else None
+        every = round_every or (metrics.every if metrics is not None else field_default(MetricsSettings.every))
+        context = LintContext(environment=environment, round_every=every, exported=exported)
+        drafts, indicators = _build_and_lint(validated, findings, context)
+    is_valid = not any(found.severity == "error" for found in (*parsed.problems, *validated.problems, *findings.problems))
+    if find_rejections is not None and environment is not None and is_valid:
+        lint_plans(drafts, environment, find_rejections)
+    problems = merge_with_yaml_problems(parsed, (*validated.problems, *findings.problems))
+    scenarios = tuple(draft.scenario for draft in drafts)
+    named = validated.text.environment if validated.text is not None else None
+    written = (validated.text.indicators if validated.text is not None else None) or {}
+    value = ScenarioFile(
+        path=path,
+        digest=hashlib.sha256(data).hexdigest(),
+        environment=named,
+        scenarios=scenarios,
+        was={draft.scenario.id: draft.text.was for draft in drafts if draft.text.was},
+        indicators=indicators,
+        good_when_down=tuple(name for name, text in written.items() if text.good_when_down),
+    )
+    return make_load_result(value, problems)
+
+
+def load_environment(data: bytes, *, path: str) -> LoadResult[EnvironmentDescription]:
+    """Parse, validate and lint an environment file."""
+    parsed = parse_yaml(data, path=path)
+    if parsed.root is None:
+        return make_load_result(None, parsed.problems)
+    findings = ProblemCollector(path, parsed.root)
+    if (chosen := select_grammar(parsed.root.data, Location(findings, ()))) is None:
+        return make_load_result(None, findings.problems)
+    grammar, written = chosen
+    text, problems = validate_against_model(grammar, written, root=parsed.root, path=path)
+    value = None
+    if text is not None:
+        value = build_environment_description(
+            text, at=Location(findings, ()), path=path, digest=hashlib.sha256(data).hexdigest()
+        )
+    return make_load_result(value, merge_with_yaml_problems(parsed, (*problems, *findings.problems)))
+
+
+class _ValidatedScenarios(Struct, frozen=True, kw_only=True):
+    """The parts of a scenario file that passed validation, and the problems of the rest.
+
+    ``positions`` holds the original index of each valid scenario. ``broken`` names the invalid indicators, or is None if their
+    names are unknown. ``defaults_broken`` means that the defaults were dropped because they are invalid.
+    """
+
+    text: ScenariosText | None
+    problems: tuple[Problem, ...]
+    positions: tuple[int, ...] = ()
+    broken: frozenset[str] | None = frozenset()
+    defaults_broken: bool = False
+
+
+def _validate_scenarios(root: YamlNode, *, path: str) -> _ValidatedScenarios:
+    """Validate a scenario file. If that fails, validate it again without the invalid parts."""
+    try:
+        text = ScenariosText.model_validate(root.data)
+    except ValidationError as error:
+        errors = validation_errors(error)
+        problems = tuple(to_problems(errors, model=ScenariosText, root=root, path=path))
+        return _validate_remainder(root.data, [detail["loc"] for detail in errors], problems)
+    return _ValidatedScenarios(text=text, problems=(), positions=tuple(range(len(text.scenarios))))
+
+
+def _validate_remainder(data: Any, error_paths: list[KeyPath], problems: tuple[Problem, ...]) -> _ValidatedScenarios:
+    """Validate a scenario file without the scenarios, indicators and defaults that have errors."""
+    invalid_keys = {place[0] for place in error_paths if len(place) == 1} if all(error_paths) else {"scenarios"}
+    if "scenarios" in invalid_keys or not isinstance(data, dict):
+        return _ValidatedScenarios(text=None, problems=problems)
+    failed = {place[1] for place in error_paths if place[0] == "scenarios" and len(place) > 1}
+    broken = {str(place[1]) for place in error_paths if place[0] == "indicators" and len(place) > 1}
+    positions = tuple(number for number in range(len(data["scenarios"])) if number not in failed)
+    indicators = {} if "indicators" in invalid_keys else data.get("indicators", {})
+    rest = {
+        "version": 1,
+        "indicators": {name: text for name, text in indicators.items() if name not in broken},
+        "scenarios": [data["scenarios"][number] for number in positions],
+    }
+    defaults_broken = any(place[0] == "defaults" for place in error_paths)
+    if not defaults_broken and "defaults" in data:
+        rest["defaults"] = data["defaults"]
+    try:
+        text = ScenariosText.model_validate(rest)
+    except ValidationError:
+        return _ValidatedScenarios(text=None, problems=problems)
+    unknown = None if "indicators" in invalid_keys else frozenset(broken)
+    return _ValidatedScenarios(
+        text=text, problems=problems, positions=positions, broken=unknown, defaults_broken=defaults_broken
+    )
+
+
+def _build_and_lint(
+    validated: _ValidatedScenarios, findings: ProblemCollector, context: LintContext
+) -> tuple[list[ScenarioDraft], tuple[Indicator, ...]]:
+    """Build and lint the scenarios and indicators of a file that passed schema validation, and return both."""
+    assert validated.text is not None
+    at = Location(findings, ())
+    measured = build_indicators(
+        validated.text.indicators or {}, at=at.child("indicators"), context=context, broken=validated.broken
+    )
+    shared, defaults_at = validated.text.defaults or DefaultsText(), at.child("defaults")
+    drafts = [
+        build_scenario_draft(text, at=at.child("scenarios", place), defaults=shared, defaults_at=defaults_at, measured=measured)
+        for text, place in zip(validated.text.scenarios, validated.positions, strict=True)
+    ]
+    lint_scenarios(drafts, measured=measured, broken=validated.broken, context=context)
+    if not validated.problems:
+        lint_unused_indicators(drafts, measured, at=at.child("indicators"))
+    if validated.defaults_broken:
+        findings.problems[:] = [found for found in findings.problems if found.rule != "MC120"]
+    return drafts, tuple(analysed.indicator for analysed in measured.values())

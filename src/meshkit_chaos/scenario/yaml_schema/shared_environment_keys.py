@@ -1,0 +1,191 @@
+"""The schema of the keys that environment files of every kind share, version 1."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Annotated, Any, Generic, TypeVar
+
+from pydantic_core import PydanticCustomError
+
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, JoinedTemplate
+from meshkit_chaos.scenario.yaml_schema.custom_actions import NamedLeverText
+from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentList, CheckText
+from meshkit_chaos.scenario.yaml_schema.metric_sources import MetricsText, TlsText
+from meshkit_chaos.scenario.yaml_schema.shared_process_keys import Files, Ports, ReadyText, user_key
+from meshkit_chaos.yaml_loading.field_types import (
+    TAG_PREFIX,
+    Identifier,
+    Line,
+    Text,
+    VariableName,
+    Version,
+    optional_key,
+    required_key,
+)
+from meshkit_chaos.yaml_loading.field_validator_annotations import Discriminator, Field, Tag, model_validator
+from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
+from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
+
+MAX_MEMBERS = 200
+
+
+class CountedMembers(StrictModel):
+    """Identical members that are given as a count and a name template, instead of being listed one by one."""
+
+    count: Annotated[int, Field(ge=1, le=MAX_MEMBERS)] = required_key("The number of members.", examples=[3])
+    name: Line = required_key("A template for the members' names. `${index}` counts from 1.", examples=["etcd-${index}"])
+
+
+class MemberText(StrictModel):
+    """A member with settings of its own. Keys that it does not set have the values shared by all members."""
+
+    name: Identifier = required_key("The name of the member.")
+    command: ArgumentList | None = optional_key("The member's command, instead of the common one.")
+    env: dict[VariableName, Text] | None = optional_key(
+        "Environment variables for this member, in addition to the common ones."
+    )
+    files: Files | None = optional_key("Files for this member, in addition to the common ones.")
+    ports: Ports | None = optional_key("The member's ports, instead of the common ones.")
+    host: Line | None = optional_key(
+        "The member's host, instead of the common `host` (only `kind: attached`).", examples=["10.0.0.1"]
+    )
+    user: Line | None = user_key("this member runs, instead of the common user")
+
+
+def _members_union_tag(value: Any) -> str | None:
+    """Return the pydantic union tag for a YAML ``members`` value (a count or a list), or None if it is neither."""
+    return TAG_PREFIX + ("counted" if isinstance(value, dict) else "listed") if isinstance(value, dict | list) else None
+
+
+def _member_union_tag(value: Any) -> str | None:
+    """Return the pydantic union tag for one member in a YAML list (a name or a mapping), or None if it is neither."""
+    return TAG_PREFIX + ("name" if isinstance(value, str) else "member") if isinstance(value, dict | str) else None
+
+
+_MEMBER_ERROR = "a member is a name, or a mapping with the key name"
+_MEMBERS_ERROR = "members are a mapping with count and name, or a list"
+ListedMember = Annotated[
+    Annotated[Identifier, Tag(TAG_PREFIX + "name")] | Annotated[MemberText, Tag(TAG_PREFIX + "member")],
+    Discriminator(_member_union_tag, custom_error_type="union", custom_error_message=_MEMBER_ERROR),
+]
+MembersText = Annotated[
+    Annotated[CountedMembers, Tag(TAG_PREFIX + "counted")]
+    | Annotated[list[ListedMember], Field(min_length=1, max_length=MAX_MEMBERS), Tag(TAG_PREFIX + "listed")],
+    Discriminator(_members_union_tag, custom_error_type="union", custom_error_message=_MEMBERS_ERROR),
+]
+
+
+class JoinedText(StrictModel):
+    """A string with one item for each member, such as the list of peer addresses that a member is started with."""
+
+    item: Text = required_key(
+        "The text to generate for each member. May contain templates.",
+        examples=["${member.name}=http://${member.host}:${member.port.peer}"],
+    )
+    of: Annotated[list[Line], Field(min_length=1)] | None = optional_key(
+        "Include only these members, in this order. By default, all members.",
+        as_list_field(JoinedTemplate.of),
+        examples=[["redis-1"]],
+    )
+    separator: Text | None = optional_key("The separator between items.", JoinedTemplate.separator)
+
+
+class SecretText(StrictModel):
+    """The source of a secret. The value is read each time it is needed, and is never stored."""
+
+    env: VariableName | None = optional_key("The environment variable that contains the secret.", examples=["MESH_TOKEN"])
+    file: Line | None = optional_key(
+        "The file that contains the secret, relative to this file. One trailing newline is ignored.",
+        examples=["/run/secrets/mesh-token"],
+    )
+
+    @model_validator(mode="after")
+    def _require_env_or_file(self) -> SecretText:
+        """Reject a secret that does not name exactly one source: an environment variable or a file."""
+        if (self.env is None) == (self.file is None):
+            message = f"expected one of env and file, got {'both' if self.env else 'neither'}"
+            raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": "write {env: MESH_TOKEN}"})
+        return self
+
+
+class EnvironmentText(StrictModel):
+    """The keys that environment files of every kind have. Each kind adds its own in a subclass."""
+
+    version: Version = required_key("The version of the file format: 1.")
+    name: Identifier = required_key("The name of the environment.", examples=["etcd-lab"])
+    kind: str = required_key("The kind of environment, which determines how members are run.")
+    class_name: Identifier | None = optional_key(
+        "The environment class. Runs are comparable if their environments have the same class. The default is the "
+        "environment's name. Results record the class with a suffix that reflects the environment's kind, size and platform.",
+        alias="class",
+    )
+    vars: dict[VariableName, Text] | None = optional_key(
+        "Variables and their default values. Refer to them as `${var.NAME}`, and set them with `--var NAME=VALUE`.",
+        EnvironmentDescription.vars,
+        examples=[{"etcd": "etcd"}],
+    )
+    members: MembersText = required_key(
+        "The members (nodes) of the system under test.", examples=[{"count": 3, "name": "etcd-${index}"}]
+    )
+    ports: Ports | None = optional_key(
+        "The names of the ports that each member needs. Refer to them as `${member.port.NAME}`. For an attached system, give "
+        "their numbers too. Local processes get free ports, so `kind: process` takes names only.",
+        examples=[["client", "peer"], {"client": 2379}],
+    )
+    env: dict[VariableName, Text] | None = optional_key(
+        "Environment variables for each member or, for an attached system, for its commands. May contain templates."
+    )
+    secrets: dict[VariableName, SecretText] | None = optional_key(
+        "Secret values, which are redacted from all output. Refer to them as `${secret.NAME}` in `env`, `command`, `do` and "
+        "checks.",
+        examples=[{"TOKEN": {"env": "MESH_TOKEN"}}],
+    )
+    joined: dict[Identifier, JoinedText] | None = optional_key(
+        "Strings that are built from all members, such as a list of peer URLs. Refer to them as `${joined.NAME}`."
+    )
+    ready: ReadyText | None = optional_key("The readiness check of a member.")
+    roles: dict[Identifier, CheckText] | None = optional_key(
+        "Roles such as leader, each with a check. A member has a role if that check succeeds on it."
+    )
+    metrics: MetricsText | None = optional_key("Where to read the members' metrics.")
+    tls: TlsText | None = optional_key(
+        "TLS settings for connections to members: metrics, probes, role checks and readiness checks. By default, the "
+        "system's certificate authorities are trusted, or those in `SSL_CERT_FILE`.",
+        examples=[{"ca": "certificates/ca.pem"}],
+    )
+    named_levers: dict[Identifier, NamedLeverText] | None = optional_key(
+        "Custom actions, by name, for the faults `lever` and `act`. They run only with `--allow-commands`.",
+        examples=[
+            {
+                "switchover": {
+                    "do": ["meshctl", "step-down", "${member.name}"],
+                    "check": {"command": ["meshctl", "is-follower", "${member.name}"]},
+                }
+            }
+        ],
+    )
+    lease: Line | None = optional_key(
+        "The name of a lease that every run in this environment must hold. Leases are stored in a history that several "
+        "machines share.",
+        EnvironmentDescription.lease,
+        examples=["staging"],
+    )
+
+
+KindText = TypeVar("KindText", bound=EnvironmentText)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KindFileFormat(Generic[KindText]):
+    """The schema, builder and linter for the environment files of one kind.
+
+    ``summary`` describes the kind in the reference. ``build`` completes the description that all kinds share, which has no
+    members yet. ``lint`` reports problems in the result.
+    """
+
+    summary: str
+    grammar: type[KindText]
+    build: Callable[[KindText, EnvironmentDescription], EnvironmentDescription]
+    lint: Callable[[KindText, EnvironmentDescription, Location], None]

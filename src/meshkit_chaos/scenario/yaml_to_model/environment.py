@@ -1,0 +1,142 @@
+"""Building and linting of the parts of an environment file that all environment kinds share."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from meshkit_chaos.scenario.environment_file_model import (
+    EnvironmentDescription,
+    JoinedTemplate,
+    NamedLeverDescription,
+    SecretSource,
+)
+from meshkit_chaos.scenario.environment_kinds.registry import file_format_of
+from meshkit_chaos.scenario.health_check_lint import lint_check, lint_template
+from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
+from meshkit_chaos.scenario.placeholder_validation import TemplateNames, template_references
+from meshkit_chaos.scenario.yaml_schema.custom_actions import NamedLeverText
+from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import EnvironmentText
+from meshkit_chaos.scenario.yaml_to_model.binaries import lint_binaries
+from meshkit_chaos.scenario.yaml_to_model.join_and_leave_settings import lint_membership
+from meshkit_chaos.scenario.yaml_to_model.metrics_settings import (
+    build_metrics_settings,
+    build_tls_files,
+    lint_metrics,
+    lint_tls,
+)
+from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
+from meshkit_chaos.yaml_loading.problem_collector import Location
+
+
+def build_named_levers(texts: dict[str, NamedLeverText] | None) -> dict[str, NamedLeverDescription]:
+    """Build the user-defined actions (``named_levers``) of an environment file from their YAML settings, by name."""
+    return {name: text.value() for name, text in (texts or {}).items()}
+
+
+def lint_named_levers(description: EnvironmentDescription, at: Location) -> None:
+    """Report invalid ``${…}`` templates and checks in an environment file's user-defined actions (``named_levers``).
+
+    ``at`` is the root of the environment file.
+    """
+    known = template_names_of(description)
+    for name, lever in description.named_levers.items():
+        place = at.child("named_levers", name)
+        for key, argv in (("do", lever.do), ("undo", lever.undo)):
+            for number, argument in enumerate(argv):
+                lint_template(argument, at=place.child(key, number), known=known)
+        lint_check(lever.check, at=place.child("check"), known=known)
+
+
+def build_environment_description(text: EnvironmentText, *, at: Location, path: str, digest: str) -> EnvironmentDescription:
+    """Build an environment description from a validated file, and report its lint problems through ``at``.
+
+    The result is usable only if no error was reported.
+    """
+    shared = build_value(
+        EnvironmentDescription,
+        text,
+        path=path,
+        digest=digest,
+        name=text.name,
+        kind=text.kind,
+        class_name=text.class_name or text.name,
+        members=(),
+        joined={name: build_value(JoinedTemplate, found, item=found.item) for name, found in (text.joined or {}).items()},
+        ready=text.ready.ready() if text.ready else None,
+        roles={name: role.value() for name, role in (text.roles or {}).items()},
+        metrics=build_metrics_settings(text.metrics),
+        secrets={name: SecretSource(env=found.env, file=found.file) for name, found in (text.secrets or {}).items()},
+        tls=build_tls_files(text.tls),
+        named_levers=build_named_levers(text.named_levers),
+    )
+    document = file_format_of(text.kind)
+    description = document.build(text, shared)
+    document.lint(text, description, at)
+    lint_tls(description.tls, at=at.child("tls"))
+    _lint_templates(text, description, at)
+    _lint_checks(text, description, at)
+    _lint_secrets(text, at)
+    lint_membership(description, at)
+    lint_named_levers(description, at)
+    lint_binaries(description, at)
+    return description
+
+
+def _lint_templates(text: EnvironmentText, description: EnvironmentDescription, at: Location) -> None:
+    """Report invalid ``${…}`` templates under the ``env`` and ``joined`` keys of an environment file."""
+    known = template_names_of(description)
+    for name, value in (text.env or {}).items():
+        lint_template(value, at=at.child("env", name), known=known)
+    inside = replace(known, joined=frozenset(), secrets=frozenset())
+    for name, joined in description.joined.items():
+        _lint_joined(joined, description, at=at.child("joined", name), known=inside)
+
+
+def _lint_joined(joined: JoinedTemplate, description: EnvironmentDescription, *, at: Location, known: TemplateNames) -> None:
+    """Lint a ``joined`` entry of an environment file: a string, such as a peer list, with one item per member.
+
+    The members that it names must exist, and its item template must be valid for all of them.
+    """
+    members = {member.name: member for member in description.members}
+    for number, name in enumerate(joined.of):
+        if name not in members:
+            hint = at.suggest(name, members) or f"available: {', '.join(members)}"
+            return at.child("of", number).report("MC110", f"there is no member {name!r}", hint=hint)
+    ports = [frozenset(members[name].ports) for name in joined.of or members]
+    return lint_template(
+        joined.item, at=at.child("item"), known=replace(known, ports=frozenset.intersection(*ports) if ports else frozenset())
+    )
+
+
+def _lint_checks(text: EnvironmentText, description: EnvironmentDescription, at: Location) -> None:
+    """Lint the environment's readiness, drain and role checks, and its metrics settings."""
+    known = template_names_of(description)
+    if description.ready is not None:
+        lint_check(description.ready.check, at=at.child("ready"), known=known)
+    if description.drain is not None:
+        lint_check(description.drain.check, at=at.child("drain"), known=known)
+        if description.drain.until is not None:
+            lint_check(description.drain.until, at=at.child("drain", "until"), known=known)
+    for name, check in description.roles.items():
+        lint_check(check, at=at.child("roles", name), known=known)
+    lint_metrics(text.metrics, description, at=at.child("metrics"), known=replace(known, secrets=frozenset()))
+
+
+def _lint_secrets(text: EnvironmentText, at: Location) -> None:
+    """Lint an environment file's secrets: none may share a variable's name, or appear in a value that results record."""
+    secrets = text.secrets or {}
+    for name in secrets:
+        if name in (text.vars or {}):
+            at.child("secrets", name).report(
+                "MC129", f"{name} is defined under both `secrets` and `vars`", hint="rename one of them", of_key=True
+            )
+    for name, default in (text.vars or {}).items():
+        if any(reference.startswith("secret.") for reference in template_references(default)):
+            message = "the values of variables are recorded in the results, so a variable cannot contain a secret"
+            at.child("vars", name).report("MC129", message, hint="use ${secret.…} directly where the value is needed")
+    url = (text.metrics.url if text.metrics is not None else None) or ""
+    if any(reference.startswith("secret.") for reference in template_references(url)):
+        hint = "serve the metrics on a separate address that needs no secret"
+        at.child("metrics", "url").report(
+            "MC129", "the metrics URL is recorded in the results, so it cannot contain a secret", hint=hint
+        )
