@@ -135,7 +135,6 @@ def test_search_runs_are_not_compared_with_other_runs(tmp_path: Path) -> None:
     """The history keeps search runs separate from nightly runs, because they deliberately seek the worst case."""
     assert run_worst_command(tmp_path, "--spread", "10s", "--runs", 4).code in (0, 1)
     results = read_results(tmp_path / "out")
-    assert results.verdict == read_results(tmp_path / "out").verdict
     assert results.started.scenarios[0].sought
     _, scenarios = to_history_values(results)
     assert all(filter_by_window(scenarios, window) == () for window in (0, WINDOW.ns))

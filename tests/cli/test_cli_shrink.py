@@ -147,16 +147,17 @@ def test_unreproducible_failure_exits_with_2(failed: Path, capsys: pytest.Captur
     ("words", "said"),
     [
         (("out/runs/fine/001",), "the run in out/runs/fine/001 missed no objective: its verdict is pass"),
-        (("out/runs/quorum/001", "--objective", "stay-one-leader"), "missed no objective 'stay-one-leader'"),
+        (("out/runs/quorum/001", "--objective", "stay-one-leader"), "'stay-one-leader'"),
         (("out/runs/quorum/001", "--out", "out"), "out is not an empty directory"),
         (("out/runs/quorum/001", "--env", "nowhere"), "nowhere' not found"),
         (("nowhere",), "nowhere"),
     ],
 )
-def test_unshrinkable_input_is_rejected(failed: Path, words: tuple[str, ...], said: str) -> None:
+def test_unshrinkable_input_is_rejected(failed: Path, words: tuple[str, ...], said: str, capsys) -> None:
     """A passing run, a wrong objective or a non-empty output directory is rejected before any run."""
     code = run(["shrink", "--out", "small", *words])
     assert code in {2, 4}
+    assert said in capsys.readouterr().err
     assert not Path("small", TRIES).exists()
 
 

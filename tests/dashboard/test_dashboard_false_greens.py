@@ -83,7 +83,7 @@ def test_pass_after_alternating_failures_is_flaky() -> None:
 
 def test_single_failure_is_not_called_flaky() -> None:
     """One failure is not called flaky, because a warning that appears on most pages gets ignored."""
-    assert "unsteady" not in render_page_text(
+    assert "flaky:" not in render_page_text(
         make_sources(*make_nightly_results("pass", "fail", "pass", "pass")), page_url_paths.READINESS
     )
 
@@ -99,7 +99,7 @@ def test_failure_with_injection_window_needs_many_passes() -> None:
     page = render_page_text(spread(5), page_url_paths.READINESS)
     assert "flaky: 1 of its last 4 results failed" in page
     assert "1.4.2 is flaky: it passed its last nightly run, but 1 of its last 4 nightly runs failed." in page
-    assert "steady" not in render_page_text(spread(11), page_url_paths.READINESS)
+    assert "flaky:" not in render_page_text(spread(11), page_url_paths.READINESS)
 
 
 def test_flaky_scenarios_of_a_module_are_counted() -> None:
@@ -115,7 +115,7 @@ def test_newer_release_does_not_make_old_one_flaky() -> None:
     """Results of a newer release do not count among the recent results of an old one."""
     old = [make_result("pass", hours=200, subject={"version": "1.0", "branch": "main"}, modules=("m",))]
     new = [make_result("fail", hours=2 + n, subject={"version": "1.1", "branch": "main"}, modules=("m",)) for n in range(5)]
-    assert "unsteady" not in render_page_text(make_sources(*new, *old), page_url_paths.READINESS)
+    assert "flaky:" not in render_page_text(make_sources(*new, *old), page_url_paths.READINESS)
 
 
 @pytest.mark.parametrize(("state", "said"), [("dirty", "lab-1 was left dirty"), ("unknown", "in an unknown state")])

@@ -87,7 +87,7 @@ def test_only_a_later_state_of_an_invocation_counts_as_missing(backup: Path) -> 
     assert command("history", "import", "results/early").code == 0
     assert "the history index is missing 1 of the files" in run_gate_check().out
     assert command("history", "import", "results/failed").code == 0
-    assert "the index lacks" not in run_gate_check().out
+    assert "the history index is missing" not in run_gate_check().out
 
 
 def test_unindexed_failure_of_another_build_blocks_if_nights_count(backup: Path) -> None:

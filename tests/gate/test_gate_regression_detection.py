@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from gate_builders import NOW, SECOND, make_decision, make_history, make_overrides, make_policy, make_result, make_run
+from gate_builders import make_decision, make_history, make_overrides, make_policy, make_result, make_run
 from msgspec import structs
 from test_gate_properties import OVERRIDE_TEMPLATE
 
@@ -157,7 +157,6 @@ def test_time_override_also_accepts_a_regression() -> None:
     assert decision.overrides[0].refusal == ""
     short = make_overrides(OVERRIDE_TEMPLATE % "{within: 2s}")
     assert compare_results(candidate_result(2000, 2100, 1900), past_release("1.4.1", 20), file=short)[0].exit_code == 1
-    assert NOW > SECOND
 
 
 def with_spread(one: PastScenario, window: int = 10 * 10**9) -> PastScenario:

@@ -7,7 +7,7 @@ import zoneinfo
 from collections.abc import Iterator
 
 import pytest
-from gate_builders import HOUR, NOW, make_decision, make_history, make_policy, make_result, make_run
+from gate_builders import make_decision, make_history, make_policy, make_result, make_run
 from msgspec import structs
 
 from meshkit_chaos.gate.nightly_due_times import last_due_time
@@ -108,7 +108,6 @@ def test_a_module_that_was_not_exercised_closes_the_gate(golden) -> None:
         )  # type: ignore[arg-type]  # the strings are valid verdicts
         assert decision.exit_code == code, decision
     assert make_decision(make_history(make_result("pass")), make_policy(text)).sentence == golden
-    assert NOW > HOUR
 
 
 def test_run_without_a_fault_does_not_exercise_a_module() -> None:

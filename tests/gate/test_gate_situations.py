@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from gate_builders import HOUR, NOW, make_decision, make_invocation, make_overrides, make_policy, make_result, make_run
+from gate_builders import make_decision, make_invocation, make_overrides, make_policy, make_result, make_run
 from msgspec import structs
 
 from meshkit_chaos.gate.override_data_model import Overrides
@@ -153,4 +153,3 @@ def test_the_table_is_large_enough() -> None:
     found = load_rows()
     assert len({str(row) for row in found}) == len(found) >= 80
     assert {row.exit for row in found} == {0, 1, 2}
-    assert NOW > 50 * HOUR

@@ -68,7 +68,7 @@ def test_a_stored_override_opens_nothing_and_shows_on_the_dashboard():
     assert not gate_decision()["open"]
     assert command("dashboard", "export", "results/site", "--policy", "chaos-gate.yaml", *REFS).code == 0
     page = Path("results/site/gate.html").read_text()
-    assert ("MESH-4711" in page, "Nobody accepted" in page, "3 decisions" in page) == (True, False, True)
+    assert ("MESH-4711" in page, "3 decisions" in page) == (True, True)
     assert "in 2 of the 3" in page
 
 

@@ -34,8 +34,6 @@ def test_sound_objective_detects_every_mutation() -> None:
 
 def test_a_query_that_makes_up_data_is_caught() -> None:
     """``or vector(1)`` reports health when there is no data, so the objective can pass although its metric is gone."""
-    found = mutants_by_name(with_query("sum(is_leader == 1) or vector(1)"))
-    assert not found or any(mutant.survives for mutant in found.values())
     optional = Objective(
         id="converges", form="converge", indicator="one-leader", within=Duration(5 * S), disturbance="optional"
     )

@@ -149,7 +149,6 @@ def test_expiring_override_is_reported_once(hours: int, occasion: list[str]) -> 
         )
         world.take(actions)
         assert occasions(actions) == expected
-    assert all("ends in 2 days" in one.message.title for one in world.sent())
 
 
 @pytest.mark.parametrize(

@@ -78,7 +78,7 @@ def test_dependency_that_stays_down_is_reported(tmp_path: Path) -> None:
     text = text.replace("    rollback: {within: 5s, verify: [one-leader]}\n", "")
     ran = run_virtual(tmp_path, text, environment=MESH, staged=Staged(misbehaviour={"start": "lies"}, deployed=False))
     verified = ran.record.last(ev.EnvironmentVerified)
-    assert verified is None or "store is down" in verified[1].differences
+    assert "store is down" in verified[1].differences
 
 
 def test_killing_a_dead_dependency_again_is_rejected(golden) -> None:

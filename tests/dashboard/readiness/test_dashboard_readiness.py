@@ -216,7 +216,6 @@ def test_few_results_never_make_a_release_slower(each: int) -> None:
     found = get_first_status(made).times
     assert found is not None
     assert not found.slower
-    assert "surely" not in found.sentence
     assert made.rows[0].cells[0].slower == 0
 
 

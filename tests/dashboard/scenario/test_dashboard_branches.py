@@ -100,7 +100,7 @@ def test_single_branch_is_not_named() -> None:
     for subject in (MAIN, {"version": "1.1"}):
         text = render_scenario_text(make_branch_results(subject, 10))
         assert "This scenario fails 0 in 10, 95 % confidence interval" in text
-        assert "On main it" not in text
+        assert "On main," not in text
         assert "ther branches" not in text
 
 

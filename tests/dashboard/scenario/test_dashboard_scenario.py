@@ -486,4 +486,4 @@ def test_page_counts_distinct_injection_offsets() -> None:
     assert "24 nightly runs injected at 24 offsets over 10 s." in extract_main_text(
         render_scenario_page(with_injection_window(held))
     )
-    assert "moments over" not in extract_main_text(render_scenario_page(held))
+    assert "offsets over" not in extract_main_text(render_scenario_page(held))
