@@ -13,7 +13,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import find_lasting_changes, runs_oldest_first
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.intermittent_fix_confirmation import REQUIRED_PASSES
@@ -24,6 +23,7 @@ from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.trends.lasting_change_summaries import find_lasting_changes, runs_oldest_first
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 sys.path.append(str(DOCS))

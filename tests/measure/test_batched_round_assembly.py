@@ -1,4 +1,4 @@
-"""Tests that assembling rounds in batches gives the same result as assembling them scrape by scrape."""
+"""Tests that assembling rounds in batches gives the same result as assembling them all at once."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
 from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.promql.series_and_storage_types import make_labels
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Table
 from thoroughness import examples
 
 MS = 10**6
@@ -46,32 +45,29 @@ def generate_scrapes(rng: random.Random, members: list[str]) -> dict:
     return series
 
 
-def assemble_rounds(seed: int) -> tuple[tuple, int]:
-    """Return all rounds and samples from polling at uneven times, and the number of batched tables that carried them."""
+def assemble_rounds(seed: int) -> tuple:
+    """Return all rounds and samples from polling at uneven times."""
     rng = random.Random(seed)
     members = ["a", "b", "c", "d"][: rng.randint(1, 4)]
     series = generate_scrapes(rng, members)
     assembler = RoundAssembler(
         ScrapeSchedule(every=S, lag=0, member_label="instance", members={one: one for one in members}), begin=BEGIN
     )
-    recorder, tables, seen = Recorder(), 0, BEGIN
+    recorder, seen = Recorder(), BEGIN
     while seen < BEGIN + SECONDS * S:
         since, seen = assembler.fetch_from, seen + rng.randint(500, 40_000) * MS
         fetched = {labels: {at: value for at, value in one.items() if since < at <= seen} for labels, one in series.items()}
         assembler.take(RawSeries(labels, tuple(one), tuple(one.values())) for labels, one in fetched.items())
         for round_, samples in assembler.emit_due_rounds(seen, ClockMap(offset=7 * S, error=MS), rng.choice(("", "partial"))):
             recorder.add_timed(round_, samples)
-            tables += sum(isinstance(one.rows, Table) for one in samples.values())
-    return (recorder.rounds_of("scrape"), {one.labels: (one.times, one.values.tobytes()) for one in recorder.named("")}), tables
+    return (recorder.rounds_of("scrape"), {one.labels: (one.times, one.values.tobytes()) for one in recorder.named("")})
 
 
 def test_batched_and_unbatched_assembly_give_the_same_record(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The records are identical bit for bit, whatever happens before, between and after stretches of regular scrapes."""
+    """The records are identical bit for bit, wherever a batch ends."""
     seeds = range(examples(300))
     monkeypatch.setattr(prometheus_sample_grouping, "_SLOTS_PER_BATCH", 100)
     at_once = [assemble_rounds(seed) for seed in seeds]
     monkeypatch.setattr(prometheus_sample_grouping, "_SLOTS_PER_BATCH", 10**9)
-    monkeypatch.setattr(prometheus_sample_grouping, "MIN_REGULAR_SCRAPES", 10**9)
-    for seed, (record, _) in zip(seeds, at_once, strict=True):
-        assert assemble_rounds(seed) == (record, 0), seed
-    assert sum(tables for _, tables in at_once) > 3 * len(seeds)
+    for seed, record in zip(seeds, at_once, strict=True):
+        assert assemble_rounds(seed) == record, seed

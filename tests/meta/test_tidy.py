@@ -31,6 +31,7 @@ PURE_ROOMS = {
     "indicators",
     "judge",
     "report",
+    "trends",
     "dashboard",
     "pipelines",
 }

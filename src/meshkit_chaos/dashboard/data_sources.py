@@ -22,9 +22,7 @@ from meshkit_chaos.dashboard.shared.dirty_environment_warnings import (
     find_environment_states,
     find_unclean_clusters,
 )
-from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.dashboard.shared.night_columns import NightColumn, build_night_columns
-from meshkit_chaos.dashboard.shared.release_grouping import find_leading_invocation, find_release_key, make_branch_ranker
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
 from meshkit_chaos.dashboard.shared.template_renderer import render_template
 from meshkit_chaos.errors import HistoryProblem
@@ -41,6 +39,8 @@ from meshkit_chaos.history.member_log_archives import LogArchive
 from meshkit_chaos.history.scenario_renames import without_renames
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.trends.display_formats import format_minute
+from meshkit_chaos.trends.release_grouping import find_leading_invocation, find_release_key, make_branch_ranker
 
 _CLUSTER_EXPIRY: Final = Duration.parse("14d")
 """The time without any runs after which a cluster no longer causes warnings."""

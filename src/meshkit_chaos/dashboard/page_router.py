@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.dashboard.binaries.page import render_binaries_page
-from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RESULTS
 from meshkit_chaos.dashboard.compare.page import render_compare_page
 from meshkit_chaos.dashboard.coverage.page import render_coverage_page
 from meshkit_chaos.dashboard.data_sources import DataSources
@@ -32,6 +31,7 @@ from meshkit_chaos.dashboard.scenario.page import (
 )
 from meshkit_chaos.dashboard.search.page import render_search_page
 from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
 
 PAGES: Final[Mapping[str, Callable[[DataSources, str, Mapping[str, str]], str | None]]] = {
     page_url_paths.READINESS: render_readiness_page,

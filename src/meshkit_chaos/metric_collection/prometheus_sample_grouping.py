@@ -23,12 +23,6 @@ from msgspec import Struct
 
 from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
 from meshkit_chaos.metric_collection.recording_rule_staleness import RuleSeriesTracker
-from meshkit_chaos.metric_collection.regular_scrape_batch_assembly import (
-    MIN_REGULAR_SCRAPES,
-    RegularScrapes,
-    as_regular_scrapes,
-    round_spans,
-)
 from meshkit_chaos.metric_collection.sample_deduplication_buffer import RowBuffer
 from meshkit_chaos.metric_collection.scrape_target_status import NEVER, SHARED, ScrapeColumns, ScrapeTarget, ScrapeTargets
 from meshkit_chaos.metric_collection.scraper import SCRAPE
@@ -245,63 +239,13 @@ class RoundAssembler:
         while self._emitted_until < until:
             self._emitted_until = min(until, self._emitted_until + _SLOTS_PER_BATCH * slot_ns)
             rows = {member: buffer.pop_until(self._emitted_until) for member, buffer in self._buffers.items()}
-            if scrapes := self._find_regular_scrapes(rows, slot_ns):
-                yield from self._emit_in_bulk(scrapes, slot_ns, clock_map, warning)
-            else:
-                yield from self._emit_one_by_one(self._merge_rows(rows), slot_ns, clock_map, warning)
+            yield from self._emit_rounds(self._merge_rows(rows), slot_ns, clock_map, warning)
         yield from self._emit_empty_rounds(until, self._carried, clock_map, warning)
 
-    def _find_regular_scrapes(self, rows: Mapping[str, Sequence[Row]], slot_ns: int) -> dict[str, RegularScrapes]:
-        """Return each member's scrapes for bulk processing if all were on time, successful and had the same series.
-
-        Otherwise return an empty dict.
-        """
-        if (
-            rows[SHARED]
-            or self._early
-            or self._carried
-            or self._late_samples
-            or self._failed
-            or self._rules.live_series(self._newest)
-        ):
-            return {}
-        found = {}
-        for member, exported in self._exported.items():
-            own, usual = rows[member], exported.steady_columns
-            if len(own) < MIN_REGULAR_SCRAPES or usual is None or usual is not self.targets.columns_for(own[0].header, member):
-                return {}
-            alone = self.targets.is_single_target(member, usual)
-            if (
-                not alone
-                or (scrapes := as_regular_scrapes(own, usual, self.targets, slot_ns=slot_ns, until=self._emitted_until)) is None
-            ):
-                return {}
-            found[member] = scrapes
-        return found
-
-    def _emit_in_bulk(self, scrapes: Mapping[str, RegularScrapes], slot_ns: int, clock_map: ClockMap, warning: str) -> Rounds:
-        """Yield the rounds for scrapes that were all on time and successful, without processing each scrape separately.
-
-        The first round carries the samples of all rounds. A non-empty ``warning`` marks the rounds as unreliable.
-        """
-        offset, error = clock_map.offset, clock_map.error
-        self._newest = max(own.last.time for own in scrapes.values())
-        samples = {}
-        for member, own in scrapes.items():
-            own.update_target(self.targets)
-            at = self._update_member_status(member, self._newest)
-            samples[member] = TimedSamples(own.to_table(offset), at - offset, self._exported[member].headers)
-        for since, tick, scrapes_ended in round_spans(list(scrapes.values()), begin=self._begin, slot_ns=slot_ns):
-            self._answered = max(self._answered, scrapes_ended)
-            start, end = since - offset - error, self._answered - offset + error
-            yield Round(source=SCRAPE, tick=tick - offset, start=start, end=end, doubt=warning), samples
-            samples = {}
-
-    def _emit_one_by_one(self, rows: Sequence[_MemberRow], slot_ns: int, clock_map: ClockMap, warning: str) -> Rounds:
+    def _emit_rounds(self, rows: Sequence[_MemberRow], slot_ns: int, clock_map: ClockMap, warning: str) -> Rounds:
         """Group the members' rows of samples into scrape rounds, and yield each round with its samples.
 
-        This is the general path, which also handles late and failed scrapes. A non-empty ``warning`` marks the rounds as
-        unreliable.
+        A non-empty ``warning`` marks the rounds as unreliable.
         """
         for group in self._group_into_rounds(rows, slot_ns):
             tick = group[-1].row.time

@@ -148,10 +148,6 @@ class ScrapeTargets:
         ns = seconds * 1e9
         return round(ns) if 0.0 <= ns <= self._longest else self._every
 
-    def is_single_target(self, member: str, columns: ScrapeColumns) -> bool:
-        """Return whether a member has exactly one scrape target, and ``columns`` report only that target's scrape."""
-        return len(columns.targets) == len(self._known[member]) == 1 and len(columns.tooks) <= 1
-
     def _relevant_targets(self, member: str) -> Sequence[ScrapeTarget]:
         """Return the targets that determine a member's status, preferring jobs that export the queried metrics."""
         if member not in self._counted:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from meshkit_chaos.promql.series_and_storage_types import STALE, Labels, Series, label
 from meshkit_chaos.run_journal.sample_block_codec import Block
 from meshkit_chaos.run_journal.sample_data_types import Round, Samples
-from meshkit_chaos.run_journal.sample_rows import MAX_CACHED_HEADERS, Header, HeaderCache, Row, Table, TimedSamples
+from meshkit_chaos.run_journal.sample_rows import MAX_CACHED_HEADERS, Header, HeaderCache, Row, TimedSamples
 
 Sample = tuple[Labels, float]
 MemberSamples = Mapping[str, Sequence[Sample]]
@@ -80,13 +80,6 @@ class _RowBuffer:
                 series.append(time, value, columns=self)
         self._newest = time
 
-    def extend(self, table: Table) -> None:
-        """Append all rows of a table. Only the time of the first row needs to be checked."""
-        self.append(next(iter(table)))
-        self._times.extend(table.times[1:])
-        self._values.extend(table.values[len(self.series) :])
-        self._newest = table.times[-1]
-
     def flush(self) -> None:
         """Move the buffered rows into their series."""
         if self._times:
@@ -131,7 +124,7 @@ class Recorder:
     def add_timed(self, round_: Round, samples: Mapping[str, TimedSamples]) -> None:
         """Record one scrape round whose samples have their own timestamps, all later than those of the previous round.
 
-        A member that is not listed keeps its series. Samples that are given as a ``Table`` also include those of later rounds.
+        A member that is not listed keeps its series.
         """
         past = self._rounds.setdefault(round_.source, [])
         if past and round_.tick <= past[-1].tick:
@@ -143,13 +136,10 @@ class Recorder:
             if now is None:
                 now = tuple(batch.headers)
             changed = now != before
-            if isinstance(batch.rows, Table):
-                self._open_buffer(batch.rows.header).extend(batch.rows)
-            else:
-                for row in batch.rows:
-                    columns = self._buffered.get(row.header) or self._open_buffer(row.header)
-                    columns.append(row)
-                    changed = changed or row.header not in now
+            for row in batch.rows:
+                columns = self._buffered.get(row.header) or self._open_buffer(row.header)
+                columns.append(row)
+                changed = changed or row.header not in now
             if changed:
                 present[member] = now
                 self._mark_stale([*before, *batch.headers], now, batch.at)

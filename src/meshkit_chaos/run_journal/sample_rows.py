@@ -55,21 +55,6 @@ def columns_to_rows(header: Header, times: Sequence[int], columns: Collection[Se
     return [Row(time, header, table[first : first + width]) for time, first in zip(times, count(0, width))]
 
 
-class Table(Struct, frozen=True, gc=False):
-    """The samples of several time series at many times, stored compactly without an object for each row.
-
-    ``header`` holds the labels of the series, ``times`` the increasing timestamps, and ``values`` the values in row order.
-    """
-
-    header: Header
-    times: array[int]
-    values: array[float]
-
-    def __iter__(self) -> Iterator[Row]:
-        width = len(self.header.labels)
-        return (Row(time, self.header, self.values[first : first + width]) for time, first in zip(self.times, count(0, width)))
-
-
 class TimedSamples(Struct, frozen=True, gc=False):
     """One member's timestamped samples from one scrape round, as rows in time order.
 
@@ -77,7 +62,7 @@ class TimedSamples(Struct, frozen=True, gc=False):
     series (headers) that still exist, with or without a new sample; None means exactly those with a new sample.
     """
 
-    rows: Sequence[Row] | Table
+    rows: Sequence[Row]
     at: int
     present: tuple[Header, ...] | None = None
 
@@ -94,7 +79,7 @@ class TimedSamples(Struct, frozen=True, gc=False):
     @property
     def headers(self) -> list[Header]:
         """The header of each row of samples, which holds the labels of the row's series."""
-        return [self.rows.header] if isinstance(self.rows, Table) else [row.header for row in self.rows]
+        return [row.header for row in self.rows]
 
     @property
     def samples(self) -> Iterator[tuple[Labels, int, float]]:

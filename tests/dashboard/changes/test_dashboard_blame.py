@@ -5,14 +5,10 @@ from __future__ import annotations
 from gate_builders import make_result, make_run
 from msgspec import structs
 
-from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import (
-    describe_suspects,
-    find_lasting_changes,
-    runs_oldest_first,
-)
-from meshkit_chaos.dashboard.change_detection.suspect_builds import explain_failure
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
+from meshkit_chaos.trends.lasting_change_summaries import describe_suspects, find_lasting_changes, runs_oldest_first
+from meshkit_chaos.trends.suspect_builds import explain_failure
 
 SETTING = "the scenario, its environment or a variable"
 

@@ -17,13 +17,13 @@ from meshkit_chaos.dashboard.compare.release_comparison import ReleaseResults, c
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.release_grouping import Release
 from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.history.overview_table_cells import summarise_as_cell
 from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.trends.release_grouping import Release
 
 
 def make_nightly_result(

@@ -13,7 +13,6 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
-from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RESULTS
 from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DashboardSettings, DataSources
 from meshkit_chaos.dashboard.gate.page import MAX_ITEMS
 from meshkit_chaos.dashboard.page_router import PAGES, Site
@@ -25,6 +24,7 @@ from meshkit_chaos.dashboard.static_export import export_site
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import OverviewReader, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
 
 SCENARIO_COUNT = 2000
 FAILING_SCENARIO = "module-7-holds-through-a-fault-0007"

@@ -40,7 +40,6 @@ from meshkit_chaos.dashboard.release_readiness.readiness_table import (
     build_readiness,
     never_retired,
 )
-from meshkit_chaos.dashboard.shared.release_grouping import find_release_key, group_releases, make_branch_ranker, rank_all_equal
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, VerifiedLog, seal_entry
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastScenario
@@ -49,6 +48,7 @@ from meshkit_chaos.history.overview_table_cells import summarise_as_cell
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.trends.release_grouping import find_release_key, group_releases, make_branch_ranker, rank_all_equal
 from thoroughness import examples
 
 SECOND = 10**9

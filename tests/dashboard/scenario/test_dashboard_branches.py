@@ -13,9 +13,9 @@ from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.scenario.gate_statistical_power import estimate_gate_power
 from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, describe_repeats
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.results_by_branch import group_by_branch
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.trends.results_by_branch import group_by_branch
 
 MAIN = {"version": "1.1", "branch": "main"}
 RELEASE = {"version": "1.0", "branch": "release/1.0"}

@@ -12,13 +12,6 @@ from gate_builders import HOUR, NOW, SECOND, make_history, make_overrides, make_
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import (
-    RunWithResult,
-    describe_suspects,
-    find_lasting_changes,
-    runs_oldest_first,
-)
-from meshkit_chaos.dashboard.change_detection.suspect_builds import explain_failure
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.scenario.gate_statistical_power import estimate_gate_power
@@ -27,11 +20,18 @@ from meshkit_chaos.dashboard.scenario.recovery_times_per_release import summariz
 from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, describe_repeats
 from meshkit_chaos.dashboard.scenario.trend_chart import EventMark, TimedRun, collect_timed_runs, draw_trend_chart
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import build_compare_url, format_failure_rate
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.trends.display_formats import build_compare_url, format_failure_rate
+from meshkit_chaos.trends.lasting_change_summaries import (
+    RunWithResult,
+    describe_suspects,
+    find_lasting_changes,
+    runs_oldest_first,
+)
+from meshkit_chaos.trends.suspect_builds import explain_failure
 
 COMPARE_URL = "https://forge/c/{last}...{first}"
 WITH_REGRESSION = b"""version: 1

@@ -16,10 +16,10 @@ from meshkit_chaos.dashboard.binaries.size_chart import (
 )
 from meshkit_chaos.dashboard.data_sources import RECENT_INVOCATIONS, DataSources
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_day, format_minute, short_build_name, short_subject_name
 from meshkit_chaos.history.data_model import DeployedExecutable
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.trends.display_formats import format_day, format_minute, short_build_name, short_subject_name
 
 
 class BuildRow(Struct, frozen=True, kw_only=True):

@@ -11,12 +11,12 @@ from typing import Final
 
 from markupsafe import Markup
 
-from meshkit_chaos.dashboard.shared.display_formats import format_day, short_build_name
 from meshkit_chaos.history.data_model import DeployedExecutable
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.chart_axes import ValueAxis, fit_value_axis
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.trends.display_formats import format_day, short_build_name
 
 HEIGHT: Final = 130.0
 SIZE_JUMP: Final = 0.02

@@ -9,13 +9,13 @@ from typing import Final
 from msgspec import Struct, structs
 
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_minute
 from meshkit_chaos.history.data_model import InvocationResults, PastInvocation, PastRun, PastScenario
 from meshkit_chaos.history.result_comparison import INVALIDATED_NOTE, ObjectiveDifference, compare_results
 from meshkit_chaos.history.result_comparison import ComparisonSide as Side
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.html_view_models import RunView
 from meshkit_chaos.text_formatting import format_measured_time
+from meshkit_chaos.trends.display_formats import format_build_name, format_minute
 
 ResultAndRun = tuple[PastScenario, PastRun]
 

@@ -24,9 +24,9 @@ from meshkit_chaos.dashboard.compare.release_comparison import ReleaseResults, c
 from meshkit_chaos.dashboard.data_sources import RECENT_INVOCATIONS, DataSources
 from meshkit_chaos.dashboard.run.page import build_run_page
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_minute
-from meshkit_chaos.dashboard.shared.release_grouping import Release, group_releases
 from meshkit_chaos.history.data_model import InvocationResults, PastInvocation
+from meshkit_chaos.trends.display_formats import format_minute
+from meshkit_chaos.trends.release_grouping import Release, group_releases
 
 RELEASE_PREFIX: Final = "release:"
 RUN_PREFIX: Final = "run:"

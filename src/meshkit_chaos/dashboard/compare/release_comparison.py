@@ -12,14 +12,14 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.change_points import slowdown_p_value
 from meshkit_chaos.dashboard.compare.comparison_table import CompareRow, ComparisonSide, ComparisonTable
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_failure_rate, format_median_time
-from meshkit_chaos.dashboard.shared.release_grouping import Release
 from meshkit_chaos.gate.exact_statistics import TimeInterval, count_slower_pairs, fisher_p_value
 from meshkit_chaos.history.data_model import ResultCell
 from meshkit_chaos.text_formatting import format_share
+from meshkit_chaos.trends.change_points import slowdown_p_value
+from meshkit_chaos.trends.display_formats import format_failure_rate, format_median_time
+from meshkit_chaos.trends.release_grouping import Release
 
 SIGNIFICANCE_LEVEL: Final = 0.01
 """The maximum probability that a table shows any difference between equal releases. Gradual drift can raise it."""

@@ -15,7 +15,6 @@ from msgspec import Struct
 from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.release_readiness.readiness_table import NO_MODULE
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.gate.override_data_model import is_glob
@@ -25,6 +24,7 @@ from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_key
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.trends.display_formats import format_day
 
 RESULTS_PER_SCENARIO: Final = 3
 """The number of newest results per scenario that count towards coverage."""

@@ -12,7 +12,6 @@ from markupsafe import Markup
 from msgspec import Struct, structs
 
 from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval
-from meshkit_chaos.dashboard.shared.display_formats import format_minute, short_build_name
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
 from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Decision
 from meshkit_chaos.gate.stored_decisions import merge_stored_decisions
@@ -20,6 +19,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.text_formatting import format_count, format_share
+from meshkit_chaos.trends.display_formats import format_minute, short_build_name
 
 MAX_ENTRIES: Final = 100
 """The number of newest log entries on the page."""

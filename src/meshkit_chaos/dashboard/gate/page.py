@@ -11,7 +11,6 @@ from msgspec import Struct, structs
 from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.gate.decision_log import DecisionLog, build_decision_log
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
 from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, PASSING_CODES, Comparison, Decision, Item, OverrideUse
 from meshkit_chaos.gate.override_data_model import Override, Overrides
@@ -20,6 +19,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.gate_wording import describe_candidate, format_headline, item_details, item_name, sort_items
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.text_formatting import format_share
+from meshkit_chaos.trends.display_formats import format_minute
 
 MIN_POWER: Final = 0.8
 """The statistical power below which an undetected regression may still exist."""

@@ -10,11 +10,11 @@ from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.history.data_model import InvocationResults, PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.shared_labels_and_formats import ENVIRONMENT_STATES, SIMULATED_NOTE, URGENCY
 from meshkit_chaos.text_formatting import format_duration, format_measured_time
+from meshkit_chaos.trends.display_formats import format_minute
 
 MAX_DETAILED_BYTES: Final = 120_000
 """The maximum total size of the scenarios that are shown with their runs."""

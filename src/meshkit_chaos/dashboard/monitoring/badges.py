@@ -13,7 +13,6 @@ from markupsafe import Markup, escape
 from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import Latest, VerdictOrMissing
 from meshkit_chaos.dashboard.release_readiness.per_scenario_status import STATUS_LABELS, STATUS_TONES
 from meshkit_chaos.dashboard.release_readiness.readiness_table import Readiness, ReadinessCell
-from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.shared_labels_and_formats import VERDICT_LABELS, VERDICT_SYMBOLS
@@ -21,6 +20,7 @@ from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.scenario.owner_and_tag_matching import same_name
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_lower_bound, format_upper_bound
+from meshkit_chaos.trends.display_formats import format_day
 
 CONTENT_TYPE: Final = "image/svg+xml"
 UNKNOWN: Final = "unknown"

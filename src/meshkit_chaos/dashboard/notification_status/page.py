@@ -14,12 +14,12 @@ from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.dashboard.shared.pagination import MAX_PAGE_BYTES, paginate_rows
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import OPEN_STATES, Delivery, DisplayState, Receipt
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.trends.display_formats import format_minute
 
 NEWEST_DELIVERIES: Final = 1500
 """The number of newest deliveries that are listed. Older deliveries are added if they are unresolved."""

@@ -12,11 +12,11 @@ from math import inf
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.change_points import slowdown_p_value
-from meshkit_chaos.dashboard.shared.release_grouping import Release
 from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
 from meshkit_chaos.history.data_model import ResultCell
 from meshkit_chaos.text_formatting import format_count, format_measured_time
+from meshkit_chaos.trends.change_points import slowdown_p_value
+from meshkit_chaos.trends.release_grouping import Release
 
 
 class Median(Struct, frozen=True, kw_only=True):

@@ -12,11 +12,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.shared.display_formats import format_day, format_minute
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
 from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Decision
 from meshkit_chaos.gate.override_data_model import Override, Overrides
 from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.trends.display_formats import format_day, format_minute
 
 WaiverKey = tuple[str, str]
 """A commit and a scenario."""

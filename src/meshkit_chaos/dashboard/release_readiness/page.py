@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RESULTS, FailureExplanation, explain_failure
 from meshkit_chaos.dashboard.data_sources import RECENT_INVOCATIONS, SEARCHED_INVOCATIONS, DataSources
 from meshkit_chaos.dashboard.release_readiness.overridden_failures import Waivers, find_waivers
 from meshkit_chaos.dashboard.release_readiness.per_scenario_status import (
@@ -23,12 +22,13 @@ from meshkit_chaos.dashboard.release_readiness.readiness_table import (
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.dirty_environment_warnings import build_environment_warnings
-from meshkit_chaos.dashboard.shared.release_grouping import OTHER, group_releases, make_branch_ranker, select_recent_invocations
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.scenario_filter_by_branch import BranchScenarioLookup
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.scenario_renames import without_renames
 from meshkit_chaos.report.gate_wording import format_headline
+from meshkit_chaos.trends.release_grouping import OTHER, group_releases, make_branch_ranker, select_recent_invocations
+from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS, FailureExplanation, explain_failure
 
 READINESS_VIEWS: Final = {page_url_paths.BY_VERSION: "version", page_url_paths.BY_BRANCH: "branch"}
 """The paths of the additional Readiness pages, each with the subject key that defines its columns."""

@@ -13,19 +13,19 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.change_points import FALSE_ALARM_RATE
-from meshkit_chaos.dashboard.change_detection.suspect_builds import find_failure_streak
 from meshkit_chaos.dashboard.release_readiness.branch_flakiness import passes_may_be_luck
 from meshkit_chaos.dashboard.release_readiness.median_recovery_comparison import MedianTimes, compare_median_times
 from meshkit_chaos.dashboard.release_readiness.overridden_failures import NO_WAIVERS, Waiver, Waivers
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import build_compare_url, format_day, format_time_suffix, short_build_name
-from meshkit_chaos.dashboard.shared.release_grouping import Release
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, cluster_series
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.trends.change_points import FALSE_ALARM_RATE
+from meshkit_chaos.trends.display_formats import build_compare_url, format_day, format_time_suffix, short_build_name
+from meshkit_chaos.trends.release_grouping import Release
+from meshkit_chaos.trends.suspect_builds import find_failure_streak
 
 Status = Literal["regressed", "fail", "undecided", "missing", "stale", "waived", "pass"]
 WORST_FIRST: Final[tuple[Status, ...]] = ("regressed", "fail", "undecided", "missing", "stale", "waived", "pass")

@@ -24,9 +24,6 @@ from meshkit_chaos.dashboard.release_readiness.per_scenario_status import (
     StatusEvaluator,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_day
-from meshkit_chaos.dashboard.shared.release_grouping import OTHER, BranchRanker, Release, rank_all_equal
-from meshkit_chaos.dashboard.shared.results_by_branch import branch_of
 from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
@@ -34,6 +31,9 @@ from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_key
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.trends.display_formats import format_day
+from meshkit_chaos.trends.release_grouping import OTHER, BranchRanker, Release, rank_all_equal
+from meshkit_chaos.trends.results_by_branch import branch_of
 
 RetiredCheck = Callable[[str, str], bool]
 """A function that returns whether a scenario is known to have been removed from a protected branch."""

@@ -17,9 +17,9 @@ from meshkit_chaos.dashboard.gate.page import find_waived_scenarios
 from meshkit_chaos.dashboard.results_grid.results_table import Grid, build_grid
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.dirty_environment_warnings import build_environment_warnings
-from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.dashboard.shared.night_columns import collapse_gaps
 from meshkit_chaos.dashboard.shared.pagination import PageSpan, find_page_span, find_page_starts
+from meshkit_chaos.trends.display_formats import format_day
 
 MAX_QUERY_LENGTH: Final = 200
 """The maximum length of the search text, in characters."""

@@ -13,16 +13,16 @@ from typing import Final, Literal
 from msgspec import Struct, structs
 
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_day, format_time_bound, format_time_suffix, short_subject_name
 from meshkit_chaos.dashboard.shared.night_columns import NightColumn
 from meshkit_chaos.dashboard.shared.page_url_paths import encode_name
 from meshkit_chaos.dashboard.shared.pagination import paginate_rows
-from meshkit_chaos.dashboard.shared.results_by_branch import format_branch_name
 from meshkit_chaos.history.data_model import PastScenario, ResultCell
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.shared_labels_and_formats import URGENCY, VERDICT_LABELS
 from meshkit_chaos.scenario.owner_and_tag_matching import name_key
+from meshkit_chaos.trends.display_formats import format_day, format_time_bound, format_time_suffix, short_subject_name
+from meshkit_chaos.trends.results_by_branch import format_branch_name
 
 CellStatus = VerdictName | Literal["missing", "gap", "none"]
 """The status of a grid cell: a verdict, or the reason why there is none.

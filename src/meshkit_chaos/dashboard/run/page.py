@@ -14,7 +14,6 @@ from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.run.member_logs import RunLogs, build_run_logs
 from meshkit_chaos.dashboard.run.stored_file_listing import EvidenceFile, list_evidence_files
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
 from meshkit_chaos.history.data_model import InvocationResults, PastRun, PastScenario
 from meshkit_chaos.history.member_log_archives import LogArchive
@@ -23,6 +22,7 @@ from meshkit_chaos.report.html_view_models import RunView, build_run_views
 from meshkit_chaos.report.report_data import InvocationReport, build_run_report
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.text_formatting import format_duration
+from meshkit_chaos.trends.display_formats import format_minute
 
 
 class TimedObjective(Struct, frozen=True, kw_only=True):

@@ -12,13 +12,13 @@ from typing import Any, Final
 from msgspec import Struct, structs
 
 from meshkit_chaos.dashboard.notification_status.page import build_delivery_rows
-from meshkit_chaos.dashboard.shared.display_formats import format_day, format_minute
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, PASSING_CODES
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.trends.display_formats import format_day, format_minute
 
 MAX_EVENTS: Final = 30
 """The number of newest events that are shown."""

@@ -11,15 +11,15 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RESULTS
 from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
 from meshkit_chaos.dashboard.scenario.view_model import ScenarioContext, build_scenario_page
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_minute, format_time_suffix, short_subject_name
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.overview_table_cells import summarise_as_cell
 from meshkit_chaos.history.result_grouping_by_cluster import with_failing_cluster
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.trends.display_formats import format_minute, format_time_suffix, short_subject_name
+from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
 
 OLDER_PER_PAGE: Final = 200
 """The number of results on each page of older results."""

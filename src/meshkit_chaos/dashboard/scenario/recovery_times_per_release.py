@@ -12,15 +12,15 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import RunWithResult
 from meshkit_chaos.dashboard.scenario.trend_chart import TimedRun
-from meshkit_chaos.dashboard.shared.display_formats import format_day, format_failure_rate, format_median_time
 from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.chart_axes import ValueAxis, fit_value_axis, nice_step, nice_ticks, tick_label
 from meshkit_chaos.text_formatting import format_duration, format_measured_time
+from meshkit_chaos.trends.display_formats import format_day, format_failure_rate, format_median_time
+from meshkit_chaos.trends.lasting_change_summaries import RunWithResult
 
 DEFAULT_RELEASE_KEYS: Final = ("version", "branch")
 MAX_RELEASES: Final = 6

@@ -13,12 +13,12 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import RunWithResult
-from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.chart_axes import ValueAxis, fit_value_axis, nice_step, nice_ticks, tick_label
 from meshkit_chaos.text_formatting import format_duration, format_interval, format_measured_time
+from meshkit_chaos.trends.display_formats import format_day
+from meshkit_chaos.trends.lasting_change_summaries import RunWithResult
 
 HEIGHT: Final = 276.0
 _TOP, _BOTTOM = 46.0, 214.0

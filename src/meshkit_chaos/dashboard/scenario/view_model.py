@@ -8,14 +8,6 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import (
-    LastingChange,
-    RunWithResult,
-    describe_suspects,
-    find_lasting_changes,
-    runs_oldest_first,
-)
-from meshkit_chaos.dashboard.change_detection.suspect_builds import find_explaining_change, find_failure_streak
 from meshkit_chaos.dashboard.scenario.gate_statistical_power import GatePower, estimate_gate_power
 from meshkit_chaos.dashboard.scenario.override_and_notification_events import ScenarioEvent, collect_scenario_events
 from meshkit_chaos.dashboard.scenario.recovery_times_per_release import (
@@ -34,15 +26,6 @@ from meshkit_chaos.dashboard.scenario.trend_chart import (
     timed_objective_names,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_day, format_failure_rate, format_minute
-from meshkit_chaos.dashboard.shared.release_grouping import TRUNK, make_branch_ranker
-from meshkit_chaos.dashboard.shared.results_by_branch import (
-    BranchResults,
-    branch_of,
-    format_branch_name,
-    group_by_branch,
-    run_failure_flags,
-)
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.gate.override_data_model import Override
@@ -54,6 +37,23 @@ from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.trends.display_formats import format_build_name, format_day, format_failure_rate, format_minute
+from meshkit_chaos.trends.lasting_change_summaries import (
+    LastingChange,
+    RunWithResult,
+    describe_suspects,
+    find_lasting_changes,
+    runs_oldest_first,
+)
+from meshkit_chaos.trends.release_grouping import TRUNK, make_branch_ranker
+from meshkit_chaos.trends.results_by_branch import (
+    BranchResults,
+    branch_of,
+    format_branch_name,
+    group_by_branch,
+    run_failure_flags,
+)
+from meshkit_chaos.trends.suspect_builds import find_explaining_change, find_failure_streak
 
 MAX_DRAWN_RUNS: Final = 200
 """The number of newest runs in a chart. Changes and statistics cover all runs."""

@@ -12,9 +12,9 @@ from fnmatch import fnmatchcase
 from meshkit_chaos.dashboard.gate.decision_log import MAX_ENTRIES, LogEntryRow, build_entry_row
 from meshkit_chaos.dashboard.search.entries import SearchEntry, join_details, shorten_text
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.override_data_model import Override
+from meshkit_chaos.trends.display_formats import format_day
 
 
 def build_override_entries(overrides: Iterable[Override], *, page_path: str) -> Iterator[SearchEntry]:

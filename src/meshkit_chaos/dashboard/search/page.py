@@ -29,7 +29,6 @@ from meshkit_chaos.dashboard.search.override_entries import (
     tickets_for_scenario,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
@@ -37,6 +36,7 @@ from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_key
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.trends.display_formats import format_minute
 
 BUILDS_SEARCHED: Final = 500
 """The number of newest builds that can be found."""

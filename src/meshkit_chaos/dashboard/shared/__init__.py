@@ -1,1 +1,1 @@
-"""Code that dashboard pages share: paths, formatting, templates, and grouping by night, release or branch."""
+"""Code that dashboard pages share: paths, templates, pagination, and grouping by night."""

@@ -11,11 +11,11 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
 from meshkit_chaos.history.result_grouping_by_cluster import group_by_cluster
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName
 from meshkit_chaos.text_formatting import format_list
+from meshkit_chaos.trends.display_formats import format_day
 
 _WARNINGS: Final[dict[EnvironmentName, tuple[str, str]]] = {
     "dirty": (

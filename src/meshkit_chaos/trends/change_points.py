@@ -23,8 +23,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.failure_clustering_p_value import exact_series_p_value
 from meshkit_chaos.gate.exact_statistics import TimeInterval, fisher_p_value
+from meshkit_chaos.trends.failure_clustering_p_value import exact_series_p_value
 
 FALSE_ALARM_RATE: Final = 0.01
 """The maximum share of scenario pages that show a change although there was none.

@@ -15,26 +15,26 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.change_points import (
+from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
+from meshkit_chaos.history.data_model import PastRun, PastScenario
+from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET, injection_window
+from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
+from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_share
+from meshkit_chaos.trends.change_points import (
     FALSE_ALARM_RATE,
     MIN_SEGMENT_RUNS,
     ChangePoint,
     find_failure_rate_changes,
     find_time_changes,
 )
-from meshkit_chaos.dashboard.shared.display_formats import (
+from meshkit_chaos.trends.display_formats import (
     build_compare_url,
     format_build_name,
     format_day,
     format_median_time,
     format_minute,
 )
-from meshkit_chaos.dashboard.shared.results_by_branch import branch_of, format_branch_name
-from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
-from meshkit_chaos.history.data_model import PastRun, PastScenario
-from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET, injection_window
-from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
-from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_share
+from meshkit_chaos.trends.results_by_branch import branch_of, format_branch_name
 
 _EXAMPLE_FAILURE_SHARE: Final = 0.25
 """The share of injection offsets at which the example failure occurs."""

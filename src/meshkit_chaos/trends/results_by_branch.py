@@ -12,9 +12,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.shared.release_grouping import TRUNK, BranchRanker, rank_all_equal
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.trends.release_grouping import TRUNK, BranchRanker, rank_all_equal
 
 _MAX_NAME_LENGTH: Final = 60
 _NO_BRANCH_LABEL: Final = "no branch"

@@ -11,19 +11,19 @@ from typing import Final, Protocol, TypeVar
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.change_detection.lasting_change_summaries import (
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_series, deciding_result
+from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.trends.display_formats import format_day
+from meshkit_chaos.trends.lasting_change_summaries import (
     LastingChange,
     describe_no_suspect,
     describe_suspects,
     find_lasting_changes,
     runs_oldest_first,
 )
-from meshkit_chaos.dashboard.shared.display_formats import format_day
-from meshkit_chaos.dashboard.shared.results_by_branch import branch_of
-from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.result_grouping_by_cluster import cluster_series, deciding_result
-from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.trends.results_by_branch import branch_of
 
 
 class HasVerdict(Protocol):
