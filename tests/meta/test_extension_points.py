@@ -12,6 +12,7 @@ import yaml
 from project_sources import shipped
 
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.cli.pipelines import pipelines_command
 from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
 from meshkit_chaos.environments.kinds.process.member_impairments.handler_registry import CONDITION_HANDLERS
 from meshkit_chaos.input_files import load_environment_file
@@ -83,6 +84,12 @@ def test_containers_declare_exactly_the_limits_that_they_can_impose():
 def test_every_condition_that_processes_declare_has_a_handler():
     """The two exceptions are actions, which all environment kinds implement with shared code."""
     assert set(_REQUIREMENTS) - {"hit-process", "named-lever"} == set(CONDITION_HANDLERS)
+
+
+def test_every_platform_with_templates_is_registered_and_named_in_the_help():
+    """Without this, the tests of each registered platform would silently leave out a new one."""
+    assert {folder.name for folder in (ROOT / "src/meshkit_chaos/pipelines/templates").iterdir()} == set(PLATFORMS)
+    assert all(platform.title in pipelines_command.help for platform in PLATFORMS.values())
 
 
 @pytest.mark.parametrize("name", PLATFORMS)

@@ -44,15 +44,15 @@ def test_pass_has_no_annotation() -> None:
 
 
 @pytest.mark.parametrize("verdict", ["fail", "inconclusive", "invalid", "not-run"])
-@pytest.mark.parametrize("platform", PLATFORMS)
-def test_every_other_verdict_is_an_error(verdict: VerdictName, platform: str) -> None:
+@pytest.mark.parametrize(("platform", "prefix"), [("github", "::error "), ("azure", "##vso[task.logissue type=error]")])
+def test_every_other_verdict_is_an_error(verdict: VerdictName, platform: str, prefix: str) -> None:
     """Anything but a pass is an error, because a warning or notice is easily mistaken for success."""
     for outcome in (
         make_invocation_verdict(make_scenario_verdict("a", verdict), verdict=verdict),
         make_invocation_verdict(verdict=verdict),
     ):
         annotations = format_annotations(outcome, platform=platform)
-        assert annotations.startswith("::error " if platform == "github" else "##vso[task.logissue type=error]")
+        assert annotations.startswith(prefix)
 
 
 def test_a_dirty_environment_comes_first() -> None:
@@ -81,7 +81,7 @@ def test_annotations_respect_limit_and_count_the_rest() -> None:
 )
 def test_hostile_text_cannot_inject_commands(hostile: str) -> None:
     """Each message stays on one line and has no command marker after its start."""
-    for platform in PLATFORMS:
+    for platform in ("github", "azure"):
         annotations = format_annotations(
             make_invocation_verdict(make_scenario_verdict("a", "fail", sentence=hostile)), platform=platform
         )

@@ -1,6 +1,6 @@
 """The interface of an external metrics server, and the types of its responses.
 
-All times are Unix ns on the server's own clock. ``clock_offset`` converts them to local time.
+All times are Unix ns on the server's own clock. ``remote_clock_offset`` converts them to local time.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ class Job:
     """One job of a pipeline file.
 
     ``condition`` is the node of ``if`` or ``condition``. ``needs`` has the ids of the jobs that it depends on. ``calls_gate``
-    is set if the job calls a file that contains a gate, whatever its name (see ``job_roles.link_definitions``).
+    is set if the job calls a file that contains a gate, whatever its name (see ``job_classification.link_definitions``).
     """
 
     id: str
