@@ -60,5 +60,5 @@ def _quarantine_results(out: Path, leaked: ev.SecretLeaked) -> CannotRun:
         where = f"so nothing is published; the directory was moved to {destination}"
     return CannotRun(
         f"the secret {leaked.secret} leaked into {leaked.file}, {where}",
-        hint="rotate the secret, stop the members from printing or serving it, and delete the results directory",
+        hint="rotate the secret, stop the members from printing or serving it, and delete that directory",
     )
