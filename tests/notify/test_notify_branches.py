@@ -436,3 +436,18 @@ def test_known_failure_of_an_older_commit_is_not_reported_again(runs, expected):
     for day, (commit, shown) in enumerate(runs):
         actions = run_nightly(world, day, shown, commit=commit)
     assert [one for one in occasions(actions, "chat") if one != "summary"] == expected
+
+
+@pytest.mark.parametrize(
+    ("commit", "cluster", "expected"),
+    [("bad", "eu", []), ("bad", "us", []), ("fix", "us", ["first-failure"]), ("new", "us", ["first-failure"])],
+)
+def test_known_failure_of_an_older_commit_is_not_news_in_another_cluster(commit, cluster, expected):
+    """The gate may require a run of the old commit in a cluster that never tested it."""
+    world = NotifySimulator(make_routing(more=NIGHTLY))
+    run_nightly(world, 0, FAILS, commit="bad", cluster="eu")
+    for day in range(1, 5):
+        run_nightly(world, day, PASSES, commit="fix", cluster="eu")
+        run_nightly(world, day + 0.01, PASSES, commit="fix", cluster="us")
+    actions = run_nightly(world, 5, FAILS, commit=commit, cluster=cluster)
+    assert [one for one in occasions(actions, "chat") if one != "summary"] == expected

@@ -100,8 +100,8 @@ class GitScenarios:
         environment = self._required_environment(recorded, used, found) if used is not None else None
         source = self._source(branch)
         refs = {self._source("").commit: self._ref, source.base: source.unlisted, source.commit: source.ref}
-        ref = refs.get(found.commit, source.ref)
-        where = f"at {ref}, {found.commit[:12]}"
+        own = found.commit == self._commit and found.commit not in refs  # a scenario that the build added
+        where = f"at {'the build' if own else refs.get(found.commit, source.ref)}, {found.commit[:12]}"
         return CommittedScenario(where=where, scenario=found.scenario, environment=environment)
 
     def _required_environment(

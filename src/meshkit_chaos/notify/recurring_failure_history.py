@@ -55,7 +55,7 @@ class CauseHistory:
     ``line`` holds the results on the invocation's branch, and ``every`` those on all branches. Both are keyed by scenario and
     environment class, newest first. ``kept``: the branches that have nightly runs. ``renames``: the current id for each former
     scenario id; results are stored under the current id. ``cluster``: the cluster that the results come from; empty if they
-    come from all clusters.
+    come from all clusters. ``same_commit``: the failures of the invocation's commit on its branch, in any cluster.
     """
 
     invocation: PastInvocation
@@ -66,6 +66,7 @@ class CauseHistory:
     line: dict[tuple[str, str], tuple[PastScenario, ...]]
     every: dict[tuple[str, str], tuple[PastScenario, ...]]
     cluster: str = ""
+    same_commit: tuple[PastScenario, ...] = ()
 
     @property
     def branch(self) -> str:
@@ -164,6 +165,10 @@ def _query_history(
     branch_nightly = query_results(BRANCH_RESULT_LIMIT, **{**nightly, "branch": branch}) if nightly and branch else []
     counting = tuple(one for one in results if one.counts)
     known = {branch_of(one) for one in (*every, *nights, *branch_nightly) if _is_nightly(one, nightly)}
+    same_commit: Sequence[PastScenario] = ()
+    if cluster and (commit := invocation.subject.get("commit")) and any(one.verdict == "fail" for one in counting):
+        query = ResultQuery(scenarios=names, subject={"commit": commit}, verdicts=("fail",), newest=BRANCH_RESULT_LIMIT)
+        same_commit = apply_renames(history.results(query), renames)
     return CauseHistory(
         invocation=invocation,
         results=counting,
@@ -171,6 +176,7 @@ def _query_history(
         kept=frozenset(known | ({branch} if _is_nightly(invocation, nightly) else set())),
         renames=renames,
         cluster=cluster,
+        same_commit=tuple(one for one in same_commit if branch_of(one) == branch),
         line=_group_by_scenario(
             (one for one in (*on_branch, *branch_nightly) if branch_of(one) == branch), invocation, counting
         ),
@@ -255,8 +261,10 @@ def find_occurrences(past: CauseHistory) -> tuple[Occurrence, ...]:
     for result in sorted(past.results, key=lambda one: one.scenario):
         for cause in causes_of(result):
             series = _filter_same_file(past.results_for(cause), result)
-            if any(clears_cause(one, cause) for one in series if _is_newer(one, result)) or _is_already_fixed(
-                series, result, cause
+            if any(clears_cause(one, cause) for one in series if _is_newer(one, result)):
+                continue
+            if _is_already_fixed(
+                merge_results(series, [one for one in past.same_commit if has_cause(one, cause)]), result, cause
             ):
                 continue
             found.append(Occurrence(cause, result, _count_unproven_streak(series, result)))
