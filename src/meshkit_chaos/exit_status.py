@@ -73,6 +73,6 @@ def log_internal_error(error: Exception) -> None:
         logger.error("".join(traceback.format_exception(error)))
     else:
         logger.error(
-            f"hint: this is a bug in meshkit-chaos. Set {TRACEBACK_VARIABLE}=1 to print the traceback, and include it in "
-            "your report."
+            f"hint: this is a bug in meshkit-chaos, or in a plug-in that you use. Set {TRACEBACK_VARIABLE}=1 to print the "
+            "traceback, and include it in your report."
         )

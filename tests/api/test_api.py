@@ -69,13 +69,22 @@ def test_a_mistake_raises_its_own_error(arguments, options, error):
     assert not Path("chaos-results").exists()
 
 
-@pytest.mark.parametrize("subject", ["commit=abc", ["commit=abc"], ("commit", "abc"), 7])
+@pytest.mark.parametrize("subject", ["commit=abc", ["commit=abc"], ("commit", "abc"), 7, {"commit": b"abc\n"}])
 def test_a_subject_that_is_no_dictionary_is_a_usage_error(subject):
     """The form of the command line is a natural mistake."""
     with pytest.raises(api.UsageError):
         api.check_gate(subject)
     with pytest.raises(api.UsageError):
         api.run(subject=subject)
+
+
+@pytest.mark.parametrize(
+    "options", [{"allow_commands": "false"}, {"cancel": True}, {"file": None}, {"environment": 7}], ids=str
+)
+def test_an_argument_of_the_wrong_type_is_a_usage_error(options):
+    """In particular, the text "false" must not allow commands."""
+    with pytest.raises(api.UsageError):
+        api.run(**options)
 
 
 def test_the_directory_of_one_run_is_not_reported_as_damaged():
@@ -88,8 +97,9 @@ def test_a_run_that_is_cancelled_before_it_starts_does_not_pass():
     """The worker is stopped before it has installed its signal handlers."""
     cancel = threading.Event()
     cancel.set()
-    with pytest.raises(api.CannotRun):
+    with pytest.raises(api.CannotRun) as raised:
         api.run(cancel=cancel)
+    assert not raised.value.hint
 
 
 def test_it_can_be_called_from_a_thread_and_from_an_event_loop():

@@ -164,3 +164,30 @@ def test_two_packages_cannot_provide_one_name(installed):
     code, output = run_with_plugins("lint", "web.yaml", site=[installed, install_fake_package("", environments="web-servers")])
     assert code == 4
     assert "chaos-example-plugin 1.0.0 and broken 1.0" in output
+
+
+@pytest.mark.parametrize(
+    ("function", "body", "verdict"),
+    [
+        ("inject", "None", "not-run"),
+        ("inject", "1 / 0", "not-run"),
+        ("revert", "()", "not-run"),
+        ("revert", "('resume',)", "not-run"),
+        ("effect", "True", "invalid"),
+        ("effect", "1 / 0", "invalid"),
+    ],
+)
+def test_a_bug_in_a_plugin_fault_is_named_and_leaves_nothing(function, body, verdict):
+    """A fault that cannot be reverted is never injected, and a broken effect check is no pass."""
+    source = "from dataclasses import replace\nfrom meshkit_chaos.faults import CATALOGUE\n"
+    source += f"IT = replace(CATALOGUE['pause'], kind='wedge', {function}=lambda *_: {body})"
+    site = [install_fake_package(source, faults="wedge")]
+    for file in Path().glob("*.yaml"):
+        file.unlink()
+    assert run_with_plugins("init", "--simulated")[0] == 0
+    scenarios = Path("chaos-scenarios.yaml")
+    scenarios.write_text(scenarios.read_text().replace("fault: kill", "fault: wedge"))
+    code, output = run_with_plugins("run", "leader-killed", "--out", "out", site=site)
+    assert code == 2, output
+    assert f"the plug-in 'wedge' has a bug: its `{function}`" in " ".join(output.split())
+    assert json.loads(Path("out/verdict.json").read_text())["scenarios"][0]["verdict"] == verdict

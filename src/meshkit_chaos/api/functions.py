@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
+from types import UnionType
 
 from meshkit_chaos.api.results import Environment, GateDecision, Result, ScenarioInfo, to_gate_decision, to_result
 from meshkit_chaos.api.worker_process_connection import Worker
@@ -40,7 +41,7 @@ def load_scenarios(file: StrPath = SCENARIOS) -> tuple[ScenarioInfo, ...]:
             faults=tuple(dict.fromkeys(step.fault for step in fault_steps(scenario.steps))),
             objectives=tuple(objective.id for objective in scenario.objectives),
         )
-        for scenario in load_checked_scenarios(Path(file)).scenarios
+        for scenario in load_checked_scenarios(_required_path("file", file)).scenarios
     )
 
 
@@ -69,10 +70,13 @@ def run(
         if not isinstance(name, str):
             hint = 'pass each id as its own argument, and the file as file=: run("a", "b", file="chaos-scenarios.yaml")'  # type: ignore[unreachable]  # callers may be untyped
             raise UsageError(f"a scenario is {name!r}; expected an id or a glob", hint=hint)
+    _check_type("cancel", cancel, threading.Event | None, "a threading.Event")
+    _check_type("environment", environment, Environment | str | os.PathLike | None, "a path, an id or a started Environment")
+    _check_type("allow_commands", allow_commands, bool, "True or False")
     _check_range("seed", seed, 0, MAX_SEED)
     _check_range("repeat", repeat, 1, MAX_REPEAT)
     target = TargetOptions(
-        file=Path(file),
+        file=_required_path("file", file),
         environment=environment.id if isinstance(environment, Environment) else _optional_str(environment),
         variables=_stringify_values(variables),
         allow_commands=allow_commands,
@@ -97,7 +101,7 @@ def evaluate(directory: StrPath, *, file: StrPath | None = None) -> Result:
     With ``file``, the thresholds come from that scenario file instead of the recorded ones, and the result is marked as
     hypothetical (a what-if).
     """
-    out = Path(directory)
+    out = _required_path("directory", directory)
     if (out / JOURNAL).is_file():
         hint = "pass the results directory that contains `runs`; each finding names its run"
         raise UsageError(f"{out} is the directory of a single run; expected a results directory", hint=hint)
@@ -117,7 +121,8 @@ def start_environment(
     If the file describes a system that is already running (an attached environment), that system is only registered. Raises
     EnvironmentDirty if something could not be torn down.
     """
-    with Worker(hold_environment, Path(file), _stringify_values(variables), allow_commands) as worker:
+    _check_type("allow_commands", allow_commands, bool, "True or False")
+    with Worker(hold_environment, _required_path("file", file), _stringify_values(variables), allow_commands) as worker:
         yield worker.receive(Environment)
 
 
@@ -148,7 +153,7 @@ def check_gate(
     )
     build = Subject(pairs=_stringify_values(subject), members={}, digests=tuple(file_sha256(Path(file)) for file in files))
     store = _optional_str(artifacts) or os.environ.get("MESHKIT_CHAOS_ARTIFACTS") or None
-    rules = read_policy(Path(policy), policy_ref)
+    rules = read_policy(_required_path("policy", policy), policy_ref)
     return to_gate_decision(check_release(gate, rules, build, history=_resolve_history_location(history), artifacts=store))
 
 
@@ -171,9 +176,21 @@ def _stringify_values(values: object) -> dict[str, str]:
     """Return the ``subject`` or ``variables`` argument with its values as text. Raises UsageError."""
     if not isinstance(values, Mapping | None):
         raise UsageError(f"got {values!r}; expected a dictionary", hint='write it as {"NAME": "VALUE"}')
-    if missing := [name for name, value in (values or {}).items() if value is None]:
-        raise UsageError(f"the value of {missing[0]!r} is None; expected text", hint="set a value, or leave the key out")
+    for name, value in (values or {}).items():
+        if value is None or isinstance(value, bytes):
+            hint = "set a value, or leave the key out" if value is None else "convert it with .decode().strip()"
+            raise UsageError(f"the value of {name!r} is {value!r}; expected text", hint=hint)
     return {name: str(value) for name, value in (values or {}).items()}
+
+
+def _required_path(name: str, path: StrPath) -> Path:
+    _check_type(name, path, str | os.PathLike, "a path")
+    return Path(path)
+
+
+def _check_type(name: str, value: object, kind: type | UnionType, expected: str) -> None:
+    if not isinstance(value, kind):
+        raise UsageError(f"{name} is {value!r}; expected {expected}")
 
 
 def _check_range(name: str, value: object, low: int, high: int) -> None:

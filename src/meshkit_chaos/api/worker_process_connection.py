@@ -63,6 +63,8 @@ class Worker:
         Once ``cancel`` is set, the job gets SIGTERM.
         """
         value = self._receive_next(cancel)
+        if value is None and cancel is not None and cancel.is_set() and self._process.wait() == -signal.SIGTERM:
+            raise CannotRun("the run was cancelled before it started")
         if value is None:
             raise CannotRun(
                 f"the meshkit-chaos worker process ended unexpectedly, with status {self._process.wait()}",

@@ -19,6 +19,7 @@ from meshkit_chaos.faults.clocks import CLOCK_FAULTS
 from meshkit_chaos.faults.custom_actions import NAMED_FAULTS
 from meshkit_chaos.faults.kind_definition_type import Fault
 from meshkit_chaos.faults.network import NETWORK_FAULTS
+from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
 from meshkit_chaos.faults.process_faults import PROCESS_FAULTS
 from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
 
@@ -69,7 +70,7 @@ def _plugin_fault(kind: str) -> Fault | PluginError | None:
             raise TypeError(f"expected a meshkit_chaos.faults.Fault, got {type(fault).__name__}")
         if fault.kind != kind:
             raise ValueError(f"the fault's kind is {fault.kind!r}; expected the name of its entry point")
-        return fault
+        return guard_plugin_fault(fault)
 
     try:
         return load_plugin("faults", kind, check) if is_installed("faults", kind) else None

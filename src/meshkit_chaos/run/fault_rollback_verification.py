@@ -41,6 +41,8 @@ async def run_undo_calls(
     by_member: dict[str, list[LeverCall]] = {}
     for call in calls:
         by_member.setdefault(call.member, []).append(call)
+    if not by_member:
+        return ""
     tasks = [asyncio.create_task(_pull_in_order(pull or environment.pull, member_calls)) for member_calls in by_member.values()]
     try:
         await asyncio.wait(tasks, timeout=max(within_ns, 0) / 1e9)
