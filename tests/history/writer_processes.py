@@ -17,7 +17,6 @@ from importlib import import_module
 from operator import attrgetter
 from pathlib import Path
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.clock import SystemClock
 
 
@@ -54,16 +53,17 @@ def kill(process: subprocess.Popen[bytes]) -> None:
 def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
     try:
         open_history = partial(import_module("meshkit_chaos.history.storage_url_opener").open_history_at, create=True)
-        status = attrgetter("status")
+        status, results = attrgetter("status"), import_module("meshkit_chaos.campaign.result_loader")
     except ModuleNotFoundError:  # the first release has different internal names
         open_history, status = partial(import_module("meshkit_chaos.history.places").open_place, make=True), attrgetter("how")
+        results = import_module("meshkit_chaos.campaign.results")
 
     def import_results(out: str) -> None:
         with open_history(location, SystemClock(), artifacts=artifacts) as history:
             sys.stdout.write(status(history.add(Path(out))) + "\n")
             sys.stdout.flush()
 
-    read_results(Path(outs[0]))  # warm up msgspec, which crashes if two threads build its types at once
+    results.read_results(Path(outs[0]))  # warm up msgspec, which crashes if two threads build its types at once
     with ThreadPoolExecutor(int(threads)) as pool:
         list(pool.map(import_results, outs))
 
