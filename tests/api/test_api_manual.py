@@ -11,7 +11,7 @@ BLOCKS = re.findall(r"```python\n(.*?)```", (Path(__file__).parents[2] / "docs/p
 
 
 @pytest.mark.parametrize(
-    ("number", "runner"), [(0, ()), (1, ("-m", "pytest", "--disable-plugin-autoload", "-p", "meshkit_chaos"))]
+    ("number", "runner"), [(0, ()), (1, ("-m", "pytest", "--disable-plugin-autoload", "-p", "meshkit_chaos")), (3, ())]
 )
 def test_the_example_passes(number, runner):
     """Each example runs on the starter files, as the manual says."""

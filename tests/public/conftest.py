@@ -1,11 +1,13 @@
 """Provides the source of earlier releases, extracted from git."""
 
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 ROOT = Path(__file__).parents[2]
+sys.path += [str(ROOT / "tests" / name) for name in ("run", "notify", "gate", "history")]  # their helpers are reused here
 RELEASES = ("debb4f9", "644d3fd2", "134b3bc6")
 """The first release, the last one before environments were sorted by kind, and one with the earlier wording."""
 
