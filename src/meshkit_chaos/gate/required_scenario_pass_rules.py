@@ -204,7 +204,7 @@ def make_item(
 ) -> Item:
     """Build the gate's check result for a required scenario, with the outcome ``code`` and ``sentence`` as explanation.
 
-    ``remedy`` tells the user how to open the gate, and ``commands`` are appended to it.
+    ``remedy`` explains how to open the gate, and ``commands`` are appended to it.
     """
     return Item(
         requirement=case.requirement.id,
