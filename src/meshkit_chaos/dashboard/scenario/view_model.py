@@ -111,7 +111,7 @@ class ObjectiveSection(Struct, frozen=True, kw_only=True):
 
     It shows the recovery times across runs and by release, and how likely the gate is to detect a regression. ``note`` reports
     omitted runs. ``other_branches`` uses the same scale as ``releases``. If the injection time varies, ``by_moment`` plots the
-    recovery times by injection time and ``struck`` summarizes that plot in a sentence.
+    recovery times by injection time and ``injection_summary`` summarizes that plot in a sentence.
     """
 
     objective: str
@@ -122,7 +122,7 @@ class ObjectiveSection(Struct, frozen=True, kw_only=True):
     scale: Markup
     gate_power: GatePower
     by_moment: Markup | None
-    struck: str
+    injection_summary: str
 
 
 class ScenarioPage(Struct, frozen=True, kw_only=True):
@@ -354,7 +354,7 @@ def _build_objective_sections(
                 scale=draw_time_scale(all_times),
                 gate_power=power,
                 by_moment=plot_injection_offsets(by_offset) if by_offset is not None else None,
-                struck=by_offset.sentence if by_offset is not None else "",
+                injection_summary=by_offset.sentence if by_offset is not None else "",
             )
         )
     return tuple(sections)
