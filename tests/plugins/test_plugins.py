@@ -105,6 +105,8 @@ def test_the_watchdog_rolls_back_a_plugin_fault(installed):
     """If the command is killed during a plug-in's fault in a persistent environment, the watchdog reverts it."""
     assert run_with_plugins("env", "up", "web.yaml", site=[installed])[0] == 0
     try:
+        code, output = run_with_plugins("env", "status", "--format=json")  # without the plug-in, the members are unknown
+        assert (code, [len(one["members"]) for one in json.loads(output)]) == (2, [3])
         Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("hold: 3s", "hold: 3m"))
         with start_with_plugins("run", "--env", "web", "--out", "out", site=[installed]) as process:
             for event in ("fault.injected", "environment.verified"):

@@ -11,8 +11,14 @@ from dataclasses import dataclass, field
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.environments.state_directory import EnvironmentState, is_held, load_open_run, load_quarantine
-from meshkit_chaos.errors import CannotRun, EnvironmentDirty, EnvironmentProblem
+from meshkit_chaos.environments.state_directory import (
+    EnvironmentState,
+    is_held,
+    load_open_run,
+    load_owned_state,
+    load_quarantine,
+)
+from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, EnvironmentProblem
 from meshkit_chaos.faults import MemberState
 
 
@@ -67,17 +73,23 @@ class EnvironmentStatus:
 def check_environment_status(environment_id: str) -> EnvironmentStatus:
     """Observe every member of a persistent environment and return its status. An unregistered one has no members."""
     folder = environment_folder(environment_id)
+    states: dict[str, MemberState | ChaosError] = {}
     try:
         environment = open_environment(folder)
     except EnvironmentProblem as error:
         return EnvironmentStatus(id=environment_id, dirty=(error.message,))
-    states = asyncio.run(_observe_members(environment)) if environment is not None else {}
+    except CannotRun as error:  # the plug-in of this kind of environment is missing or broken
+        state = load_owned_state(folder)
+        states.update(dict.fromkeys((member.name for member in (state.description.members if state else ())), error))
+    else:
+        state = environment.state if environment is not None else None
+        states.update(asyncio.run(_observe_members(environment)) if environment is not None else {})
     quarantine, unfinished = load_quarantine(folder), load_open_run(folder)
     return EnvironmentStatus(
         id=environment_id,
-        members={name: _describe_member_state(state) for name, state in states.items()},
-        unseen=tuple(name for name, state in states.items() if isinstance(state, EnvironmentProblem)),
-        addresses=collect_addresses(environment.state) if environment is not None else {},
+        members={name: _describe_member_state(found) for name, found in states.items()},
+        unseen=tuple(name for name, found in states.items() if isinstance(found, ChaosError)),
+        addresses=collect_addresses(state) if state is not None else {},
         dirty=quarantine.differences if quarantine else (),
         found_by_run=quarantine is not None,
         open_run=unfinished.run if unfinished is not None else "",
@@ -93,9 +105,9 @@ async def _observe_members(environment: StandingEnvironment) -> dict[str, Member
         await environment.close()
 
 
-def _describe_member_state(state: MemberState | EnvironmentProblem) -> str:
+def _describe_member_state(state: MemberState | ChaosError) -> str:
     """Describe a member as "up", "down", "paused", or "unknown" with the reason."""
-    if isinstance(state, EnvironmentProblem):
+    if isinstance(state, ChaosError):
         return f"unknown ({state.message})"
     return "paused" if state.paused else "up" if state.up else "down"
 
