@@ -266,6 +266,23 @@ def test_gate_decision_is_read_from_json_or_log(place: Workspace) -> None:
     assert place.notify("preview", "--decision", policy).code == 4
 
 
+def test_another_projects_decision_is_not_used(place: Workspace, monkeypatch) -> None:
+    """Each project takes its own decision from a shared gate log, and a project that has none there gets an error."""
+    policy, log, history = place.folder / "chaos-gate.yaml", place.folder / "log.jsonl", place.folder / "history"
+    policy.write_text('{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}', encoding="utf-8")
+    for project in ("alpha", "beta"):
+        monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", project)
+        assert command("history", "import", place.results(FAILING), "--history", history).code == 0
+        words = ("--policy", policy, "--subject", f"commit={project}-build", "--history", history, "--log", log)
+        assert command("gate", "check", *words).code == 2
+    monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", "alpha")
+    preview = place.notify("preview", "--decision", log).out
+    assert ("alpha-build" in preview, "beta-build" in preview) == (True, False)
+    monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", "gamma")
+    assert place.notify("send", "--decision", log).code == 4
+    assert command("history", "import", log, "--history", history).code == 2
+
+
 def test_watch_reports_a_missing_nightly_run(place: Workspace) -> None:
     """``notify watch`` reports a missing run once, based on the policy's schedule, and is an error without a schedule."""
     policy = place.folder / "chaos-gate.yaml"

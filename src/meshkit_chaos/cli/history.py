@@ -15,6 +15,7 @@ from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.gate.stored_decisions import store_decision
+from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG
 from meshkit_chaos.history.project_store_opener import open_history
@@ -89,9 +90,8 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
         for out in outs:
             try:
                 if out.is_file() and not (out.parent / INVOCATION_LOG).exists():
-                    results.append(
-                        {"out": str(out), "how": "decision", "name": store_decision(opened.store, read_decision_file(out))}
-                    )
+                    decision = read_decision_file(out, detect_project())
+                    results.append({"out": str(out), "how": "decision", "name": store_decision(opened.store, decision)})
                     continue
                 added = opened.add(out, documents=render_reports)
             except ChaosError as error:

@@ -62,7 +62,8 @@ def preview_command(
     if not results and not decisions:
         raise UsageError("there is nothing to notify about", hint="pass results directories, invocation ids or --decision")
     routes_file = read_routes(routes)
-    later = build_gate_triggers(routes_file.routing, [read_decision_file(file) for file in decisions], overrides)
+    project = detect_project(routes_file.routing.project)
+    later = build_gate_triggers(routes_file.routing, [read_decision_file(file, project) for file in decisions], overrides)
     with _open_history_or_empty(history, artifacts, routes_file) as opened:
         from meshkit_chaos.notify.result_import_and_enqueue import preview_notifications  # noqa: PLC0415  # start-up time
 

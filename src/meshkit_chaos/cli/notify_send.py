@@ -82,9 +82,10 @@ def send_command(
         raise UsageError("there is nothing to notify about", hint="pass results directories, invocation ids or --decision")
     parse_duration_option(wait, option="--wait")
     routes_file = read_routes(routes)
-    made = [read_decision_file(file) for file in decisions]
+    project = detect_project(routes_file.routing.project)
+    made = [read_decision_file(file, project) for file in decisions]
     triggers = build_gate_triggers(routes_file.routing, made, overrides)
-    with open_history(history, artifacts=artifacts, make=True, project=detect_project(routes_file.routing.project)) as opened:
+    with open_history(history, artifacts=artifacts, make=True, project=project) as opened:
         decided, refused = enqueue_notifications(opened, routes_file, results=results, decisions=made, triggers=triggers)
         return max(
             _flush_outbox(opened, routes_file, decided, wait=wait, output_format=form), EXIT_UNDELIVERED if refused else 0

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.policy_data_model import Match, Mode
+from meshkit_chaos.history.project_identity_and_namespaces import NO_PROJECT, Project
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 ItemCode = Literal[
@@ -152,7 +153,7 @@ class Decision(Struct, frozen=True, kw_only=True):
     unless that is the default branch, which is then named in ``default_branch``. ``committed``: the date of the build's commit,
     or 0; if the commit only merges an override, the date of the commit to release instead. ``ci_run``: the URL of the CI run
     that checked the gate. ``accepted``: the overrides that were used, in full. ``unmerged``: the commit is not on the
-    policy's branch.
+    policy's branch. ``project``: the project for which the gate decided.
     """
 
     schema: int = 1
@@ -178,3 +179,4 @@ class Decision(Struct, frozen=True, kw_only=True):
     ci_run: str = ""
     accepted: tuple[Override, ...] = ()
     unmerged: bool = False
+    project: Project = NO_PROJECT

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.history.project_identity_and_namespaces import Project, area_of
 from meshkit_chaos.input_files import OVERRIDES, build_document_error, read_document
 
 if TYPE_CHECKING:
@@ -188,8 +190,21 @@ def build_scenario_sources(
     )
 
 
-def read_decision_file(file: Path) -> Decision:
-    """Read a gate decision from a JSON file, or the newest one from a gate log. Raises UsageError."""
+def read_decision_file(file: Path, project: Project) -> Decision:
+    """Read the project's gate decision from a JSON file, or its newest one from a gate log. Raises UsageError."""
+    owners = []
+    for decision in _read_decisions_newest_first(file):
+        if area_of(project, [decision.project]) is not None:
+            return decision
+        owners.append(decision.project)
+    raise UsageError(
+        f"{file} has a decision for project {owners[0]}, but none for this project, {project}",
+        hint="run the command in that project's repository",
+    )
+
+
+def _read_decisions_newest_first(file: Path) -> Iterator[Decision]:
+    """Yield the decisions in a JSON file or a gate log. Raises UsageError if there is none."""
     import msgspec  # noqa: PLC0415  # start-up time
 
     from meshkit_chaos.gate.audit_log import verify_log  # noqa: PLC0415  # start-up time
@@ -202,18 +217,21 @@ def read_decision_file(file: Path) -> Decision:
     except OSError as error:
         raise UsageError(f"{file} cannot be read: {error.strerror}", hint=hint) from error
     try:
-        return decode(data, Decision)
+        yield decode(data, Decision)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         chain = verify_log(data)
+    else:
+        return
     decisions = [entry for entry in chain.entries if entry.kind == "decision"]
     if not decisions or chain.problems:
         raise UsageError(f"{file} contains no decision: {'; '.join(chain.problems[:2]) or 'none was logged'}", hint=hint)
-    try:
-        found = convert(decisions[-1].body, Decision)
-    except msgspec.MsgspecError as error:
-        raise UsageError(f"{file}: its last decision cannot be read: {error}", hint=hint) from error
-    assert isinstance(found, Decision)
-    return found
+    for entry in reversed(decisions):
+        try:
+            found = convert(entry.body, Decision)
+        except msgspec.MsgspecError as error:
+            raise UsageError(f"{file}: one of its decisions cannot be read: {error}", hint=hint) from error
+        assert isinstance(found, Decision)
+        yield found
 
 
 def _may_exist(file: Path) -> bool:

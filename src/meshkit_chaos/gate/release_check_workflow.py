@@ -14,6 +14,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.gate.policy_and_override_reading import build_scenario_sources, read_overrides_at, with_review_status
 from meshkit_chaos.gate.repository_rename_detection import reject_renamed_repository
+from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_store_opener import read_history
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.json_codec import to_plain_data
@@ -132,7 +133,7 @@ def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str,
         if not isinstance(opened, ReadOnlyHistory):  # a plain history is always the first project
             reject_renamed_repository(history, artifacts=artifacts)
         decision = gate.decide(opened, opened, policy, subject, SystemClock().wall_ns(), file)
-        decision = structs.replace(decision, ci_run=ci_run_url(os.environ))
+        decision = structs.replace(decision, ci_run=ci_run_url(os.environ), project=detect_project())
         try_store_decision(opened.store, decision)
     return _append_to_log(decision, gate.log)
 
