@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 
 import pytest
 
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.faults import Start
+from meshkit_chaos.run.fault_rollback_verification import run_undo_calls
 from meshkit_chaos.run.rollback_retry_backoff import RETRY_DURATION, RetryStatus, retry_until_done
 from meshkit_chaos.slo import Duration
 
@@ -46,3 +49,26 @@ def test_retries_stop_at_the_time_limit() -> None:
     assert statuses[-1].next_at == 0
     assert all(tries.next_at > 0 for tries in statuses[:-1])
     assert len({tries.until for tries in statuses}) == 1
+
+
+@pytest.mark.parametrize("note", [None, "the action start was interrupted; it printed nothing"])
+@pytest.mark.parametrize("members", ["a", "ab"])
+def test_attempts_that_time_out_keep_the_last_real_error(note, members) -> None:
+    """The last attempts get almost no time, so the reason for the failure is in an earlier one."""
+
+    async def hang(_call) -> None:
+        try:
+            await asyncio.sleep(60)
+        except asyncio.CancelledError as error:
+            error.__notes__ = [note] if note else []
+            raise
+
+    async def attempts() -> list[str]:
+        errors = ["connection refused"]
+        for _ in range(3):
+            errors.append(await run_undo_calls(None, tuple(map(Start, members)), SECOND, last_error=errors[-1], pull=hang))
+        return errors
+
+    errors = run_in_virtual_time(VirtualTimeLoop(), attempts())
+    assert errors[1].endswith("connection refused")
+    assert errors[3] == errors[1]

@@ -25,6 +25,7 @@ ANY_DIGEST: Final = "any"
 BUILD_DIFFERENCES: Final = ("runs another binary", "was started with other arguments")
 """The messages for a member that has changed, but may work as well as before."""
 TIMED_OUT: Final = "it did not finish in time"
+_EARLIER_ERROR: Final = "before that: "
 _READY_TIMEOUT: Final = Duration(2 * 10**9)
 _OBSERVE_TIMEOUT_S: Final = 300.0
 """A safety limit for an environment that never responds. A run without active faults has no other deadline."""
@@ -36,7 +37,7 @@ async def run_undo_calls(
     """Run the actions (lever calls) that undo a fault, in parallel across members.
 
     Return the errors, or an empty string on success. ``last_error`` comes from an earlier attempt, and is repeated if this one
-    times out without details. ``pull`` runs each call in place of the environment.
+    times out, because the last attempt may have had almost no time. ``pull`` runs each call in place of the environment.
     """
     by_member: dict[str, list[LeverCall]] = {}
     for call in calls:
@@ -50,12 +51,10 @@ async def run_undo_calls(
         for task in tasks:
             task.cancel()
         results = await asyncio.gather(*tasks, return_exceptions=True)
-    message = "; ".join(TIMED_OUT if isinstance(one, BaseException) else one for one in results if one)
-    return (
-        f"{message}; before that: {last_error.removeprefix(f'{TIMED_OUT}; before that: ')}"
-        if message == TIMED_OUT and last_error
-        else message
-    )
+    errors = [TIMED_OUT if isinstance(one, BaseException) else one for one in results if one]
+    if last_error and any(error.startswith(TIMED_OUT) for error in errors):
+        errors.append(_EARLIER_ERROR + last_error.rpartition(_EARLIER_ERROR)[2])
+    return "; ".join(errors)
 
 
 async def _pull_in_order(pull: Pull, calls: list[LeverCall]) -> str:
