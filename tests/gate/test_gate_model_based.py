@@ -22,3 +22,10 @@ def test_the_gate_agrees_with_the_oracle_and_has_no_dead_end(seeds):
     findings = check_seeds(seeds)
     assert findings.wrong == []
     assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [808, 1210, 1903])
+def test_sequences_that_had_a_dead_end(seed):
+    """A release branch adds a scenario file after the build, or main makes a scenario stricter in two ways at once."""
+    assert check_seeds(range(seed, seed + 1)).wrong == []

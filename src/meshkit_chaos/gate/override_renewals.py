@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec import structs
 
 from meshkit_chaos.gate.override_data_model import MAX_OVERRIDE_DURATION, Override, OverrideRecord, Overrides
+from meshkit_chaos.history.project_identity_and_namespaces import Project, area_of
 
 if TYPE_CHECKING:
     from meshkit_chaos.gate.audit_log import LogEntry
@@ -39,8 +40,8 @@ def snapshot_overrides(file: Overrides) -> OverridesSnapshot:
     )
 
 
-def snapshots_from_log(entries: Iterable[LogEntry]) -> tuple[OverridesSnapshot, ...]:
-    """Return the overrides that each logged decision saw, oldest first.
+def snapshots_from_log(entries: Iterable[LogEntry], project: Project) -> tuple[OverridesSnapshot, ...]:
+    """Return the overrides that each logged decision of a project saw, oldest first.
 
     Overrides from an unprotected source never counted, and are skipped. The log records no branch and no expiry, so each
     override is assumed to apply to any branch and to last as long as possible.
@@ -58,8 +59,17 @@ def snapshots_from_log(entries: Iterable[LogEntry]) -> tuple[OverridesSnapshot, 
             if use.get("refusal") not in ("unprotected", "tested-commit")
         )
         for entry in entries
-        if entry.kind == "decision"
+        if entry.kind == "decision" and _is_of_project(entry, project)
     )
+
+
+def _is_of_project(entry: LogEntry, project: Project) -> bool:
+    """Return whether a logged decision belongs to a project. One that names no project belongs to every project."""
+    owner = entry.body.get("project")
+    if not isinstance(owner, dict):
+        return True
+    logged = Project(name=str(owner.get("name", "")), repository=str(owner.get("repository", "")))
+    return area_of(project, [logged]) is not None
 
 
 def _accept_any_branch(name: str) -> bool:

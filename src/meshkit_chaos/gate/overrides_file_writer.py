@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.gate.override_data_model import Override, Overrides
+from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.input_files import POLICY, build_document_error, read_document
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
@@ -151,7 +152,11 @@ def require_second_approver(overrides: Overrides, path: Path, log: Path | None) 
 
     entries = verify_log(GateLog(log).read()).entries if log is not None and log.exists() else ()
     newest = with_renewal_counts(
-        overrides, path, ("HEAD", "refs/remotes/origin/HEAD"), [snapshots_from_log(entries)], _protected_branch_predicate()
+        overrides,
+        path,
+        ("HEAD", "refs/remotes/origin/HEAD"),
+        [snapshots_from_log(entries, detect_project())],
+        _protected_branch_predicate(),
     ).entries[-1]
     if newest.renewal >= SECOND_APPROVER_FROM and not has_second_approver(newest):
         raise UsageError(

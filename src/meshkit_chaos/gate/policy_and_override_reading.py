@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -201,6 +201,12 @@ def read_decision_file(file: Path, project: Project) -> Decision:
         f"{file} has a decision for project {owners[0]}, but none for this project, {project}",
         hint="run the command in that project's repository",
     )
+
+
+def read_override_decisions(files: Iterable[Path], project: Project) -> list[Decision]:
+    """Read all of the project's decisions in which an override opened the gate, oldest first. Raises UsageError."""
+    found = (one for file in files for one in _read_decisions_newest_first(file) if one.open and one.accepted)
+    return sorted((one for one in found if area_of(project, [one.project]) is not None), key=lambda one: one.at)
 
 
 def _read_decisions_newest_first(file: Path) -> Iterator[Decision]:

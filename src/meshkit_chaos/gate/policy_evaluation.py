@@ -290,7 +290,8 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
             "too-few-scenarios", sentence, remedy="correct or remove that entry; paths start at the repository's root"
         )
     if selecting and evidence.lost_shards:
-        sentence = f"no result came from {format_list(evidence.lost_shards)}, and git does not know the scenarios of that file"
+        sentence = f"there is no result from {format_list(evidence.lost_shards)}; that file is not in git, "
+        sentence += "so the gate cannot tell which scenarios are missing"
         yield _policy_item("too-few-scenarios", sentence, remedy="run that shard for this build, and import the results")
     if evidence.held_to_git and evidence.files is not None and (unknown := evidence.files.unknown):
         remedy = "; ".join(filter(None, (f"fetch it and check the gate again: {unknown.command}", unknown.others)))

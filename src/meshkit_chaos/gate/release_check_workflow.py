@@ -114,7 +114,8 @@ class Gate(Struct, frozen=True, kw_only=True):
             return overrides
         used, revoked = stored_overrides(store) if store is not None else ((), {})
         ended = {entry.id: revoked[entry.digest] for entry in overrides.entries if entry.digest in revoked}
-        overrides, past = structs.replace(overrides, revoked=ended | overrides.revoked), (used, snapshots_from_log(log.entries))
+        overrides = structs.replace(overrides, revoked=ended | overrides.revoked)
+        past = (used, snapshots_from_log(log.entries, detect_project()) if log.entries else ())
         return with_review_status(overrides, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
 
 

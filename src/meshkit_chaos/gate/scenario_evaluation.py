@@ -541,10 +541,12 @@ def _check_strictness(case: RequiredScenario) -> Item | None:
     commands = commands if len(late) == len(relaxations) else []
     accept = f"; or accept the measured time with an override: {'; and '.join(commands)}" if commands else ""
     missed = any(one.missed for one in relaxations)
-    rerun = (
-        [] if missed or case.defined is None else [restore_and_run_command(replace(case, scenario=case.defined.scenario.id))]
-    )
-    again = _FIX_REMEDY if missed else ": ".join(["test this build again with the scenario as it is defined there", *rerun])
+    rerun = []
+    if case.defined is not None and not (missed and commands):
+        rerun = [restore_and_run_command(replace(case, scenario=case.defined.scenario.id))]
+    again = ": ".join(["test this build again with the scenario as it is defined there", *rerun])
+    if missed:
+        again = f"{_FIX_REMEDY}; or, because an override needs such a run, first {again}" if rerun else _FIX_REMEDY
     # A release branch keeps the limits of its fork point, whatever is merged later.
     merge = "" if case.keeps_fork_limits else "; or, if the less strict version is intended, merge it there first"
     remedy = f"{again}{merge}{accept}"
@@ -649,7 +651,8 @@ def _apply_comparisons(
         item = _replace_item(item, code="waived", sentence=f"slower than before, accepted by override: {detail}", overrides=ids)
     uncompared = [name for name, detail in by_objective.items() if detail.lacks]
     if uncompared:
-        why = f"there are too few earlier runs to compare {format_list(uncompared)} with: {by_objective[uncompared[0]].lacks}"
+        why = f"there are too few runs to compare {format_list(uncompared)} with earlier releases: "
+        why += by_objective[uncompared[0]].lacks
         if policy.regression.until_baseline == "closed":
             remedy = (
                 "wait for more runs of earlier builds; or merge `until_baseline: absolute-only` into the policy's `regression`"

@@ -140,16 +140,18 @@ class BranchScenarioLookup:
         if not file:
             return None
         found = self._sources.holds(file, scenario, branch)
-        if found is None and files is not None and files.defined and self._ran_only_on_other_branches(scenario, branch):
-            return False
+        if found is None and files is not None and files.defined:
+            # An unlisted release branch keeps the scenarios of its fork point, so a file that it added later does not count.
+            added_later = files.unlisted and self._sources.in_build(file) is not None
+            if self._ran_only_on_other_branches(scenario, self._trunks if added_later else (branch, *self._trunks)):
+                return False
         return self._infer_from_runs(file, scenario, branch) if found is None else found
 
-    def _ran_only_on_other_branches(self, scenario: str, branch: str) -> bool:
-        """Return whether a scenario has run only on branches or tags other than ``branch`` and the default branches.
+    def _ran_only_on_other_branches(self, scenario: str, own_branches: tuple[str, ...]) -> bool:
+        """Return whether a scenario has run only on tags, or on branches other than ``own_branches``.
 
         An example is a scenario whose file was added by a pull request.
         """
-        own_branches = (branch, *self._trunks)
         if any(
             self._reader.results(ResultQuery(scenarios=(scenario,), subject={"branch": one}, newest=1)) for one in own_branches
         ):

@@ -57,9 +57,14 @@ def find_relaxations(required: m.Scenario, actual: m.Scenario) -> tuple[Relaxati
     found = [
         Relaxation(sentence=f"{one.id}, within: {change}", objective=one.id, limit=one.within.ns if one.within else None)
         for one, other in _pair_by_key(required.objectives, actual.objectives, "id")
-        if other is not None and (change := _if_increased(one.within, other.within))
+        if other is not None and one.type.measures == "recovery" and (change := _if_increased(one.within, other.within))
     ]
-    rest = (*_compare_fields(required, actual, ""), *_find_diluted_objectives(required, actual))
+    windows = (  # for other types, a shorter time can be the easier one
+        f"{one.id}, within: {change}"
+        for one, other in _pair_by_key(required.objectives, actual.objectives, "id")
+        if other is not None and one.type.measures != "recovery" and (change := _any_change(one.within, other.within))
+    )
+    rest = (*windows, *_compare_fields(required, actual, ""), *_find_diluted_objectives(required, actual))
     return (*found, *(Relaxation(sentence=change) for change in rest))
 
 
