@@ -15,6 +15,7 @@ from typing import Any
 import httpx2
 import pytest
 from chat_harness import OCCASIONS, make_action, open_test_sender
+from msgspec import structs
 from test_chat_rendering_properties import HOSTILE_MESSAGE
 from threaded_server import closed_address, serve_in_thread
 
@@ -121,3 +122,14 @@ def test_alertmanager_accepts_hostile_text(tmp_path: Path) -> None:
         )
         wait_until(lambda: pager.groups, what="the alert")
         assert pager.groups[0]["alerts"][0]["labels"]["thread"] == "v1:evil \N{REPLACEMENT CHARACTER}"
+
+
+def test_a_project_does_not_resolve_the_alert_of_another(tmp_path: Path) -> None:
+    """Projects with separate histories can have equal thread keys."""
+    with serve_in_thread(Pager()) as receiver, run_alertmanager(tmp_path, receiver) as url:
+        sender = open_test_sender(Alertmanager(id="here", url=url), {}, tmp_path)
+        for project, occasion in (("alpha", "first-failure"), ("beta", "first-failure"), ("beta", "recovered")):
+            action = make_action(occasion, thread="v1:cause", key=occasion, at=SystemClock().wall_ns())
+            assert_delivered(sender, structs.replace(action, project=project))
+        firing = httpx2.get(f"{url}/api/v2/alerts", trust_env=False).json()
+        assert [alert["labels"]["project"] for alert in firing] == ["alpha"]

@@ -209,6 +209,23 @@ def test_many_failures_in_one_module_are_one_storm_message(golden) -> None:
     assert len({one.thread for one in world.sent("issues")}) == 1
 
 
+def test_storm_recovers_a_week_after_one_of_its_scenarios_was_deleted() -> None:
+    """A scenario that no longer runs cannot pass, so it must not keep the group open for ever."""
+    world = NotifySimulator(make_routing("{close_after: 1}"))
+    world.night(0, *(ScenarioSpec(name, "fail") for name in "abc"))
+    assert [night for night in range(1, 11) if "recovered" in occasions(world.night(night, *map(ScenarioSpec, "ab")))] == [8]
+
+
+@pytest.mark.parametrize("verdict", ["pass", "fail"])
+def test_storm_counts_scenarios_that_other_jobs_run(verdict) -> None:
+    """The group recovers when its last scenario passes, although no single invocation ran all of them."""
+    world = NotifySimulator(make_routing("{close_after: 1}"))
+    world.night(0, *(ScenarioSpec(name, "fail") for name in "abc"))
+    assert "recovered" not in occasions(world.night(9, ScenarioSpec("c", "fail"), ScenarioSpec("a", "fail")))
+    assert "recovered" not in occasions(world.night(10, ScenarioSpec("c", verdict), ScenarioSpec("b", "fail")))
+    assert ("recovered" in occasions(world.night(11, *map(ScenarioSpec, "ab")))) == (verdict == "pass")
+
+
 def test_storm_is_grouped_by_what_its_causes_share(golden) -> None:
     """Failures are grouped by module, then by indicator, then by environment if most scenarios there fail."""
     by_indicator = [ScenarioSpec(f"s{number}", "fail", module=f"m{number}", indicator="lag") for number in range(3)]

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 from gate_repository import git
 from in_process_cli import command
 from life_model import MESH, SLOW
 from notification_simulator import NotifySimulator, occasions
-from real_repository import APPROVAL_OPTIONS, commit_and_push, gate_decision, imported_run, start_repository
+from real_repository import APPROVAL_OPTIONS, REFS, commit_and_push, gate_decision, imported_run, start_repository
 
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.json_codec import convert
@@ -36,3 +37,41 @@ def test_gate_opened_is_sent_after_a_check_of_the_merge_commit(tmp_path, monkeyp
         world.take(actions)
         world.deliver(one.at)
     assert "gate-opened" in occasions(actions)
+
+
+def use_new_override(name):
+    """Make a build that fails, merge an override for it, and check the gate with a log. Return the decision."""
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    build = commit_and_push()
+    imported_run()
+    accept = ("--within", "9s", "--subject", "commit=HEAD", "--id", name, "--log", "log.jsonl")
+    assert command("gate", "override", "a", "converge-one-leader", *accept, *APPROVAL_OPTIONS).code == 0
+    commit_and_push()
+    return gate_decision(build, (*REFS, "--log", "log.jsonl"))
+
+
+def test_an_override_is_reported_although_the_log_has_later_decisions(tmp_path, monkeypatch):
+    """Each use is reported once, with the name of the project."""
+    start_repository(tmp_path, monkeypatch)
+    Path("chaos-notify.yaml").write_text(
+        "{version: 1, project: alpha, channels: [{id: pager, alertmanager: {url: 'https://alerts.invalid'}}],"
+        " routes: [{id: all, to: [pager], occasions: [override-used]}]}"
+    )
+    assert use_new_override("first")["open"]
+    assert use_new_override("second")["open"]
+    assert not gate_decision("HEAD", (*REFS, "--log", "log.jsonl"))["open"]
+    preview = command("notify", "preview", "--decision", "log.jsonl", "--format", "json").out
+    assert [preview.count(f'"pager/override:{name}/') for name in ("first", "second")] == [1, 1]
+    assert re.search(r"project\W+alpha", preview)
+
+
+def test_overrides_of_another_project_in_a_shared_log_are_no_renewals(tmp_path, monkeypatch):
+    """The third override in the log is this project's first, so it needs no second approver."""
+    log = ""
+    for project, names in (("alpha", ("a1", "a2")), ("beta", ("b1",))):
+        (tmp_path / project).mkdir()
+        monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", project)
+        start_repository(tmp_path / project, monkeypatch)
+        Path("log.jsonl").write_text(log)
+        assert all(use_new_override(name)["open"] for name in names)
+        log = Path("log.jsonl").read_text()

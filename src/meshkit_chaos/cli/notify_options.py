@@ -23,7 +23,7 @@ DECISION = click.option(
     multiple=True,
     type=click.Path(path_type=Path),
     help="Also notify about the release gate decision in FILE. Pass the JSON output of `gate check`, or the gate's audit log "
-    "to use this project's last decision. Can be repeated.",
+    "to use this project's last decision. Overrides that earlier decisions in the log used are reported too. Can be repeated.",
 )
 OVERRIDES_OPTION = click.option(
     "--overrides",

@@ -17,7 +17,7 @@ from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.notify_options import DECISION, OVERRIDES_OPTION, ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
-from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
+from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_override_decisions
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_registry import UnknownProject
 from meshkit_chaos.history.project_store_opener import open_history
@@ -63,7 +63,8 @@ def preview_command(
         raise UsageError("there is nothing to notify about", hint="pass results directories, invocation ids or --decision")
     routes_file = read_routes(routes)
     project = detect_project(routes_file.routing.project)
-    later = build_gate_triggers(routes_file.routing, [read_decision_file(file, project) for file in decisions], overrides)
+    made, used = [read_decision_file(file, project) for file in decisions], read_override_decisions(decisions, project)
+    later = build_gate_triggers(routes_file.routing, made, overrides, override_decisions=used)
     with _open_history_or_empty(history, artifacts, routes_file) as opened:
         from meshkit_chaos.notify.result_import_and_enqueue import preview_notifications  # noqa: PLC0415  # start-up time
 

@@ -20,7 +20,7 @@ from meshkit_chaos.cli.notify_options import (
 )
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
+from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_override_decisions
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import POLICY
@@ -84,7 +84,8 @@ def send_command(
     routes_file = read_routes(routes)
     project = detect_project(routes_file.routing.project)
     made = [read_decision_file(file, project) for file in decisions]
-    triggers = build_gate_triggers(routes_file.routing, made, overrides)
+    used = read_override_decisions(decisions, project)
+    triggers = build_gate_triggers(routes_file.routing, made, overrides, override_decisions=used)
     with open_history(history, artifacts=artifacts, make=True, project=project) as opened:
         decided, refused = enqueue_notifications(opened, routes_file, results=results, decisions=made, triggers=triggers)
         return max(

@@ -79,7 +79,7 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     which its causes are reported (see ``failure_branch_grouping``), or None if they have no branch or an earlier version
     created it. ``build``: for a gate decision, the commit date and the test time, which order builds. ``area``: the project's
     namespace in a history that several projects share; empty for the first project, and for notifications from earlier
-    versions.
+    versions. ``project``: the project's name in the routes file; empty for notifications from earlier versions.
     """
 
     key: str
@@ -102,6 +102,7 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     branch: str | None = None
     build: tuple[int, int] = (0, 0)
     area: str = ""
+    project: str = ""
 
     def qualify_key(self, key: str) -> str:
         """Append the project's namespace (``area``) to a notification or thread key, for use in an external service.

@@ -47,6 +47,7 @@ from meshkit_chaos.notify.recurring_failure_history import (
     count_clean_streak,
     count_passes_before,
     has_cause,
+    load_active_causes,
     merge_results,
 )
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
@@ -349,18 +350,18 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
     After enough consecutive passes, the notification reports the recovery. Before that, it replaces an outdated "still failing"
     reminder that is waiting to be sent.
     """
-    causes = thread.members
     if not thread.open or not any(_is_recovery_evidence(one, thread) for one in context.past.results):
         return
     branch = OTHER_BRANCHES if thread.key not in context.branch_threads else context.branch
-    streak = count_clean_streak(context.past, causes, branch)
+    past, causes = load_active_causes(context.past, thread.members, context.history, branch=branch)
+    streak = count_clean_streak(past, causes, branch)
     needed = context.routing.rules.close_after
     resolved = streak >= needed
     if not streak or (not resolved and (not thread.waiting or thread.covers(context.invocation))):
         return
-    if not are_other_clusters_clean(context.history, context.past, causes, branch=branch, streak=min(streak, needed)):
+    if not are_other_clusters_clean(context.history, past, causes, branch=branch, streak=min(streak, needed)):
         return
-    results = merge_results(*(context.past.evidence(one, branch) for one in causes))
+    results = merge_results(*(past.evidence(one, branch) for one in causes))
     by_scenario: dict[str, list[Cause]] = {}
     for cause in causes:
         by_scenario.setdefault(cause.scenario, []).append(cause)

@@ -232,6 +232,21 @@ def _decide_overrides_used(context: _GateContext, decision: Decision) -> Iterato
             yield _build_override_action(context, (use.id, use.digest), "override-used", message=message, why=why)
 
 
+def decide_earlier_override_uses(
+    decisions: Sequence[Decision], *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
+) -> tuple[NotifyAction, ...]:
+    """Return new notifications about the overrides that a gate log's decisions used, unless they have expired.
+
+    Only a log's newest decision gives the state of the gate, but a later check must not hide that an override was used.
+    """
+    current = [one for one in decisions if any(entry.expires > now for entry in one.accepted)]
+    found: dict[str, NotifyAction] = {}
+    for context, decision in product(_iter_contexts(history, routing, now=now) if current else (), current):
+        for action in _decide_overrides_used(context, decision):
+            found.setdefault(action.key, action)
+    return _drop_known(found.values(), deliveries)
+
+
 def decide_overrides(
     overrides: Overrides, *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
 ) -> tuple[NotifyAction, ...]:

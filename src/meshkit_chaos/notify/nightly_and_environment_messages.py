@@ -122,7 +122,8 @@ def build_summary_message(
     elif lacking:
         title = f"{total} passed"
     else:
-        title = f"all {total} passed" if night.verdict == "pass" else f"{total} passed, but the run is incomplete"
+        every = "all " if len(night.verdicts) > 1 else ""
+        title = f"{every}{total} passed" if night.verdict == "pass" else f"{total} passed, but the run is incomplete"
     tone = VERDICT_TONES[night.verdict]
     if lacking:
         title = f"{title}; no result from {' or '.join(lacking)} so far"
@@ -214,6 +215,8 @@ def _failure_point(results: Sequence[PastScenario], night: NightResults, previou
     )
     later = find_later_pass(result, [other for other in night.valid_results if other.scenario == result.scenario])
     note += f"; the same build passed on {format_utc_minute(later.at)}" if later else ""
+    if len({one.subject.get("commit") for one in night.invocations}) > 1 and (commit := result.subject.get("commit")):
+        note = f"; commit {abbreviate_commit(commit)}{note}"
     causes = causes_of(result)
     text = "; ".join(dict.fromkeys(describe_failure(result, cause) for cause in causes))
     return Point(

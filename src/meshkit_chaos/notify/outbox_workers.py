@@ -15,7 +15,9 @@ import socket
 import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, Protocol
 
 from meshkit_chaos.clock import Clock
@@ -141,7 +143,9 @@ def flush(
     if not workers:
         return
     with ThreadPoolExecutor(max_workers=len(workers), thread_name_prefix="courier") as pool:
-        futures = [pool.submit(_run_worker, worker.step, deadline=deadline, clock=clock, stop=stopped) for worker in workers]
+        work = partial(_run_worker, deadline=deadline, clock=clock, stop=stopped)
+        # The observer records a sender's bug in the command's exit status, which is a context variable.
+        futures = [pool.submit(copy_context().run, work, worker.step) for worker in workers]
     errors = [error for future in futures if (error := future.exception()) is not None]
     for error in sorted(errors, key=lambda one: isinstance(one, ChaosError)):
         raise error

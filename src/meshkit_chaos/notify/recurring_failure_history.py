@@ -117,6 +117,23 @@ def load_cause_history(
     return causes
 
 
+def load_active_causes(
+    past: CauseHistory, causes: Sequence[Cause], history: HistoryReader, *, branch: str
+) -> tuple[CauseHistory, tuple[Cause, ...]]:
+    """Return the results that show whether a group of failures has recovered, and the failures that must recover.
+
+    The invocation may lack some of the group's scenarios. Those that other jobs run still count, and those that have had no
+    run for ``INACTIVE_AFTER`` count as deleted.
+    """
+    absent = {one.scenario for one in causes} - {one.scenario for one in past.results}
+    if not absent:
+        return past, tuple(causes)
+    past = _query_history(past.invocation, past.results, history, nightly=past.nightly, renames=past.renames, others=absent)
+    since = past.invocation.at - INACTIVE_AFTER.ns
+    retired = {one for one in causes if (results := past.evidence(one, branch)) and results[0].at < since}
+    return past, tuple(one for one in causes if one not in retired)
+
+
 def _find_forgotten_renames(past: CauseHistory, history: HistoryReader) -> list[PastScenario]:
     """Return earlier results that record a rename of a scenario which the scenario file no longer mentions.
 
@@ -141,10 +158,11 @@ def _query_history(
     *,
     nightly: dict[str, str],
     renames: dict[str, str],
+    others: Iterable[str] = (),
 ) -> CauseHistory:
-    """Build a ``CauseHistory`` from the stored results of these scenarios, under their current and former ids."""
+    """Build a ``CauseHistory`` from the stored results of these scenarios and ``others``, under current and former ids."""
     branch = invocation.subject.get("branch", "")
-    names = tuple(sorted({one.scenario for one in results} | renames.keys()))
+    names = tuple(sorted({*(one.scenario for one in results), *renames, *others}))
     cluster = cluster_of(invocation)
     if (
         cluster

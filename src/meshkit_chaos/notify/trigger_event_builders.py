@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from msgspec import structs
+
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.decision_data_model import Decision
@@ -26,23 +28,29 @@ def build_results_trigger(routing: Routing) -> DeciderFactory:
 
     def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
         """Return the function that decides which notifications to send about this invocation's results."""
-        return lambda history, deliveries, now: decide_notifications(
-            invocation, scenarios, history=history, deliveries=deliveries, routing=routing, now=now
+        return _with_project(
+            routing,
+            lambda history, deliveries, now: decide_notifications(
+                invocation, scenarios, history=history, deliveries=deliveries, routing=routing, now=now
+            ),
         )
 
     return trigger_for
 
 
-def build_gate_triggers(routing: Routing, decisions: Sequence[Decision], overrides: Path | None) -> tuple[Decider, ...]:
+def build_gate_triggers(
+    routing: Routing, decisions: Sequence[Decision], overrides: Path | None, *, override_decisions: Sequence[Decision] = ()
+) -> tuple[Decider, ...]:
     """Return functions that decide which notifications to send about gate decisions and overrides that expire soon.
 
-    The overrides file is read immediately. Raises UsageError and DocumentError.
+    Of ``override_decisions``, only the overrides that they used are reported. The overrides file is read immediately.
+    Raises UsageError and DocumentError.
     """
-    from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify import gate_notification_decisions as gate  # noqa: PLC0415  # start-up time
 
     def trigger_for(decision: Decision) -> Decider:
         """Return the function that decides which notifications to send about this release gate decision."""
-        return lambda history, deliveries, now: decide_gate(
+        return lambda history, deliveries, now: gate.decide_gate(
             decision, history=history, deliveries=deliveries, routing=routing, now=now
         )
 
@@ -50,9 +58,23 @@ def build_gate_triggers(routing: Routing, decisions: Sequence[Decision], overrid
 
     def expiry_trigger(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
         """Return the notifications to send about release gate overrides that expire soon."""
-        return decide_overrides(entries, history=history, deliveries=deliveries, routing=routing, now=now)
+        return gate.decide_overrides(entries, history=history, deliveries=deliveries, routing=routing, now=now)
 
-    return (*map(trigger_for, decisions), *([expiry_trigger] if entries.entries else []))
+    def use_trigger(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
+        """Return the notifications to send about overrides that earlier decisions used."""
+        earlier = [one for one in override_decisions if one not in decisions]
+        return gate.decide_earlier_override_uses(earlier, history=history, deliveries=deliveries, routing=routing, now=now)
+
+    triggers: list[Decider] = [use_trigger] if override_decisions else []
+    triggers += (*map(trigger_for, decisions), *([expiry_trigger] if entries.entries else []))
+    return tuple(_with_project(routing, one) for one in triggers)
+
+
+def _with_project(routing: Routing, decide: Decider) -> Decider:
+    """Return a function that decides like ``decide``, and records the project's name in each notification."""
+    return lambda history, deliveries, now: tuple(
+        structs.replace(one, project=routing.project) for one in decide(history, deliveries, now)
+    )
 
 
 def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Callable[[str], None]) -> Decider:
@@ -72,7 +94,7 @@ def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Cal
         report(describe_nightly_status(nightly, history=history, deliveries=deliveries, now=now))
         return decide_nightly(nightly, history=history, deliveries=deliveries, routing=routing, now=now)
 
-    return decide
+    return _with_project(routing, decide)
 
 
 def _enqueue_result(history: History, result: str, routes: RoutesFile) -> EnqueueResult:

@@ -158,9 +158,13 @@ def _resolves_alert(action: NotifyAction) -> bool:
 
 
 def _build_labels(action: NotifyAction) -> dict[str, str]:
-    """Return the Alertmanager labels for a notification. All notifications of a thread get the same labels."""
+    """Return an alert's labels, from the notification that started it.
+
+    The ``project`` label keeps apart the alerts of projects that have separate histories, whose thread keys can be equal.
+    """
     thread = action.qualify_key(sanitise_line(action.thread, 300) or "none")
-    return {"alertname": "MeshkitChaos", "kind": _KIND_BY_PREFIX.get(thread.partition(":")[0], "cause"), "thread": thread}
+    labels = {"alertname": "MeshkitChaos", "kind": _KIND_BY_PREFIX.get(thread.partition(":")[0], "cause"), "thread": thread}
+    return labels | ({"project": sanitise_line(action.project, 200)} if action.project else {})
 
 
 def _build_annotations(message: Message) -> dict[str, str]:
