@@ -59,6 +59,8 @@ def test_an_environment_serves_several_runs_and_is_then_removed():
         for _ in range(2):
             result = api.run("killed", file="real.yaml", environment=environment)
             assert result, result.summary
+        with pytest.raises(api.UsageError):
+            api.run("killed", file="real.yaml", environment=environment, variables={"greeting": "changed"})
         assert is_server_responding(environment)
         raise ZeroDivisionError
     assert not is_server_responding(environment)
@@ -110,3 +112,12 @@ def test_an_environment_is_torn_down_when_its_caller_is_killed():
         caller.kill()
     wait_for(lambda: not list_environment_ids())
     assert not is_server_responding(environment)
+
+
+def test_variables_of_a_running_environment_cannot_be_changed():
+    """A run with another value would silently test the old one. Repeating the value is allowed."""
+    Path("with-vars.yaml").write_text(Path("servers.yaml").read_text() + "\nvars: {size: small}\n")
+    with api.start_environment("with-vars.yaml", variables={"size": "large"}) as environment:
+        with pytest.raises(api.UsageError, match="size"):
+            api.run("killed", file="real.yaml", environment=environment, variables={"size": "small"})
+        assert api.run("killed", file="real.yaml", environment=environment, variables={"size": "large"})

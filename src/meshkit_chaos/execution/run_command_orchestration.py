@@ -19,6 +19,7 @@ from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
 from meshkit_chaos.execution.environment_lease_holder import HeldLease
 from meshkit_chaos.execution.environment_per_run import (
@@ -40,6 +41,7 @@ from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps, seed_of_night
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile
 from meshkit_chaos.slo import Duration
@@ -256,8 +258,9 @@ def open_run_target(
             raise UsageError("--built cannot change the binaries of an environment that is already running", hint=hint)
         run_target = PersistentRunTarget(environment, observers, wait=wait)
         try:
+            _require_same_variables(environment, run_target.description, variables)
             return run_target, load_scenarios_for(file, run_target.description)
-        except DocumentError:
+        except (DocumentError, UsageError):
             run_target.close()
             raise
     scenarios, description, _ = load_scenarios_and_environment(file, Path(environment) if environment else None)
@@ -275,6 +278,16 @@ def open_run_target(
     except CannotRun as error:  # recorded as the result of every scenario, so that the reports show it
         build_error = error
     return DeployedRunTarget(description, variables, observers, deploy_error=build_error), scenarios
+
+
+def _require_same_variables(environment_id: str, description: EnvironmentDescription, variables: dict[str, str]) -> None:
+    """Raise UsageError if a variable differs from the value with which a running environment was started."""
+    for name, value in merged_vars(description, variables).items():
+        if value != description.vars[name]:
+            raise UsageError(
+                f"the variable {name} cannot be changed, because the environment {environment_id} is already running",
+                hint=f"set {name} when you start the environment, or pass the environment's file instead of its id",
+            )
 
 
 def apply_run_options(
