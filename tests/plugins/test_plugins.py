@@ -193,3 +193,14 @@ def test_a_bug_in_a_plugin_fault_is_named_and_leaves_nothing(function, body, ver
     assert code == 2, output
     assert f"the plug-in 'wedge' has a bug: its `{function}`" in " ".join(output.split())
     assert json.loads(Path("out/verdict.json").read_text())["scenarios"][0]["verdict"] == verdict
+
+
+def test_a_channel_that_raises_does_not_leave_its_message_claimed(installed):
+    """The command exits with code 5, and the message is recorded as uncertain instead of being sent for ever."""
+    source = (EXAMPLE / "chaos_example/channel.py").read_text().replace("        try:\n", "        try:\n            1 / 0\n")
+    site = [installed, install_fake_package(f"{source}\nIT = LogFileKeys\n", channels="broken")]
+    Path("chaos-notify.yaml").write_text(Path("chaos-notify.yaml").read_text().replace("logfile:", "broken:"))
+    run_with_plugins("run", "--out", "out", site=site)
+    assert run_with_plugins("notify", "send", "out", "--history", "h", "--wait", "0s", site=site)[0] == 5
+    status = run_with_plugins("notify", "status", "--history", "h", site=site)[1]
+    assert ("ZeroDivisionError" in status, " sending " in status) == (True, False)

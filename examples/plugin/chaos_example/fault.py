@@ -9,7 +9,8 @@ def inject(aim: Aim) -> tuple[LeverCall, ...]:
 
 def revert(aim: Aim) -> tuple[LeverCall, ...]:
     """Undo any part of the injection. These calls are journaled first, so the watchdog can run them without this module."""
-    return tuple(call for member in aim.targets for call in (Start(member), Resume(member)))
+    # Start waits until the member is ready, so a frozen member must be resumed first.
+    return tuple(call for member in aim.targets for call in (Resume(member), Start(member)))
 
 
 def effect(_aim: Aim, member: str, before: States, after: States) -> str | None:
@@ -25,7 +26,7 @@ HUNG_RESTART = Fault(
     inject=inject,
     revert=revert,
     pulls=("kill", "start", "pause"),
-    undone_by=("start", "resume"),
+    undone_by=("resume", "start"),
     effect=effect,
     effect_doc="the member is a new process, and that process is stopped",
     example="- fault: hung-restart\n  target: {count: 1}\n  hold: 2s",
