@@ -15,6 +15,7 @@ from meshkit_chaos.cli.app import run
 from meshkit_chaos.cli.pipelines import pipelines_command
 from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
 from meshkit_chaos.environments.kinds.process.member_impairments.handler_registry import CONDITION_HANDLERS
+from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
@@ -22,6 +23,7 @@ from meshkit_chaos.scenario.environment_kinds.process.settings_required_by_fault
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.yaml_schema.objectives import ObjectiveText
 from meshkit_chaos.slo import Form
 from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
 
@@ -46,6 +48,14 @@ def test_every_objective_type_is_registered_parsed_evaluated_and_written_back(fo
     assert f"`{form}`" in (ROOT / "docs/glossary.md").read_text()
 
 
+@pytest.mark.parametrize("form", get_args(Form))
+def test_the_example_of_an_objective_type_sets_every_key(form):
+    """The previous test then notices a key that is not written back."""
+    models = (get_args(option)[0] for option in get_args(get_args(ObjectiveText)[0]))
+    (keys,) = (set(model.model_fields) for model in models if form in model.model_fields)
+    assert set(yaml.safe_load(OBJECTIVE_TYPES[form].example)) == keys - {"id", "informational"}
+
+
 def run_objectives(*objectives):
     """Run a harmless fault and then a leader kill in the simulator, and return the findings on the objectives by id."""
     file = yaml.safe_load(Path("chaos-scenarios.yaml").read_text())
@@ -66,6 +76,7 @@ def test_only_a_recovery_objective_reports_or_takes_over_a_recovery(form, tmp_pa
     assert run(["init", "--simulated"]) == 0
     kind = OBJECTIVE_TYPES[form]
     example = yaml.safe_load(kind.example) | {"id": "it"}
+    example = {key: value for key, value in example.items() if key not in {"after", "onset_within"}}
     if kind.starts_at == "injection":
         example |= {"after": "kill", "within": "500ms"}
     found = run_objectives({"converge": "one-leader", "id": "slow", "within": "500ms", "disturbance": "optional"}, example)
@@ -106,6 +117,43 @@ def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path,
     assert run(["pipelines", "check", *files]) == 0
     assert set(map(Path, files)) <= {path for pattern in platform.file_patterns for path in Path().glob(pattern)}
     assert f"pipelines init {name}" in (ROOT / "docs/ci.md").read_text()
+
+
+@pytest.mark.parametrize("name", PLATFORMS)
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        (["--tag", "smoke"], "--tag"),
+        (["--shards", "2"], "2/2"),
+        (["--control"], "--control"),
+        (["--allow-commands"], "--allow-commands"),
+        (["--spread", "7s"], "7s"),
+        (["--branch", "trunk"], "trunk"),
+        (["--install", "pip install ours"], "pip install ours"),
+    ],
+)
+def test_every_platform_honours_or_rejects_an_option(name, options, expected, tmp_path, monkeypatch):
+    """An option that the templates ignored would make the nightly run differ from what the user asked for."""
+    monkeypatch.chdir(tmp_path)
+    assert run(["init", "--simulated"]) == 0
+    path = Path("chaos-scenarios.yaml")
+    file = yaml.safe_load(path.read_text())
+    file["scenarios"] = [file["scenarios"][0] | {"id": each, "tags": ["smoke"]} for each in ("one", "two")]
+    path.write_text(yaml.safe_dump(file, sort_keys=False))
+    texts = []
+    for words in ([], options):
+        if run(["pipelines", "init", name, "--env", "simulated-mesh.yaml", "--force", *words]) == 4 and words:
+            return
+        lines = (line for file in PLATFORMS[name].templates.values() for line in Path(file).read_text().splitlines())
+        texts.append("\n".join(line for line in lines if "pipelines init" not in line))
+    assert texts[1].count(expected) > texts[0].count(expected)
+
+
+def test_the_manual_lists_every_fault_that_limits_containers():
+    """A new limit must appear in the table of faults in containers."""
+    names = [fault.kind for fault in PRESSURE_FAULTS if not RESOURCES.keys().isdisjoint(fault.pulls)]
+    assert len(names) >= len(RESOURCES)
+    assert [name for name in names if f"`{name}`" not in (ROOT / "docs/containers.md").read_text()] == []
 
 
 def test_no_code_compares_an_objective_type_or_a_platform_with_a_name():

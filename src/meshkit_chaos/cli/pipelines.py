@@ -14,6 +14,7 @@ from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.logs import logger
+from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings, validate_settings
 from meshkit_chaos.text_formatting import format_count
@@ -173,8 +174,7 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **given: o
     from meshkit_chaos.pipelines.setup.setup_notes import list_setup_notes  # noqa: PLC0415  # start-up time
 
     ci = PLATFORMS[platform]
-    if given["pages"] and ci.no_pages_hint:
-        raise UsageError(f"--pages is not supported on {ci.title}", hint=ci.no_pages_hint)
+    _reject_unsupported_options(ci)
     if given["compare"] and not ci.comparison_templates:
         raise UsageError(f"--compare is not supported on {ci.title}", hint="call `meshkit-chaos compare` in a job of your own")
     if len(given["runs_on"]) > 1 and ci.single_runner_hint:  # type: ignore[arg-type]  # click passes a tuple
@@ -394,3 +394,12 @@ def approval_id_command(file: Path, stage: str) -> int:
 
     click.echo(find_approval_id(_read_file(file), stage=stage))
     return 0
+
+
+def _reject_unsupported_options(ci: CiPlatform) -> None:
+    """Raise UsageError if the command line has an option that the platform's templates do not honour."""
+    context = click.get_current_context()
+    for parameter in context.command.params:
+        if context.get_parameter_source(parameter.name or "") is click.core.ParameterSource.COMMANDLINE:
+            for option in ci.unsupported_options.keys() & parameter.opts:
+                raise UsageError(f"{option} is not supported on {ci.title}", hint=ci.unsupported_options[option])

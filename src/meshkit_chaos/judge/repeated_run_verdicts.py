@@ -246,7 +246,7 @@ def describe_sensitivity(repeats: Repeats, *, objectives: int = 1, p_rare: float
         f"{_format_percent(failure_probability(repeats, p_rare))} of nightly runs"
     )
     overall = (
-        f" (with {objectives} such objectives: "
+        f" (at least one of {objectives} such objectives fails in "
         f"{_format_percent(any_failure_probability(repeats, p_rare, objectives=objectives))})"
     )
     frequent = (

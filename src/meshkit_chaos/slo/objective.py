@@ -62,7 +62,7 @@ class ObjectiveType:
     describe: Callable[[Objective], str]
     """Returns what the objective requires, as ``plan`` prints it."""
     example: str
-    """An objective on the indicator ``one-leader``. A test lints it, runs it and writes it back."""
+    """An objective on the indicator ``one-leader``, which sets every key of its type. A test runs it and writes it back."""
 
 
 class Objective(Struct, frozen=True, kw_only=True):
@@ -124,14 +124,24 @@ def _describe_stay(objective: Objective) -> str:
     return f"{objective.indicator} stays good during {objective.during} (may be bad for {objective.allowed} of the time)"
 
 
+_RECOVERY_KEYS: Final = "within: 5s, settle: 2s, after: leader-dies, onset_within: 4s, disturbance: optional, flaps: allowed"
 OBJECTIVE_TYPES: Final[Mapping[Form, ObjectiveType]] = {
     "converge": ObjectiveType(
-        measures="recovery", starts_at="injection", describe=_describe_converge, example="{converge: one-leader, within: 5s}"
+        measures="recovery",
+        starts_at="injection",
+        describe=_describe_converge,
+        example=f"{{converge: one-leader, {_RECOVERY_KEYS}}}",
     ),
     "recover": ObjectiveType(
-        measures="recovery", starts_at="revert", describe=_describe_recover, example="{recover: one-leader, within: 5s}"
+        measures="recovery",
+        starts_at="revert",
+        describe=_describe_recover,
+        example=f"{{recover: one-leader, {_RECOVERY_KEYS}}}",
     ),
     "stay": ObjectiveType(
-        measures="share", starts_at=None, describe=_describe_stay, example="{stay: one-leader, during: hold}"
+        measures="share",
+        starts_at=None,
+        describe=_describe_stay,
+        example="{stay: one-leader, during: hold, allowed: 1%, tolerate: 1s}",
     ),
 }

@@ -113,7 +113,7 @@ AZURE: Final = Azure(
     secrets_place="the pipeline",
     schedule_warning="Azure stops schedules when the organisation is not used, including that of chaos-watch",
     single_runner_hint="an Azure job runs in a single pool",
-    no_pages_hint="on Azure, the dashboard is published as the artifact chaos-dashboard",
+    unsupported_options={"--pages": "on Azure, the dashboard is published as the artifact chaos-dashboard"},
 )
 
 

@@ -150,7 +150,7 @@ GITHUB: Final = GitHub(
     schedule_warning="in a public repository, GitHub disables schedules after 60 days without activity, including that of "
     "chaos-watch",
     single_runner_hint=None,
-    no_pages_hint=None,
+    unsupported_options={},
 )
 
 

@@ -51,8 +51,8 @@ class CiPlatform(ABC):
     """The condition under which the platform stops running scheduled pipelines."""
     single_runner_hint: str | None
     """Why a job can name only one runner label; None if it can name several."""
-    no_pages_hint: str | None
-    """Where the dashboard is published instead of a website; None if ``--pages`` is supported."""
+    unsupported_options: Mapping[str, str]
+    """A hint for each option of ``pipelines init`` that the templates do not honour. The command rejects these options."""
 
     @abstractmethod
     def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:

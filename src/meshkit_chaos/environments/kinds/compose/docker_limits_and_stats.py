@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from typing import Any, Final, Protocol
 
 from meshkit_chaos.faults import Condition, ConditionName, CpuLimit, MemoryLimit
@@ -26,12 +26,17 @@ class ResourceUsage:
     ``memory`` is the total in bytes. ``working_set`` excludes idle cache, as ``docker stats`` does.
     """
 
-    at: int = 0
-    cpu_ns: int = 0
-    throttled_periods: int = 0
-    memory: int = 0
-    working_set: int = 0
-    reclaims: int = 0
+    at: int
+    cpu_ns: int
+    throttled_periods: int
+    memory: int
+    working_set: int
+    reclaims: int
+
+    @classmethod
+    def zero(cls) -> ResourceUsage:
+        """Return the usage of a container that has not been sampled. The fields have no defaults, so ``read`` must set all."""
+        return cls(**{field.name: 0 for field in fields(cls)})
 
     @classmethod
     def read(cls, stats: Mapping[str, Any], at: int) -> ResourceUsage:

@@ -53,7 +53,7 @@ class ContainerLimits:
         """
         container, lever = await self._containers.require(member), condition_name(condition)
         usage = await self._fetch_usage(container) if RESOURCES[lever].depends_on_usage else None
-        limit = RESOURCES[lever].requested(condition, usage or ResourceUsage(at=0))
+        limit = RESOURCES[lever].requested(condition, usage or ResourceUsage.zero())
         current = {name: container.facts["HostConfig"][name] or 0 for name in LIMIT_SETTINGS}  # null means no limit
         before = next((recorded.before for recorded in self._layers(member)), current)
         self._undo_records.write(
@@ -83,7 +83,7 @@ class ContainerLimits:
         """
         readings: dict[str, Reading] = {}
         for lever, resource in RESOURCES.items():
-            first, last = self._usage.get((member, lever), (ResourceUsage(), ResourceUsage()))
+            first, last = self._usage.get((member, lever), (ResourceUsage.zero(), ResourceUsage.zero()))
             limit = resource.limit(container.facts["HostConfig"])
             layers = [layer.name for layer in self._layers(member) if layer.lever == lever]
             figures = resource.measure(limit, first, last) | {Figure.PROCESSES_OUTSIDE: float(not limit)}

@@ -84,7 +84,10 @@ class PodLinks:
         scope, pods = self._scope, await self._scope.pods.fetch_pods()
         receivers = [pods[name].name for name in call.towards if name in pods]
         if call.member not in pods or not receivers:
-            raise EnvironmentProblem(f"the links from {call.member} to {', '.join(call.towards)} have no pod at one end")
+            raise EnvironmentProblem(
+                f"the network fault from {call.member} to {', '.join(call.towards)} cannot be injected, "
+                "because the sender or all of the receivers have no pod"
+            )
         spec = {
             **to_network_chaos_action(call.policy),
             **build_pod_selector(scope.namespace, [pods[call.member].name]),

@@ -146,7 +146,7 @@ class PodMeters:
             raise EnvironmentProblem(NO_IMAGE_MESSAGE)
         metadata, node = self._scope.helper_metadata(METER, member), dig(pod.raw, "spec.nodeName", "")
         if not pod.running:
-            raise EnvironmentProblem(f"{member} was not running when the limit was set")
+            raise EnvironmentProblem(f"the effect of the limit cannot be measured, because {member} was not running")
         manifest = build_meter_pod(metadata, image=helper.image, node=node, pod_uid=pod.uid)
         return name_of(await self._scope.api.create(self._path, manifest))
 
