@@ -55,9 +55,8 @@ def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
             return None
         where = f" in {cluster}" if cluster else ""
         allowed = (
-            f"{format_count(passed, 'run')} at random injection offsets passed since then{where}, and {REQUIRED_PASSES} are "
-            "needed to "
-            "show that it is fixed"
+            f"so far, {format_count(passed, 'run')} at random injection offsets passed{where}, and {REQUIRED_PASSES} are "
+            "needed to show that this build does not have that failure"
         )
         command = spread_rerun_command(where_failed, REQUIRED_PASSES, window, cluster=cluster)
         commands.append(command)

@@ -29,7 +29,7 @@ from meshkit_chaos.gate.required_scenario_pass_rules import completed_cleanly
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
-from meshkit_chaos.text_formatting import format_duration
+from meshkit_chaos.text_formatting import format_duration, format_list
 
 REVOKED_PREFIX = "it was revoked by "
 _ACCEPTABLE_VERDICTS = ("fail", "inconclusive")
@@ -152,7 +152,9 @@ def check_results_accepted(
     if (cluster := entry.subject.get("cluster")) and failing - {cluster, ""}:
         return OverrideRejection("beyond", f"it is for the cluster {cluster}, but other clusters failed too")
     found = [outcome for _, outcome in bad if outcome is not None]
-    return _check_accepted_time(entry, found) if entry.accept.within is not None else _check_accepted_count(entry, found)
+    if entry.accept.within is not None:
+        return _check_accepted_time(entry, found)
+    return _check_accepted_count(entry, found, runs=[run.run for run, _ in bad])
 
 
 def find_runs_to_accept(results: Iterable[PastScenario], objective: str) -> list[tuple[PastRun, PastObjective | None]]:
@@ -230,11 +232,13 @@ def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> 
     return None
 
 
-def _check_accepted_count(entry: Override, outcomes: list[PastObjective]) -> OverrideRejection | None:
+def _check_accepted_count(entry: Override, outcomes: list[PastObjective], *, runs: list[str]) -> OverrideRejection | None:
     """Reject an override if more runs failed than it accepts, or if a run is undecided."""
     assert entry.accept.failing_runs is not None
     if len(outcomes) > entry.accept.failing_runs:
-        return OverrideRejection("beyond", f"it accepts {entry.accept}, but {len(outcomes)} failed")
+        return OverrideRejection(
+            "beyond", f"it accepts {entry.accept}, but {len(outcomes)} failed: the runs {format_list(runs)}"
+        )
     if any(one.verdict != "fail" for one in outcomes):
         return OverrideRejection("not-run", "a run has no pass or fail verdict that an override could accept")
     return None

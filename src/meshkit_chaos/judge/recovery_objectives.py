@@ -16,6 +16,7 @@ from msgspec import structs
 
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.judge.abort_and_crash_findings import outcome_of
 from meshkit_chaos.judge.indicator_series import describe_bad_values, missing_metrics_hint, to_readings
 from meshkit_chaos.judge.injection_windows import find_injections
 from meshkit_chaos.judge.recovery_start_points import (
@@ -256,11 +257,12 @@ def _no_outage_finding(
     hint = "; ".join(
         filter(None, [reasons and f"unknown because {reasons}", metrics_hint and f"query {indicator.query!r}: {metrics_hint}"])
     )
-    if not hint:
+    if not hint and outcome_of(record) != "completed":
+        hint = "the run ended early; run it again"
+    elif not hint:
         hint = (
             f"an outage shorter than {format_duration(estimate.resolution)} cannot be detected; sample more often, or set "
-            "`disturbance: "
-            "optional` if the fault need not cause an outage"
+            "`disturbance: optional` if the fault need not cause an outage"
         )
     return objective_finding(objective, "inconclusive", sentence, hint=hint, evidence=origin.seqs)
 
@@ -337,8 +339,8 @@ def _describe_unbounded_recovery(indicator_name: str, origin: Origin, estimate: 
             )
         case "unsettled":
             return (
-                f"{indicator_name} took {lower_bound} to recover after {origin.name}; it was good when observation ended, "
-                f"but had not stayed good for the settle time ({limit})"
+                f"{indicator_name} took {lower_bound} to recover after {origin.name} ({limit}); it was good when observation "
+                "ended, but had not yet stayed good for the settle time"
             )
         case "unknown":
             return (

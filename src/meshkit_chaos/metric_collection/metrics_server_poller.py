@@ -404,6 +404,6 @@ def _describe_foreign_series(labels: Labels) -> str:
     instance, job = label(labels, "instance"), label(labels, "job")
     target = " of ".join(part for part in (instance, f"the job {job}" if job else "") if part) or "another target"
     return (
-        f"{target} has it; if that target is part of your system, select it next to `url`, for example with select: "
-        f"'job=\"{job or '…'}\"'; if it is a member, set `member_value` so that it matches its `member_label`"
+        f"{target} has it; if that target is a member, set `member_value` so that it matches its `member_label`; if it is "
+        f"another part of your system, select it next to `url`, for example with select: 'job=\"{job or '…'}\"'"
     )
