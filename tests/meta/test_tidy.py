@@ -24,6 +24,7 @@ CLOCKS = {
 PURE_ROOMS = {
     "slo",
     "promql",
+    "consistency",
     "faults",
     "yaml_loading",
     "scenario",

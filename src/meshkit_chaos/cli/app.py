@@ -44,6 +44,7 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
     "Inspect results": {
         "report": ("judge_and_report", "Regenerate the reports of stored runs."),
         "judge": ("judge_and_report", "Evaluate a stored run again."),
+        "check-history": ("check_history", "Check recorded client operations for lost writes and stale reads."),
         "history": ("history", "Store, list, compare and synchronise the results of past runs."),
         "dashboard": ("dashboard", "Serve or export a dashboard of results and trends."),
     },
@@ -80,7 +81,7 @@ class _LazyGroup(CommandGroup):
         if cmd_name not in _COMMANDS:
             return None
         module = importlib.import_module(f"meshkit_chaos.cli.{_COMMANDS[cmd_name][0]}")
-        command = getattr(module, f"{cmd_name}_command")
+        command = getattr(module, f"{cmd_name.replace('-', '_')}_command")
         assert isinstance(command, click.Command)
         return command
 

@@ -1,0 +1,171 @@
+"""The consistency models, and the check of a whole history against one of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, Literal, assert_never
+
+from msgspec import Struct
+
+from meshkit_chaos.consistency.linearizability_search import DEFAULT_BUDGET
+from meshkit_chaos.consistency.lock_checker import check_lock
+from meshkit_chaos.consistency.operations import Anomaly, AnomalyKind, KeyResult, Operation
+from meshkit_chaos.consistency.queue_checker import check_queue
+from meshkit_chaos.consistency.register_checker import check_register
+from meshkit_chaos.consistency.set_checker import check_set
+from meshkit_chaos.slo.workload import ModelName
+
+ValueShape = Literal["any", "list", "pair", "token"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Model:
+    """The operations of one consistency model.
+
+    ``writes`` maps those that take an argument, and ``reads`` those that return a result, to the shape of that value.
+    ``evidence`` are the operations of which one must have succeeded for a pass, which ``noun`` names. ``summary`` says what a
+    pass shows.
+    """
+
+    writes: Mapping[str, ValueShape]
+    reads: Mapping[str, ValueShape]
+    evidence: tuple[str, ...]
+    noun: str
+    summary: str
+
+
+MODELS: Final[Mapping[ModelName, Model]] = {
+    "set": Model(writes={"add": "any"}, reads={"read": "list"}, evidence=("add",), noun="write", summary="none was lost"),
+    "register": Model(
+        writes={"write": "any", "cas": "pair"},
+        reads={"read": "any"},
+        evidence=("write", "cas"),
+        noun="write",
+        summary="the history is linearizable",
+    ),
+    "queue": Model(
+        writes={"enqueue": "any"},
+        reads={"dequeue": "any", "drain": "list"},
+        evidence=("enqueue",),
+        noun="message",
+        summary="each was delivered once, in order",
+    ),
+    "lock": Model(
+        writes={"release": "any"},
+        reads={"acquire": "token"},
+        evidence=("acquire",),
+        noun="acquisition",
+        summary="the lock never had two holders",
+    ),
+}
+
+
+class HistoryResult(Struct, frozen=True, kw_only=True):
+    """The result of checking a history. ``acknowledged`` counts the model's successful writes.
+
+    ``doubt`` says why a history without anomalies does not pass.
+    """
+
+    model: ModelName
+    operations: int
+    acknowledged: int
+    anomalies: tuple[Anomaly, ...]
+    doubt: str
+
+    @property
+    def verdict(self) -> Literal["pass", "fail", "inconclusive"]:
+        """``fail`` if an anomaly was found, even if other parts of the history could not be checked."""
+        return "fail" if self.anomalies else "inconclusive" if self.doubt else "pass"
+
+    def describe(self, when: Callable[[Sequence[Operation]], str] = lambda _: "") -> str:
+        """Return the result as one sentence. ``when`` returns a clause on when some operations happened."""
+        model = MODELS[self.model]
+        total = f"{self.acknowledged:,} acknowledged {model.noun}{'s' * (self.acknowledged != 1)}"
+        if self.anomalies:
+            return "; ".join(
+                _describe_anomaly(one.kind, len(one.affected), total) + when(one.affected) for one in self.anomalies
+            )
+        return self.doubt or f"{total}; {model.summary}"
+
+
+def check_history(
+    operations: Sequence[Operation], model: ModelName, *, budget: int = DEFAULT_BUDGET, witness: bool = True
+) -> HistoryResult:
+    """Check operations, in the order of their invocation, against a model. Each key is checked separately.
+
+    ``budget`` limits the search for each register. Without ``witness``, no proof is searched for a register's anomaly.
+    """
+    by_key: dict[Hashable, list[Operation]] = {}
+    for operation in operations:
+        by_key.setdefault(operation.key, []).append(operation)
+    results: list[KeyResult] = []
+    for of_key in by_key.values():
+        results.append(_check_key(of_key, model, budget=budget, witness=witness))
+        witness = witness and not results[-1].anomalies
+    rules = MODELS[model]
+    acknowledged = sum(one.outcome == "ok" and one.f in rules.evidence for one in operations)
+    doubt = next((result.doubt for result in results if result.doubt), "")
+    if not acknowledged:
+        doubt = f"no {rules.noun} was acknowledged"
+    elif model == "register" and not _was_read_after_writing(operations):
+        doubt = "there is no final read: nothing was read after a write was acknowledged"
+    anomalies = tuple(_merge_by_kind(anomaly for result in results for anomaly in result.anomalies))
+    return HistoryResult(model=model, operations=len(operations), acknowledged=acknowledged, anomalies=anomalies, doubt=doubt)
+
+
+def _check_key(operations: Sequence[Operation], model: ModelName, *, budget: int, witness: bool) -> KeyResult:
+    match model:
+        case "set":
+            return check_set(operations)
+        case "register":
+            return check_register(operations, budget=budget, witness=witness)
+        case "queue":
+            return check_queue(operations)
+        case "lock":
+            return check_lock(operations)
+        case _:
+            assert_never(model)
+
+
+def _was_read_after_writing(operations: Sequence[Operation]) -> bool:
+    """Return whether a read or a compare-and-set observed a register after a write to it had begun."""
+    written: dict[Hashable, Operation] = {}
+    succeeded = [one for one in operations if one.outcome == "ok"]
+    for one in succeeded:
+        if one.f != "read":
+            written.setdefault(one.key, one)
+    observers = (one for one in succeeded if one.f != "write" and one.key in written)
+    return any(one is not written[one.key] and one.end > written[one.key].start for one in observers)
+
+
+def _merge_by_kind(anomalies: Iterable[Anomaly]) -> Iterator[Anomaly]:
+    """Combine the anomalies of all keys into one of each kind, which keeps the first proof."""
+    by_kind: dict[AnomalyKind, list[Anomaly]] = {}
+    for anomaly in anomalies:
+        by_kind.setdefault(anomaly.kind, []).append(anomaly)
+    for kind, alike in by_kind.items():
+        affected = sorted((one for anomaly in alike for one in anomaly.affected), key=lambda one: one.start)
+        yield Anomaly(kind=kind, affected=tuple(affected), witness=alike[0].witness)
+
+
+def _describe_anomaly(kind: AnomalyKind, count: int, total: str) -> str:
+    """Say how often an anomaly occurred. ``total`` names the acknowledged operations, with their number."""
+    were, s = ("was", "") if count == 1 else ("were", "s")
+    match kind:
+        case "lost":
+            return f"{count:,} of {total} {were} lost"
+        case "unexpected":
+            return f"{count:,} value{s} {were} read that nobody had written"
+        case "duplicated":
+            return f"{count:,} message{s} {were} delivered more than once"
+        case "reordered":
+            return f"{count:,} message{s} {were} delivered before an earlier one"
+        case "not-linearizable":
+            return f"{count:,} register{s} returned a stale or impossible value (not linearizable)"
+        case "two-holders":
+            return f"{count:,} of {total} happened while another client held the lock"
+        case "token-not-increased":
+            return f"{count:,} of {total} got a fencing token that did not increase"
+        case _:
+            assert_never(kind)

@@ -1,0 +1,114 @@
+"""The ``queue`` model: every acknowledged message must be delivered exactly once, in the order in which it was sent."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator, Sequence
+from typing import NamedTuple
+
+from msgspec import structs
+
+from meshkit_chaos.consistency.operations import Anomaly, AnomalyKind, KeyResult, Operation, first_and_last, hashable, in_order
+from meshkit_chaos.consistency.set_checker import read_of
+
+
+class _Delivery(NamedTuple):
+    """A message that an operation received. ``position`` is its place among the messages of one ``drain``."""
+
+    operation: Operation
+    position: int
+    value: object
+
+    @property
+    def shown(self) -> Operation:
+        return read_of(self.operation, self.value)
+
+
+_Sent = dict[Hashable, list[Operation]]
+_Received = dict[Hashable, list[_Delivery]]
+
+
+def check_queue(operations: Sequence[Operation]) -> KeyResult:
+    """Find the lost, unexpected, duplicated and reordered messages of one queue."""
+    sent: _Sent = {}
+    received: _Received = {}
+    for one in operations:
+        if one.f == "enqueue" and one.outcome != "fail":
+            sent.setdefault(hashable(one.value), []).append(one)
+        elif one.outcome == "ok" and one.value is not None:
+            for position, value in enumerate(one.value if one.f == "drain" else (one.value,)):
+                received.setdefault(hashable(value), []).append(_Delivery(one, position, value))
+    loss = _find_lost(operations, sent, received)
+    return KeyResult((*loss.anomalies, *_find_surplus(sent, received), *_find_reordered(sent, received)), loss.doubt)
+
+
+def _find_lost(operations: Sequence[Operation], sent: _Sent, received: _Received) -> KeyResult:
+    """Find the acknowledged messages that were never delivered, although the queue was later found empty.
+
+    Each ``dequeue`` with an unknown outcome may have taken one message, so that many are not counted.
+    """
+    missing = [
+        one for value, sends in sent.items() for one in [s for s in sends if s.outcome == "ok"][len(received.get(value, ())) :]
+    ]
+    if not missing:
+        return KeyResult()
+    empty = [one for one in operations if one.outcome == "ok" and (one.f == "drain" or (one.f, one.value) == ("dequeue", None))]
+    gone = list(in_order(one for one in missing if empty and one.end < empty[-1].start))
+    takers = [
+        one for one in operations if one.outcome == "unknown" and one.f != "enqueue" and gone and one.start < empty[-1].end
+    ]
+    lost = [] if any(one.f == "drain" for one in takers) else gone[len(takers) :]
+    doubt = ""
+    if len(gone) < len(missing):
+        doubt = "there is no final read: the queue was not drained after the last write"
+    elif len(lost) < len(gone):
+        doubt = "some messages are missing, but reads with an unknown outcome may have taken them"
+    if not lost:
+        return KeyResult(doubt=doubt)
+    return KeyResult((Anomaly(kind="lost", affected=tuple(lost), witness=in_order((*first_and_last(lost), empty[-1]))),), doubt)
+
+
+def _find_surplus(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
+    """Find the messages that were delivered before anybody sent them, or more often than they were sent."""
+    proofs: dict[AnomalyKind, list[list[Operation]]] = {"unexpected": [], "duplicated": []}
+    for value, deliveries in received.items():
+        sends = sent.get(value, [])
+        for number, delivery in enumerate(sorted(deliveries, key=lambda one: one.operation.end)):
+            if number >= len(sends) or sends[number].start > delivery.operation.end:
+                proof = [*sends[:3], *(one.shown for one in deliveries[:3]), delivery.shown]
+                proofs["duplicated" if number else "unexpected"].append(proof)
+                break
+    for kind, found in proofs.items():
+        if found:
+            yield Anomaly(kind=kind, affected=tuple(proof[-1] for proof in found), witness=in_order(found[0]))
+
+
+def _find_reordered(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
+    """Find the messages that were delivered before one that had been acknowledged before they were sent.
+
+    The first delivery of a message counts. A value that was sent several times has no single place in the order.
+    """
+    messages = [(sends[0], received[value][0]) for value, sends in sent.items() if len(sends) == 1 and value in received]
+    earliest_end = {value: min(one.operation.end for one in found) for value, found in received.items()}
+    by_acknowledgement = iter(sorted(messages, key=lambda message: message[0].end))
+    upcoming = next(by_acknowledgement, None)
+    latest: tuple[Operation, _Delivery] | None = None
+    latest_in: dict[int, tuple[Operation, _Delivery]] = {}  # by the start of the drain
+    affected: list[Operation] = []
+    witness: tuple[Operation, ...] = ()
+    for send, delivery in messages:
+        while upcoming is not None and upcoming[0].end < send.start:
+            start = upcoming[1].operation.start
+            if latest is None or start > latest[1].operation.start:
+                latest = upcoming
+            if start not in latest_in or upcoming[1].position > latest_in[start][1].position:
+                latest_in[start] = upcoming
+            upcoming = next(by_acknowledgement, None)
+        same = latest_in.get(delivery.operation.start)
+        if latest is not None and latest[1].operation.start > earliest_end[hashable(send.value)]:
+            affected.append(send)
+            witness = witness or in_order((latest[0], send, delivery.shown, latest[1].shown))
+        elif same is not None and same[1].position > delivery.position:
+            affected.append(send)
+            witness = witness or (same[0], send, structs.replace(delivery.operation, value=[delivery.value, same[1].value]))
+    if affected:
+        yield Anomaly(kind="reordered", affected=tuple(affected), witness=witness)

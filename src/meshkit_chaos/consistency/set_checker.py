@@ -1,0 +1,58 @@
+"""The ``set`` model: clients add values, and a final read must return every acknowledged one and nothing else."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+
+from msgspec import structs
+
+from meshkit_chaos.consistency.operations import NEVER, Anomaly, KeyResult, Operation, first_and_last, hashable, in_order
+
+
+def check_set(operations: Sequence[Operation]) -> KeyResult:
+    """Find the lost and the unexpected values of one set.
+
+    Only the last read shows a loss, because an earlier one may merely be stale. Reads that overlap with it count too.
+    """
+    reads = [one for one in operations if one.f == "read" and one.outcome == "ok"]
+    adds = [one for one in operations if one.f == "add"]
+    acknowledged = [one for one in adds if one.outcome == "ok"]
+    if not reads:
+        return KeyResult(doubt="there is no final read" if acknowledged else "")
+    lost: dict[int, Operation] = {}
+    lacking: list[Operation] = []
+    doubt = ""
+    for read in (one for one in reads if one.end > reads[-1].start):
+        present = set(map(hashable, read.value or ()))
+        missing = [one for one in acknowledged if hashable(one.value) not in present]
+        if certain := {one.start: one for one in missing if one.end < read.start}:
+            lost |= certain
+            lacking.append(read)
+        if read is reads[-1] and len(certain) < len(missing):
+            doubt = "there is no final read: the last read began before the last write was acknowledged"
+    anomalies = _find_unexpected(adds, reads)
+    if lost:
+        affected = in_order(lost.values())
+        witness = in_order((*first_and_last(list(affected)), *lacking[:2]))
+        anomalies = (Anomaly(kind="lost", affected=affected, witness=witness), *anomalies)
+    return KeyResult(anomalies, doubt)
+
+
+def _find_unexpected(adds: Sequence[Operation], reads: Sequence[Operation]) -> tuple[Anomaly, ...]:
+    """Find the values that a read returned although nobody had tried to add them, or every attempt had failed."""
+    first_attempt = {hashable(one.value): one.start for one in reversed(adds) if one.outcome != "fail"}
+    found: dict[Hashable, Operation] = {}
+    for read in reads:
+        for value in read.value or ():
+            if first_attempt.get(hashable(value), NEVER) > read.end:
+                found.setdefault(hashable(value), read_of(read, value))
+    if not found:
+        return ()
+    value, read = next(iter(found.items()))
+    attempts = [one for one in adds if hashable(one.value) == value][:3]
+    return (Anomaly(kind="unexpected", affected=tuple(found.values()), witness=in_order((*attempts, read))),)
+
+
+def read_of(read: Operation, value: object) -> Operation:
+    """Return a copy of an operation that returned many values, with only the one that matters."""
+    return structs.replace(read, value=[value]) if read.f in ("read", "drain") else read

@@ -1,0 +1,86 @@
+"""Tests of the linearizability checker, mostly against a search that tries every order."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+from history_builders import check, correct_register_events, parse, random_register_events
+from msgspec import structs
+
+from meshkit_chaos.consistency.linearizability_search import SearchBudget, is_linearizable
+from meshkit_chaos.consistency.models import check_history
+from meshkit_chaos.consistency.operations import NEVER
+
+
+def brute_force(operations, value=None):
+    """Return whether some order of all acknowledged operations, and of any unknown ones, explains the results."""
+    if all(one.outcome != "ok" for one in operations):
+        return True
+    for one in operations:
+        rest = [other for other in operations if other is not one]
+        if one.outcome == "fail" or any(other.outcome == "ok" and other.end < one.start for other in rest):
+            continue
+        old, new = {"read": (one.value, value), "write": (value, one.value)}.get(one.f) or one.value
+        if old == value and brute_force(rest, new):
+            return True
+    return False
+
+
+@pytest.mark.parametrize("batch", range(10))
+def test_the_checker_agrees_with_brute_force(batch):
+    """The two agree on 10,000 histories of up to 8 operations, and each witness is a violation by itself."""
+    answers = Counter()
+    for seed in range(batch * 1000, batch * 1000 + 1000):
+        rng = Random(seed)
+        operations = parse(random_register_events(rng, rng.choice([2, 4, 6, 7, 8, 8])), "register")
+        expected = brute_force(operations)
+        assert is_linearizable(operations, SearchBudget()) is expected, seed
+        answers[expected] += 1
+        for anomaly in check_history(operations, "register").anomalies:
+            others = [
+                one if one in anomaly.witness or one.outcome == "fail" else structs.replace(one, outcome="unknown", end=NEVER)
+                for one in operations
+            ]
+            assert not brute_force(others), seed
+    assert min(answers[True], answers[False]) > 250
+
+
+@pytest.mark.parametrize("clients", [2, 5, 20])
+def test_one_stale_read_is_found_in_a_long_history(clients):
+    """A correct history passes, and after one read is made stale, the proof has that read and few other operations."""
+    events = correct_register_events(Random(clients), 3000, clients=clients)
+    assert check_history(parse(events, "register"), "register").verdict == "pass"
+    reads = [event for event in events if (event["type"], event["f"]) == ("ok", "read")]
+    reads[600]["value"] = reads[500]["value"]
+    (anomaly,) = check_history(parse(events, "register"), "register").anomalies
+    assert events[anomaly.affected[0].end - 1] is reads[600]
+    assert len(anomaly.witness) <= 4
+
+
+@pytest.mark.parametrize(
+    ("text", "verdict"),
+    [
+        ("0 write 1; 0 write 2; 1 read 1", "fail"),
+        ("0 write? 1; 1 write 2; 1 read 2; 1 read 1", "pass"),
+        ("0 write? 1; 1 write 2; 1 read 1; 1 read 2", "fail"),
+        ("0 write! 1; 1 write 2; 1 read 1", "fail"),
+        ("0 write 1; 1 read true", "fail"),
+        ("0 write 1; 1 read 1.0", "pass"),
+        ('0 write {"a":[1]}; 1 read {"a":[1]}', "pass"),
+        ("0 write 1; 0 cas? [1,2]; 1 cas? [2,3]; 2 read 3", "pass"),
+        ("0 write 1; 0 cas [1,2]; 1 cas [1,3]", "fail"),
+        ("0 write 1; 0 write null; 1 read null", "pass"),
+        ("0 read 1", "fail"),
+        ("0 read null", "inconclusive"),
+        ("0 read null; 0 write 1", "inconclusive"),
+        ("", "inconclusive"),
+    ],
+)
+def test_verdicts(text, verdict):
+    """An unknown write may take effect late, a failed one never, and a pass needs a write that was read."""
+    assert check(text, "register").verdict == verdict
+
+
+def test_an_exhausted_budget_is_inconclusive():
+    """Without enough states, a history neither passes nor fails."""
+    assert check("0 write 1; 0 read 1; 0 write 2; 0 read 2", "register", budget=1).verdict == "inconclusive"
