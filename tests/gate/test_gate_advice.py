@@ -519,3 +519,30 @@ def test_suggested_override_covers_an_earlier_slower_pass(tmp_path, monkeypatch)
     assert blocking_codes(build) == {"a": "failed"}
     merge_suggested_override(build)
     assert gate_decision(build)["open"]
+
+
+@pytest.mark.parametrize("directory", [".", "chaos"])
+@pytest.mark.parametrize("scenario", ["a", "new"])
+@pytest.mark.parametrize("bigger", [True, False])
+@pytest.mark.parametrize("other_settings", [True, False])
+def test_advice_works_after_main_adds_a_second_environment(tmp_path, monkeypatch, directory, scenario, bigger, other_settings):
+    """The build's own environment file stays required as it is, so the advice never edits it."""
+    build = start_repository(tmp_path, monkeypatch)
+    imported_run()
+    second = Path(directory, "second.yaml")
+    write_scenarios(scenario, file=str(Path(directory, "more.yaml")))
+    more = Path(directory, "more.yaml")
+    more.write_text(more.read_text().replace("../", "").replace("mesh.yaml", "second.yaml"))
+    own_settings = (MESH % FAST).replace("count: 3", "count: 5") + "class: five\n" if bigger else MESH % FAST
+    second.write_text(own_settings.replace("rejoin: 200ms", "rejoin: 300ms") if other_settings else own_settings)
+    commit_and_push()
+    (item,) = (one for one in gate_decision(build)["items"] if one["code"] != "passed")
+    assert "into mesh.yaml" not in item["remedy"]
+    git("checkout", "-q", "--detach", build)
+    if f"copy mesh.yaml to {second}" in item["remedy"]:
+        second.parent.mkdir(exist_ok=True)
+        second.write_text(own_settings)
+    restore, run = map(shlex.split, item["commands"][0].split(" && "))
+    git(*restore[1:])
+    imported_run(*run[2:-4], commit=build)
+    assert gate_decision(build)["open"]

@@ -24,6 +24,7 @@ _ROUNDING_NS: Final = 10**7
 """Accepted times are rounded up to hundredths of a second."""
 _DEFAULT_WINDOW_NS: Final = 10**10
 """The injection window to suggest if the failure occurred at a fixed offset and so has no window."""
+_MANUAL_STEPS_PREFIX: Final = "in a checkout of the build, first "
 _APPROVAL_OPTIONS: Final = "--reason … --ticket … --author … --approver …"
 
 
@@ -115,22 +116,23 @@ def with_environment_step(item: Item, case: RequiredScenario) -> Item:
     planned = (_restore_plan_for(case, cluster) for cluster in ("", *case.requirement.clusters))
     restored = (one for one in planned if one and any(line.startswith(tuple(_restore_commands(one))) for line in item.commands))
     steps = dict.fromkeys(step for one in restored for step in _manual_steps(one))
-    if not steps:
+    if not steps or item.remedy.startswith(_MANUAL_STEPS_PREFIX):
         return item
-    remedy = f"in a checkout of the build, first {', and '.join(steps)}, without committing; then {item.remedy}"
+    remedy = f"{_MANUAL_STEPS_PREFIX}{', and '.join(steps)}, without committing; then {item.remedy}"
     return structs.replace(item, remedy=remedy)
 
 
 def _manual_steps(defined: DefinedScenario) -> Iterator[str]:
     """Describe the manual edits that a checkout of the build needs before it can run a required scenario."""
     commit = f"commit {defined.commit[:12]}"
+    if defined.copy_of:
+        yield f"copy {defined.copy_of} to {defined.own_environment}, adjusting any relative paths in it"
     if defined.lacks:
         yield f"copy only {', '.join(defined.lacks)} from {defined.environment} of {commit} into {defined.own_environment}"
     if defined.changed_scripts:
         yield (
             f"take over any changes that the scenario needs from {', '.join(defined.changed_scripts)} of {commit}, but none "
-            "that "
-            "configure the system"
+            "that configure the system"
         )
 
 

@@ -69,7 +69,7 @@ class RestorePlanner:
         """Return a required scenario with the files to restore from git before it is run with ``--env path``."""
         required, own = (self._environment(path, commit) for commit in (defined.commit, self._build))
         weaker = required is not None and own is not None and bool(find_environment_relaxations(required, own))
-        defined = structs.replace(defined, environment=path, needs=(), own_environment="", lacks=())
+        defined = structs.replace(defined, environment=path, needs=(), own_environment="", lacks=(), copy_of="")
         defined = structs.replace(defined, restore=defined.restore or weaker, stricter=defined.stricter or weaker)
         return self._with_environment_needs(defined, path if own is not None else "")
 
@@ -114,10 +114,28 @@ class RestorePlanner:
         if not self._build or defined.commit == self._build or not defined.restore:
             return defined
         needs, own_environment, lacks = self._needs(defined.file, defined.commit, defined.environment, own_path)
+        if own_environment and self._is_additional(defined, own_environment, lacks=bool(lacks)):
+            required, own = self._environment(defined.environment, defined.commit), self._environment(own_path, self._build)
+            if required is not None and own is not None and not changed_settings(own, required):
+                needs = tuple(
+                    dict.fromkeys((defined.environment, *needs, *self._added_files(defined.environment, defined.commit)))
+                )
+                own_environment, lacks = "", ()
+            else:
+                defined, own_environment = structs.replace(defined, copy_of=own_environment), defined.environment
         changed = self._scripts(
             defined.file, defined.commit, defined.environment if lacks or defined.environment in needs else ""
         )
         return structs.replace(defined, needs=needs, own_environment=own_environment, lacks=lacks, changed_scripts=changed)
+
+    def _is_additional(self, defined: DefinedScenario, own_path: str, *, lacks: bool) -> bool:
+        """Return whether a scenario's environment file was added beside the build's, which then cannot stand in for it.
+
+        The build's file is still held to its own version in git, and a run in it counts for the scenario that names it.
+        """
+        same_id = self._same_id.get(defined.scenario.id)
+        shares_id = same_id is not None and same_id.file != defined.file and self._text(same_id.file, defined.commit)
+        return own_path != defined.environment and bool((lacks or shares_id) and self._environment(own_path, defined.commit))
 
     def _changed_scripts(self, file: str, commit: str, path: str) -> tuple[str, ...]:
         """Return the scripts and other files that a scenario uses and that were modified between the build and ``commit``.

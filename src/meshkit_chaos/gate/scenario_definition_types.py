@@ -47,6 +47,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     environment_class: str = ""
     built_environment: str = ""
     changed_scripts: tuple[str, ...] = ()
+    copy_of: str = ""
+    """The build's environment file, if ``own_environment`` must first be created as a copy of it."""
     moved_results: frozenset[str] = frozenset()
     """The invocations that ran this definition from a path that git no longer has."""
 

@@ -428,14 +428,10 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
     if lacking is None:
         return None
     sentence = f"{lacking.file} has a different scenario or environment with this id, which did not run"
-    remedy = "list only the other files in the policy's `files`; or run it for this build, and import the results"
-    return make_item(
-        case,
-        "missing",
-        sentence,
-        remedy=remedy,
-        commands=[restore_and_run_command(replace(case, scenario=lacking.scenario.id, defined=lacking))],
-    )
+    variant = replace(case, scenario=lacking.scenario.id, defined=lacking)
+    item = make_item(case, "missing", sentence, remedy=_RERUN_REMEDY, commands=[restore_and_run_command(variant)])
+    note = f"if {lacking.file} is not meant for releases, list only the other files in the policy's `files`"
+    return with_environment_step(_replace_item(item, notes=(note,)), variant)
 
 
 def _check_each_file(case: RequiredScenario) -> Item | None:
@@ -472,8 +468,9 @@ def _check_each_file_per_cluster(case: RequiredScenario) -> Item | None:
             alike = [one for one in ran if one.environment == variants[file].environment]
             if alike and all(find_relaxations(variants[file].scenario, one.scenario) for one in alike):
                 sentence = f"cluster {cluster}: {file} has a different scenario with this id, which did not run there"
-                command = restore_and_run_command(replace(case, defined=variants[file]), cluster)
-                return make_item(case, "missing", sentence, remedy="run it there, and import the results", commands=[command])
+                variant, remedy = replace(case, defined=variants[file]), "run it there, and import the results"
+                item = make_item(case, "missing", sentence, remedy=remedy, commands=[restore_and_run_command(variant, cluster)])
+                return with_environment_step(item, variant)
     return None
 
 
