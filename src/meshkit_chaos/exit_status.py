@@ -68,7 +68,8 @@ def defer_internal_error(error: Exception) -> None:
 
 def log_internal_error(error: Exception) -> None:
     """Log an unexpected exception as a bug, with its traceback if requested, or else a hint on how to get that."""
-    logger.error(f"internal error: {type(error).__name__}: {error}")
+    places = "".join(f" {note}" for note in getattr(error, "__notes__", ()) if note.startswith("in the "))
+    logger.error(f"internal error{places}: {type(error).__name__}: {error}")
     if os.environ.get(TRACEBACK_VARIABLE) or logger.isEnabledFor(logging.DEBUG):
         logger.error("".join(traceback.format_exception(error)))
     else:

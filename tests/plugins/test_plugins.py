@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -175,6 +176,9 @@ def test_two_packages_cannot_provide_one_name(installed):
         ("inject", "1 / 0", "not-run"),
         ("revert", "()", "not-run"),
         ("revert", "('resume',)", "not-run"),
+        ("inject", "__import__('sys').exit(0)", "not-run"),
+        ("effect", "__import__('sys').exit(0)", "invalid"),
+        ("effect", "''", "invalid"),
         ("effect", "True", "invalid"),
         ("effect", "1 / 0", "invalid"),
     ],
@@ -195,12 +199,25 @@ def test_a_bug_in_a_plugin_fault_is_named_and_leaves_nothing(function, body, ver
     assert json.loads(Path("out/verdict.json").read_text())["scenarios"][0]["verdict"] == verdict
 
 
-def test_a_channel_that_raises_does_not_leave_its_message_claimed(installed):
-    """The command exits with code 5, and the message is recorded as uncertain instead of being sent for ever."""
-    source = (EXAMPLE / "chaos_example/channel.py").read_text().replace("        try:\n", "        try:\n            1 / 0\n")
-    site = [installed, install_fake_package(f"{source}\nIT = LogFileKeys\n", channels="broken")]
-    Path("chaos-notify.yaml").write_text(Path("chaos-notify.yaml").read_text().replace("logfile:", "broken:"))
-    run_with_plugins("run", "--out", "out", site=site)
-    assert run_with_plugins("notify", "send", "out", "--history", "h", "--wait", "0s", site=site)[0] == 5
-    status = run_with_plugins("notify", "status", "--history", "h", site=site)[1]
-    assert ("ZeroDivisionError" in status, " sending " in status) == (True, False)
+@pytest.mark.parametrize(
+    ("method", "bug", "code"),
+    [
+        ("send", "1 / 0", 5),
+        ("send", "return None", 5),
+        ("send", "raise SystemExit(0)", 5),
+        ("open", "1 / 0", 2),
+        ("settings", "raise SystemExit(0)", 2),
+    ],
+)
+def test_a_bug_in_a_channel_fails_the_command_and_leaves_no_message_claimed(method, bug, code):
+    """The exit code is never 0, and no message stays in the state of being sent."""
+    source = re.sub(rf"(    def {method}\(.*\n)", rf"\1        {bug}\n", (EXAMPLE / "chaos_example/channel.py").read_text())
+    site = [install_fake_package(f"{source}\nIT = LogFileKeys\n", channels="broken")]
+    routes = Path("chaos-notify.yaml").read_text().replace("logfile:", "broken:")
+    for file in Path().glob("*.yaml"):
+        file.unlink()
+    assert run_with_plugins("init", "--simulated")[0] == run_with_plugins("run", "leader-killed", "--out", "out")[0] == 0
+    Path("chaos-notify.yaml").write_text(routes)
+    found, output = run_with_plugins("notify", "send", "out", "--history", "h", "--wait", "0s", site=site)
+    assert found == code, output
+    assert " sending " not in run_with_plugins("notify", "status", "--history", "h", site=site)[1]

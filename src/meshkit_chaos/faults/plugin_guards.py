@@ -31,7 +31,7 @@ def _checked_calls(fault: Fault, function: str, aim: Aim) -> tuple[LeverCall, ..
         calls = getattr(fault, function)(aim)
     except ValueError:
         raise  # the documented way to reject the targets
-    except Exception as error:
+    except (Exception, SystemExit) as error:
         raise ValueError(_describe_bug(fault, function, f"raised {error!r}")) from error
     if not isinstance(calls, tuple | list) or not calls or not all(isinstance(call, LeverCall) for call in calls):
         raise ValueError(_describe_bug(fault, function, f"returned {calls!r}; expected a tuple of at least one action"))
@@ -44,9 +44,9 @@ def _guard_check(fault: Fault, function: str) -> Callable[..., str | None]:
     def check(*arguments: Any) -> str | None:
         try:
             message = getattr(fault, function)(*arguments)
-        except Exception as error:  # noqa: BLE001  # the run must go on to its rollback
+        except (Exception, SystemExit) as error:  # noqa: BLE001  # the run must go on to its rollback
             return _describe_bug(fault, function, f"raised {error!r}")
-        if message is None or isinstance(message, str):
+        if message is None or (isinstance(message, str) and message):
             return message
         return _describe_bug(fault, function, f"returned {message!r}; expected None or a message")
 

@@ -107,11 +107,19 @@ class ChannelWorker:
         try:
             if claim.do == "look":
                 return self._sender.look_up(claim.delivery.action, claim.thread)
-            return self._sender.send(claim.delivery.action, claim.thread)
-        except Exception as error:  # noqa: BLE001  # the message may have arrived anyway
-            self._observer.on_bug(claim.delivery, error)
+            return _require_outcome(self._sender.send(claim.delivery.action, claim.thread))
+        except (Exception, SystemExit) as error:  # noqa: BLE001  # the message may have arrived anyway
+            error.add_note(f"in the channel {claim.delivery.action.channel}")
+            self._observer.on_bug(claim.delivery, error if isinstance(error, Exception) else RuntimeError(repr(error)))
             why = f"internal error: {type(error).__name__}"
             return LookupFailed(why=why, retry=True) if claim.do == "look" else MaybeDelivered(why=why)
+
+
+def _require_outcome(outcome: object) -> SendOutcome:
+    """Return what a sender's ``send`` returned. Raises TypeError if a plug-in returned something else."""
+    if not isinstance(outcome, SendOutcome):
+        raise TypeError(f"`send` returned {outcome!r}; expected Delivered, RetryLater, MaybeDelivered or Rejected")
+    return outcome
 
 
 def worker_name() -> str:

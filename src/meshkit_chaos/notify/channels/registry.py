@@ -68,7 +68,11 @@ class ChannelText(StrictModel):
 
     def settings(self) -> Channel:
         """Convert the parsed channel to its settings, with defaults filled in."""
-        channel: Channel = getattr(self, self._kind()).settings(self.id)
+        try:
+            channel: Channel = getattr(self, self._kind()).settings(self.id)
+        except (Exception, SystemExit) as error:
+            message = f"the channel {self.id} ({self._kind()}) has a bug: its `settings` raised {error!r}"
+            raise PluginError(message, hint="fix its plug-in") from error
         return channel
 
     def lint(self, *, at: Location) -> None:
