@@ -19,7 +19,7 @@ nav:
   - Get started: [index.md, tutorial.md, troubleshooting.md]
   - Describe your system: [environments.md, containers.md, kubernetes.md, binaries.md]
   - Write experiments: [scenarios.md, faults.md, network.md]
-  - Measure: [measuring.md, queries.md, prometheus.md, verdicts.md]
+  - Measure: [measuring.md, queries.md, prometheus.md, consistency.md, verdicts.md]
   - Automate: [ci.md, gate.md, history.md, operating.md]
   - Follow up: [notifications.md, channels.md, dashboard.md, bisect.md]
   - Use it from Python: [python-api.md, plugins.md]

@@ -35,7 +35,7 @@ def test_every_objective_type_is_registered_parsed_evaluated_and_written_back(fo
     """Its example gets a pass or a fail in the simulator, and the manual has its key."""
     monkeypatch.chdir(tmp_path)
     assert run(["init", "--simulated"]) == 0
-    file = yaml.safe_load(Path("chaos-scenarios.yaml").read_text())
+    file = read_example_file()
     file["scenarios"][0]["objectives"] = [yaml.safe_load(OBJECTIVE_TYPES[form].example) | {"id": "it"}]
     Path("chaos-scenarios.yaml").write_text(yaml.safe_dump(file, sort_keys=False))
     assert run(["plan"]) == 0
@@ -46,19 +46,43 @@ def test_every_objective_type_is_registered_parsed_evaluated_and_written_back(fo
     rewritten = load_scenarios(scenario_to_yaml(scenario, environment=None).encode(), path="b").value
     assert rewritten.scenarios[0].objectives == scenario.objectives
     assert f"`{form}`" in (ROOT / "docs/glossary.md").read_text()
+    finding = next(one for one in json.loads(Path("out/verdict.json").read_text())["runs"][0]["findings"] if one["id"] == "it")
+    assert (finding["share"] is not None) == (OBJECTIVE_TYPES[form].measures == "share")
+    assert run(["run", "--control", "--out", "control"]) in {0, 1}
+    (control,) = (json.loads(file.read_text()) for file in Path("control").glob("runs/*/????*/verdict.json"))
+    assert not any("crashed" in one["sentence"] for one in control["findings"])
 
 
 @pytest.mark.parametrize("form", get_args(Form))
-def test_the_example_of_an_objective_type_sets_every_key(form):
-    """The previous test then notices a key that is not written back."""
+def test_the_example_of_an_objective_type_sets_every_key(form, tmp_path, monkeypatch):
+    """No key has its default value, so the previous test notices one that is not written back."""
+    monkeypatch.chdir(tmp_path)
     models = (get_args(option)[0] for option in get_args(get_args(ObjectiveText)[0]))
     (keys,) = (set(model.model_fields) for model in models if form in model.model_fields)
-    assert set(yaml.safe_load(OBJECTIVE_TYPES[form].example)) == keys - {"id", "informational"}
+    example = yaml.safe_load(OBJECTIVE_TYPES[form].example)
+    assert set(example) == keys - {"id", "informational"}
+    assert run(["init", "--simulated"]) == 0
+    whole = load_objective(example)
+    assert [key for key in example if load_objective({k: v for k, v in example.items() if k != key}) == whole] == []
+
+
+def load_objective(keys):
+    """Return the objective that these keys describe in the example file, or None if they are invalid."""
+    file = read_example_file()
+    file["scenarios"][0]["objectives"] = [keys]
+    loaded = load_scenarios(yaml.safe_dump(file, sort_keys=False).encode(), path="a").value
+    return loaded and loaded.scenarios[0].objectives[0]
+
+
+def read_example_file():
+    """Return the scenario file that ``init`` wrote, with a workload for the objectives that need one."""
+    numbers = {"model": "set", "program": {"command": ["client"], "operations": ["add", "read"]}}
+    return yaml.safe_load(Path("chaos-scenarios.yaml").read_text()) | {"workloads": {"numbers": numbers}}
 
 
 def run_objectives(*objectives):
     """Run a harmless fault and then a leader kill in the simulator, and return the findings on the objectives by id."""
-    file = yaml.safe_load(Path("chaos-scenarios.yaml").read_text())
+    file = read_example_file()
     steps = [
         {"fault": "cpu-pressure", "id": "harmless", "target": {"role": "leader"}, "with": {"share": "90%"}, "hold": "3s"},
         {"fault": "kill", "id": "kill", "target": {"role": "leader"}, "hold": "6s"},
@@ -112,7 +136,13 @@ def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path,
     folder = ROOT / "src/meshkit_chaos/pipelines/templates" / name
     assert {file.name for file in folder.glob("[!_]*.j2")} == set(templates)
     assert run(["init", "--simulated"]) == run(["pipelines", "init", name, "--env", "simulated-mesh.yaml"]) == 0
-    files = list(platform.templates.values())
+    files = [file for file in platform.templates.values() if not file.endswith(".sh")]
+    setup = Path(platform.templates["setup.yml.j2"])
+    users = [file for file in files if file != str(setup) and "meshkit-chaos run " in Path(file).read_text()]
+    assert any(
+        name in Path(file).read_text() for file in files if file != str(setup) for name in (setup.name, str(setup.parent))
+    )
+    assert users, "no pipeline runs the scenarios"
     assert {read_definition(Path(file).read_bytes(), path=file).platform for file in files} == {name}
     assert run(["pipelines", "check", *files]) == 0
     assert set(map(Path, files)) <= {path for pattern in platform.file_patterns for path in Path().glob(pattern)}
@@ -128,6 +158,10 @@ def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path,
         (["--control"], "--control"),
         (["--allow-commands"], "--allow-commands"),
         (["--spread", "7s"], "7s"),
+        (["--env", "other.yaml"], "other.yaml"),
+        (["--file", "other-scenarios.yaml"], "other-scenarios.yaml"),
+        (["--runs-on", "our-runner"], "our-runner"),
+        (["--routes", "routes.yaml"], "routes.yaml"),
         (["--branch", "trunk"], "trunk"),
         (["--install", "pip install ours"], "pip install ours"),
     ],
@@ -140,12 +174,18 @@ def test_every_platform_honours_or_rejects_an_option(name, options, expected, tm
     file = yaml.safe_load(path.read_text())
     file["scenarios"] = [file["scenarios"][0] | {"id": each, "tags": ["smoke"]} for each in ("one", "two")]
     path.write_text(yaml.safe_dump(file, sort_keys=False))
+    Path("other-scenarios.yaml").write_text(path.read_text())
+    Path("other.yaml").write_text(Path("simulated-mesh.yaml").read_text())
+    channel = "{id: chat, webhook: {url: {env: HOOK}, secret: {env: HOOK_SECRET}}}"
+    Path("routes.yaml").write_text(f"{{version: 1, project: p, channels: [{channel}], routes: [{{id: all, to: [chat]}}]}}")
     texts = []
     for words in ([], options):
-        if run(["pipelines", "init", name, "--env", "simulated-mesh.yaml", "--force", *words]) == 4 and words:
+        rejected = bool(words) and words[0] in PLATFORMS[name].unsupported_options
+        assert run(["pipelines", "init", name, "--env", "simulated-mesh.yaml", "--force", *words]) == 4 * rejected
+        if rejected:
             return
         lines = (line for file in PLATFORMS[name].templates.values() for line in Path(file).read_text().splitlines())
-        texts.append("\n".join(line for line in lines if "pipelines init" not in line))
+        texts.append("\n".join(line for line in lines if "pipelines init" not in line and not line.lstrip().startswith("#")))
     assert texts[1].count(expected) > texts[0].count(expected)
 
 

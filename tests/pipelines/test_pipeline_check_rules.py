@@ -34,8 +34,8 @@ def check_pipeline_text(text: str, path: str = "pipeline.yml") -> list[tuple[int
 
 @pytest.mark.parametrize("place", render_user_pipelines())
 def test_generated_pipelines_pass_the_check(place: str) -> None:
-    """Every pipeline file that is generated for users passes the check."""
-    assert check_pipeline_text(render_user_pipelines()[place], place) == []
+    """Every pipeline file that is generated for users passes the check. A setup script is no pipeline."""
+    assert place.endswith(".sh") or check_pipeline_text(render_user_pipelines()[place], place) == []
 
 
 @pytest.mark.parametrize("place", read_own_pipelines())

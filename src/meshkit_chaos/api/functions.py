@@ -56,6 +56,7 @@ def run(
     repeat: int | None = None,
     out: StrPath | None = None,
     allow_commands: bool = False,
+    allow_writes: bool = False,
     wait: str = "0s",
     history: StrPath | None = None,
     cancel: threading.Event | None = None,
@@ -73,6 +74,7 @@ def run(
     _check_type("cancel", cancel, threading.Event | None, "a threading.Event")
     _check_type("environment", environment, Environment | str | os.PathLike | None, "a path, an id or a started Environment")
     _check_type("allow_commands", allow_commands, bool, "True or False")
+    _check_type("allow_writes", allow_writes, bool, "True or False")
     _check_range("seed", seed, 0, MAX_SEED)
     _check_range("repeat", repeat, 1, MAX_REPEAT)
     target = TargetOptions(
@@ -80,6 +82,7 @@ def run(
         environment=environment.id if isinstance(environment, Environment) else _optional_str(environment),
         variables=_stringify_values(variables),
         allow_commands=allow_commands,
+        allow_writes=allow_writes,
         wait=_parse_duration_argument("wait", wait),
         history=_resolve_history_location(history),
     )

@@ -44,9 +44,10 @@ def with_single_objective(scenario: Scenario, objective: str) -> Scenario:
 
 
 def without_unused_indicators(scenario: Scenario) -> Scenario:
-    """Return the scenario without the indicators that nothing refers to."""
+    """Return the scenario without the indicators and workloads that nothing refers to."""
     used = used_indicators(scenario)
-    return structs.replace(scenario, indicators=tuple(indicator for indicator in scenario.indicators if indicator.name in used))
+    scenario = structs.replace(scenario, indicators=tuple(one for one in scenario.indicators if one.name in used))
+    return structs.replace(scenario, workloads=tuple(one for one in scenario.workloads if one.name in scenario.named_workloads))
 
 
 def removable_step_ids(steps: Steps) -> tuple[str, ...]:

@@ -33,6 +33,7 @@ from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
 from meshkit_chaos.plan import Plan, fault_steps, make_plan, without_faults
 from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
 from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal.events import SignalReceived
 from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -173,8 +174,10 @@ async def _run_and_close(request: RunRequest, environment: ScriptedEnvironment, 
 def _build_run_request(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, folder: Path) -> RunRequest:
     """Build the runner's input for one run in a simulated environment, without a watchdog."""
     metrics = plan.environment.metrics
+    workloads = WorkloadRunner(plan, environment, clock, run=_RUN)
     return RunRequest(
         run=_RUN,
+        workloads=workloads,
         plan=plan,
         folder=folder,
         environment=environment,
@@ -192,6 +195,7 @@ def _build_run_request(plan: Plan, environment: ScriptedEnvironment, clock: Virt
             timeout=metrics.timeout if metrics else plan.round_every,
             check=environment.check,
             check_for=environment.check_for,
+            measure_workload=workloads.measure,
             clock=clock,
             client=environment.client(),
         ),
@@ -239,7 +243,10 @@ def deciding_sentence(verdict: Verdict) -> str:
 def find_untested_objectives(
     scenarios: Iterable[Scenario], results: Sequence[ScenarioTestResult]
 ) -> tuple[UntestedObjective, ...]:
-    """Return the objectives that count towards a verdict, but that no successful test has made fail."""
+    """Return the objectives that count towards a verdict, but that no successful test has made fail.
+
+    An invariant that several scenarios share needs to fail in only one of them.
+    """
     failed = {
         (result.scenario, finding.id)
         for result in results
@@ -248,9 +255,10 @@ def find_untested_objectives(
         for finding in verdict.findings
         if finding.about == "objective" and finding.verdict == "fail"
     }
+    pairs = [(scenario.id, objective) for scenario in scenarios for objective in scenario.objectives]
+    shared = {objective for name, objective in pairs if objective.type.invariant and (name, objective.id) in failed}
     return tuple(
-        UntestedObjective(scenario=scenario.id, objective=objective.id)
-        for scenario in scenarios
-        for objective in scenario.objectives
-        if not objective.informational and (scenario.id, objective.id) not in failed
+        UntestedObjective(scenario=name, objective=objective.id)
+        for name, objective in pairs
+        if not objective.informational and (name, objective.id) not in failed and objective not in shared
     )

@@ -45,6 +45,7 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
         "report": ("judge_and_report", "Regenerate the reports of stored runs."),
         "judge": ("judge_and_report", "Evaluate a stored run again."),
         "check-history": ("check_history", "Check recorded client operations for lost writes and stale reads."),
+        "export-history": ("export_history", "Print the client operations that a run recorded."),
         "history": ("history", "Store, list, compare and synchronise the results of past runs."),
         "dashboard": ("dashboard", "Serve or export a dashboard of results and trends."),
     },
@@ -140,6 +141,11 @@ def _dispatch(arguments: Sequence[str]) -> tuple[int, bool]:
         return INTERNAL, True
     except OSError as error:
         return _report_os_error(error), True
+    except SystemExit as error:  # a plug-in that exits with code 0 must not make the command look successful
+        if error.code or "_MESHKIT_CHAOS_COMPLETE" in os.environ:  # click exits after a broken pipe or a shell completion
+            raise
+        log_internal_error(RuntimeError(f"something called sys.exit({error.code!r})"))
+        return INTERNAL, True
     except Exception as error:  # noqa: BLE001  # anything else is an internal error, which has its own exit code
         log_internal_error(error)
         return INTERNAL, True

@@ -10,6 +10,7 @@ import msgspec
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
+    ALLOW_WRITES,
     BUILT,
     ENVIRONMENT,
     FILE,
@@ -50,6 +51,7 @@ from meshkit_chaos.slo import Duration
 @HISTORY
 @BUILT
 @ALLOW
+@ALLOW_WRITES
 @FORMAT
 def calibrate_command(
     file: Path,
@@ -62,6 +64,7 @@ def calibrate_command(
     history: str,
     built: Path | None,
     allow: bool,
+    allow_writes: bool,
     form: str,
 ) -> int:
     """Take down all cluster members to find indicators (SLIs) that do not detect the outage.
@@ -76,7 +79,13 @@ def calibrate_command(
     """
     variables = parse_key_values(given, option="--var")
     target = TargetOptions(
-        file=file, environment=environment, variables=variables, allow_commands=allow, built=built, history=history
+        file=file,
+        environment=environment,
+        variables=variables,
+        allow_commands=allow,
+        allow_writes=allow_writes,
+        built=built,
+        history=history,
     )
     result, folder = run_calibration(target, only=only, hold=_parse_hold(hold), out=out, allow_outage=allow_outage)
     if form == "json":

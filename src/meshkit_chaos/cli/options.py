@@ -60,6 +60,13 @@ ALLOW = click.option(
     show_envvar=True,
     help="Allow the commands in scenario and environment files to run. Without this option, they are listed and not run.",
 )
+ALLOW_WRITES = click.option(
+    "--allow-writes",
+    is_flag=True,
+    envvar="MESHKIT_CHAOS_ALLOW_WRITES",
+    show_envvar=True,
+    help="Allow workloads to write to a system that meshkit-chaos did not deploy. They use keys that are unique to each run.",
+)
 FORMAT = click.option(
     "--format", "form", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
 )

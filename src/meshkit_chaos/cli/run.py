@@ -10,6 +10,7 @@ from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
+    ALLOW_WRITES,
     BUILT,
     ENVIRONMENT,
     FILE,
@@ -85,6 +86,7 @@ from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, RunOpt
 @HISTORY
 @BUILT
 @ALLOW
+@ALLOW_WRITES
 @FORMAT
 def run_command(
     selection: tuple[str, ...],
@@ -106,6 +108,7 @@ def run_command(
     history: str,
     built: Path | None,
     allow: bool,
+    allow_writes: bool,
     form: str,
 ) -> int:
     """Run the SELECTION of scenarios and evaluate their objectives. SELECTION is a list of ids or globs, by default all
@@ -119,6 +122,7 @@ def run_command(
         environment=environment,
         variables=parse_key_values(given, option="--var"),
         allow_commands=allow,
+        allow_writes=allow_writes,
         built=built,
         wait=parse_duration_option(wait, option="--wait"),
         history=history,

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_duration_option, parse_key_values
+from meshkit_chaos.cli.options import ALLOW, ALLOW_WRITES, FORMAT, VARS, format_json, parse_duration_option, parse_key_values
 from meshkit_chaos.execution.scenario_shrink_runner import (
     FailedRun,
     ShrinkOptions,
@@ -69,6 +69,7 @@ FOUND, NOT_SURE, DIRTY = 0, 2, 3
 @click.option("--resume", is_flag=True, help="Resume an interrupted search in --out.")
 @HISTORY
 @ALLOW
+@ALLOW_WRITES
 @FORMAT
 def shrink_command(
     place: Path,
@@ -84,6 +85,7 @@ def shrink_command(
     resume: bool,
     history: str,
     allow: bool,
+    allow_writes: bool,
     form: str,
 ) -> int:
     """Reduce a failed RUN to the fewest and mildest faults that still miss the same objective. RUN is the directory of the run.
@@ -103,6 +105,7 @@ def shrink_command(
         environment=environment or find_recorded_environment(failed.started),
         variables=parse_key_values(given, option="--var"),
         allow_commands=allow,
+        allow_writes=allow_writes,
         history=history,
         error_rate=error,
         first=first,

@@ -11,7 +11,17 @@ import click
 
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch, find_worst_run
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT, FILE, FORMAT, SEED, VARS, parse_key_values, parse_nonnegative_duration
+from meshkit_chaos.cli.options import (
+    ALLOW,
+    ALLOW_WRITES,
+    ENVIRONMENT,
+    FILE,
+    FORMAT,
+    SEED,
+    VARS,
+    parse_key_values,
+    parse_nonnegative_duration,
+)
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.run_command_orchestration import TargetOptions, choose_seed
@@ -47,6 +57,7 @@ _MAX_RUNS: Final = 1000
 )
 @HISTORY
 @ALLOW
+@ALLOW_WRITES
 @FORMAT
 def worst_command(
     name: str,
@@ -60,6 +71,7 @@ def worst_command(
     out: Path | None,
     history: str,
     allow: bool,
+    allow_writes: bool,
     form: str,
 ) -> int:
     """Try different injection times to find the one at which the fault of SCENARIO causes the longest recovery.
@@ -76,7 +88,14 @@ def worst_command(
         time_budget=_parse_time_budget(lasting),
     )
     variables = parse_key_values(given, option="--var")
-    target = TargetOptions(file=file, environment=environment, variables=variables, allow_commands=allow, history=history)
+    target = TargetOptions(
+        file=file,
+        environment=environment,
+        variables=variables,
+        allow_commands=allow,
+        allow_writes=allow_writes,
+        history=history,
+    )
     with search_worst_offset(
         target, name, search, spread=parse_nonnegative_duration(spread, option="--spread"), out=out
     ) as reported:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, Literal
 
@@ -27,6 +28,7 @@ class Event(Struct, gc=False, omit_defaults=True):
     value: Any = msgspec.UNSET
     key: Any = None
     time: int | float | None = None
+    member: Any = None
     error: Any = None
 
 
@@ -36,6 +38,18 @@ _DECODER: Final = msgspec.json.Decoder(Event)
 def read_history(lines: Iterable[bytes], model: ModelName, *, name: str) -> list[Operation]:
     """Parse the lines of a history, and return its operations. Their positions are line numbers. Raises UsageError."""
     return pair_events(_parse_lines(lines, name), model, name=name)
+
+
+def read_errors(lines: Iterable[bytes]) -> Iterator[str]:
+    """Yield the name and the error of each operation in a history that has one."""
+    return (f"{event.f}: {event.error}" for _, event in _parse_lines(lines, "") if event.error)
+
+
+def shift_times(lines: Iterable[bytes], *, by: int) -> Iterator[bytes]:
+    """Yield the lines of a recorded history with ``by`` ns added to each time."""
+    for _, event in _parse_lines(lines, ""):
+        event.time = (event.time or 0) + by
+        yield msgspec.json.encode(event)
 
 
 def _parse_lines(lines: Iterable[bytes], name: str) -> Iterator[tuple[int, Event]]:
@@ -61,7 +75,7 @@ def _syntax_error(line: bytes, error: Exception, place: str) -> UsageError:
     reason = str(error).replace("$.", "")
     if "Invalid enum value" in reason:
         reason += "; expected invoke, ok, fail or info"
-    return UsageError(f"{place}: {format_value(text)} is not an event: {reason}", hint=_EXAMPLE)
+    return UsageError(f"{place}: this line is not an event: {reason}", hint=_EXAMPLE)
 
 
 def pair_events(events: Iterable[tuple[int, Event]], model: ModelName, *, name: str) -> list[Operation]:
@@ -77,6 +91,7 @@ def pair_events(events: Iterable[tuple[int, Event]], model: ModelName, *, name: 
             raise _unknown_operation(event.f, model, f"{name}:{number}")
         if event.type == "invoke" and operation is None:
             operation = Operation(event.process, names[event.f], value, number, key=hashable(event.key), start_ns=_time(event))
+            operation.member = sys.intern(event.member) if isinstance(event.member, str) else None
             pending[event.process] = operation
             operations.append(operation)
             if event.f in rules.reads:

@@ -1,32 +1,40 @@
-"""The ``lock`` model: one holder at a time, and a higher fencing token for each new holder."""
+"""The ``lock`` model: one holder at a time, and a higher fencing token for each new holder.
+
+Clients either ``acquire`` and ``release`` the lock, or ``claim`` that they hold it now, as a leader does in its status page.
+"""
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 
 from meshkit_chaos.consistency.operations import NEVER, Anomaly, KeyResult, Operation, in_order
 
 
 @dataclass(slots=True)
 class _Hold:
-    """The period in which a client certainly held the lock: from the end of ``acquire`` to the start of ``release``."""
+    """The period in which a client certainly held the lock: from the end of ``first`` to the start of ``last``.
 
-    acquire: Operation
-    release: Operation | None = None
+    They are an acquire and its release, or the first and the last of a series of claims.
+    """
+
+    first: Operation
+    last: Operation | None = None
 
     @property
     def until(self) -> int:
-        return NEVER if self.release is None else self.release.start
+        return NEVER if self.last is None else self.last.start
 
 
 def check_lock(operations: Sequence[Operation]) -> KeyResult:
     """Find overlapping holders of one lock, and fencing tokens that did not increase."""
-    holds = sorted(_find_holds(operations), key=lambda hold: hold.acquire.end)
-    return KeyResult((*_find_overlaps(holds), *_find_stale_tokens([hold.acquire for hold in holds])))
+    holds = sorted((*_find_acquired(operations), *_find_claimed(operations)), key=lambda hold: hold.first.end)
+    return KeyResult((*_find_overlaps(holds), *_find_stale_tokens([hold.first for hold in holds])))
 
 
-def _find_holds(operations: Sequence[Operation]) -> list[_Hold]:
+def _find_acquired(operations: Sequence[Operation]) -> list[_Hold]:
     """Pair each successful ``acquire`` with the client's next ``release``. A holder that acquires again renews its hold.
 
     A client that crashed continues under a new process id, so a release by a process that has not tried to acquire the lock
@@ -40,35 +48,65 @@ def _find_holds(operations: Sequence[Operation]) -> list[_Hold]:
             tried.add(one.process)
             if one.outcome == "ok" and one.process not in held:
                 holds.append(held.setdefault(one.process, _Hold(one)))
-        elif one.outcome != "fail":
+        elif one.f == "release" and one.outcome != "fail":
             holder = one.process if one.process in tried else next(iter(held), one.process)
             if holder in held:
-                held.pop(holder).release = one
+                held.pop(holder).last = one
+    return holds
+
+
+def _find_claimed(operations: Sequence[Operation]) -> list[_Hold]:
+    """Join a client's successful claims into holds. A token stands for one hold, so equal tokens join across any gap.
+
+    Without a token, a failed claim ends the hold.
+    """
+    holds: list[_Hold] = []
+    latest: dict[int | str, _Hold] = {}
+    for one in (one for one in operations if one.f == "claim"):
+        hold = latest.get(one.process)
+        if one.outcome != "ok":
+            if hold is not None and hold.first.value is None:
+                del latest[one.process]
+        elif hold is not None and hold.first.value == one.value:
+            hold.last = one
+        else:
+            latest[one.process] = _Hold(one, one)
+            holds.append(latest[one.process])
     return holds
 
 
 def _find_overlaps(holds: Sequence[_Hold]) -> Iterator[Anomaly]:
-    """Find the holds that began during another one. ``holds`` is sorted by their beginning."""
-    longest: _Hold | None = None
+    """Find the holds that can be placed neither before nor after an earlier one. ``holds`` is sorted by their beginning."""
+    beginnings = [hold.first.end for hold in holds]
+    longest = list(accumulate(holds, _ending_later))
     pairs = []
-    for hold in holds:
-        if longest is not None and hold.acquire.end < longest.until:
-            pairs.append((longest, hold))
-        if longest is None or hold.until > longest.until:
-            longest = hold
+    for index, hold in enumerate(holds):
+        earlier = bisect_left(beginnings, hold.until, hi=index)
+        if earlier and longest[earlier - 1].until > hold.first.end:
+            pairs.append((longest[earlier - 1], hold))
     if pairs:
-        witness = in_order(one for hold in pairs[0] for one in (hold.acquire, hold.release) if one is not None)
-        yield Anomaly(kind="two-holders", affected=tuple(later.acquire for _, later in pairs), witness=witness)
+        witness = in_order(one for hold in pairs[0] for one in (hold.first, hold.last) if one is not None)
+        yield Anomaly(kind="two-holders", affected=tuple(later.first for _, later in pairs), witness=witness)
 
 
-def _find_stale_tokens(acquisitions: Sequence[Operation]) -> Iterator[Anomaly]:
-    """Find the tokens that are not higher than that of every earlier holder. ``acquisitions`` is in the order of the holds."""
+def _ending_later(one: _Hold, other: _Hold) -> _Hold:
+    return other if other.until > one.until else one
+
+
+def _find_stale_tokens(beginnings: Sequence[Operation]) -> Iterator[Anomaly]:
+    """Find the tokens that are not higher than that of every earlier holder. ``beginnings`` has each hold's first operation.
+
+    A claim that was answered late may show an older token than a concurrent one, but never the same.
+    """
     highest: Operation | None = None
+    first_with: dict[float, Operation] = {}
     pairs = []
-    for one in (one for one in acquisitions if one.value is not None):
-        if highest is not None and one.value <= highest.value:
-            pairs.append((highest, one))
-        else:
+    for one in (one for one in beginnings if one.value is not None):
+        if first_with.setdefault(one.value, one) is not one:
+            pairs.append((first_with[one.value], one))
+        elif highest is None or one.value > highest.value:
             highest = one
+        elif one.f == "acquire" or highest.end < one.start:
+            pairs.append((highest, one))
     if pairs:
         yield Anomaly(kind="token-not-increased", affected=tuple(later for _, later in pairs), witness=in_order(pairs[0]))

@@ -25,7 +25,7 @@ class Model:
 
     ``writes`` maps those that take an argument, and ``reads`` those that return a result, to the shape of that value.
     ``evidence`` are the operations of which one must have succeeded for a pass, which ``noun`` names. ``summary`` says what a
-    pass shows.
+    pass shows. ``workloads`` are the combinations of operations that a workload may send.
     """
 
     writes: Mapping[str, ValueShape]
@@ -33,16 +33,25 @@ class Model:
     evidence: tuple[str, ...]
     noun: str
     summary: str
+    workloads: tuple[tuple[str, ...], ...]
 
 
 MODELS: Final[Mapping[ModelName, Model]] = {
-    "set": Model(writes={"add": "any"}, reads={"read": "list"}, evidence=("add",), noun="write", summary="none was lost"),
+    "set": Model(
+        writes={"add": "any"},
+        reads={"read": "list"},
+        evidence=("add",),
+        noun="write",
+        summary="none was lost",
+        workloads=(("add", "read"),),
+    ),
     "register": Model(
         writes={"write": "any", "cas": "pair"},
         reads={"read": "any"},
         evidence=("write", "cas"),
         noun="write",
         summary="the history is linearizable",
+        workloads=(("read", "write"), ("read", "write", "cas")),
     ),
     "queue": Model(
         writes={"enqueue": "any"},
@@ -50,13 +59,15 @@ MODELS: Final[Mapping[ModelName, Model]] = {
         evidence=("enqueue",),
         noun="message",
         summary="each was delivered once, in order",
+        workloads=(("enqueue", "dequeue"), ("enqueue", "drain"), ("enqueue", "dequeue", "drain")),
     ),
     "lock": Model(
         writes={"release": "any"},
-        reads={"acquire": "token"},
-        evidence=("acquire",),
-        noun="acquisition",
+        reads={"acquire": "token", "claim": "token"},
+        evidence=("acquire", "claim"),
+        noun="lock operation",
         summary="the lock never had two holders",
+        workloads=(("acquire", "release"), ("claim",)),
     ),
 }
 
@@ -164,8 +175,8 @@ def _describe_anomaly(kind: AnomalyKind, count: int, total: str) -> str:
         case "not-linearizable":
             return f"{count:,} register{s} returned a stale or impossible value (not linearizable)"
         case "two-holders":
-            return f"{count:,} of {total} happened while another client held the lock"
+            return f"the lock had two holders at once, {count:,} time{s}"
         case "token-not-increased":
-            return f"{count:,} of {total} got a fencing token that did not increase"
+            return f"{count:,} new holder{s} of the lock had a fencing token that did not increase"
         case _:
             assert_never(kind)

@@ -23,7 +23,7 @@ class Operation(Struct, gc=False):
 
     ``value`` is the argument, or the result if the operation returns one. ``start`` and ``end`` are the positions of its
     invocation and completion among all events, which alone determine the order. ``end`` is ``NEVER`` if the outcome is unknown.
-    ``start_ns`` and ``end_ns`` are the times of the two events, if the history has them.
+    ``start_ns`` and ``end_ns`` are the times of the two events, if the history has them. ``member`` is where it was sent.
     """
 
     process: int | str
@@ -35,6 +35,7 @@ class Operation(Struct, gc=False):
     key: Hashable = None
     start_ns: int | None = None
     end_ns: int | None = None
+    member: str | None = None
 
 
 class Anomaly(Struct, frozen=True, kw_only=True):

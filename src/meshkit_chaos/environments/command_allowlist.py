@@ -116,8 +116,11 @@ def scenario_commands(scenarios: Iterable[Scenario]) -> tuple[CommandUse, ...]:
 
 def _iter_scenario_commands(scenario: Scenario) -> Iterator[CommandUse]:
     for indicator in scenario.indicators:
-        if indicator.probe is not None:
+        if indicator.probe is not None and isinstance(indicator.probe.check, CommandCheck):
             yield from _commands_of_check(f"scenario {scenario.id}, probe {indicator.name}", indicator.probe.check)
+    for workload in scenario.workloads:
+        if workload.command:
+            yield CommandUse(f"scenario {scenario.id}, workload {workload.name}", workload.command)
     for prerequisite in scenario.prerequisites:
         if isinstance(prerequisite, CheckPrerequisite):
             yield from _commands_of_check(f"scenario {scenario.id}, prerequisite {prerequisite.name}", prerequisite.check)

@@ -127,7 +127,7 @@ async def _run_http_check(check: HttpCheck, client: httpx2.AsyncClient) -> Check
         return CheckResult(False, f"{status_text}, expected {', '.join(map(str, check.status))}{body}")
     if check.path is not None and len(data) > _MAX_RESPONSE_BYTES:
         return CheckResult(False, f"the response is larger than {_MAX_RESPONSE_BYTES} bytes, so `path` cannot be looked up")
-    return CheckResult(True, status_text) if check.path is None else _check_json_body(check, data)
+    return CheckResult(True, status_text) if check.path is None else check_json_body(check, data)
 
 
 def _body_limit(check: HttpCheck, response: httpx2.Response) -> float:
@@ -153,7 +153,7 @@ async def _read_body(response: httpx2.Response, *, up_to: float) -> bytes:
     return bytes(data)
 
 
-def _check_json_body(check: HttpCheck, body: bytes) -> CheckResult:
+def check_json_body(check: HttpCheck, body: bytes) -> CheckResult:
     """Parse a response body as JSON and compare the value at ``check.path`` with the expected value."""
     assert check.path is not None
     try:

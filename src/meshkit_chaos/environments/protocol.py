@@ -18,6 +18,8 @@ from meshkit_chaos.slo import Check, CheckResult, Duration
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
     import httpx2
 
+    from meshkit_chaos.slo.workload import Reply, Request, Workload
+
 
 class Environment(Protocol):
     """A system under test that faults can be injected into."""
@@ -103,6 +105,31 @@ def asked_from(environment: Environment, client: str) -> Callable[[str, Check, D
     if not isinstance(environment, AsksAsClient):
         raise EnvironmentProblem(f"this environment cannot send requests from the network location of {client}")
     return partial(environment.check_as, client)
+
+
+class WorkloadClient(Protocol):
+    """One client of a workload, which sends one operation at a time."""
+
+    async def prepare(self) -> None:
+        """Get ready to send, such as by starting a program. This takes no part of an operation's timeout."""
+        ...
+
+    async def send(self, member: str, request: Request) -> Reply:
+        """Send an operation to a member. If this is cancelled, a late response must not be taken for that of the next one."""
+        ...
+
+    async def close(self) -> None:
+        """Close the client's connections, and end its program."""
+        ...
+
+
+@runtime_checkable
+class RunsWorkloads(Protocol):
+    """An environment whose members can be reached by the clients of a workload."""
+
+    def open_workload_client(self, workload: Workload) -> WorkloadClient:
+        """Return a new client for the workload. Nothing is contacted yet."""
+        ...
 
 
 @runtime_checkable

@@ -16,7 +16,7 @@ import shutil
 import signal
 import sys
 import tempfile
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final
@@ -112,17 +112,59 @@ async def run_command(
                 status = await process.wait()
         except TimeoutError:
             raise EnvironmentProblem(
-                f"{what} did not finish within {within} and was killed; {_describe_last_output(out, errors)}"
+                f"{what} did not finish within {within} and was killed; {describe_last_output(out, errors)}"
             ) from None
         except asyncio.CancelledError as error:
-            error.add_note(f"{what} was interrupted; {_describe_last_output(out, errors)}")
+            error.add_note(f"{what} was interrupted; {describe_last_output(out, errors)}")
             raise
         finally:
             if process.returncode is None:
                 await asyncio.shield(_kill_process_group(process))
             if ledger is not None:
                 _remove_ledger_entry(ledger.folder, process.pid)
-        return CommandResult(status=status, first_line=_first_line(out), tail=_describe_last_output(out, errors))
+        return CommandResult(status=status, first_line=_first_line(out), tail=describe_last_output(out, errors))
+
+
+@contextlib.asynccontextmanager
+async def start_interactive(
+    argv: tuple[str, ...],
+    *,
+    what: str,
+    env: Mapping[str, str],
+    folder: Path,
+    ledger: Ledger,
+    reach: NetworkLocation,
+    max_line: int,
+) -> AsyncIterator[tuple[asyncio.subprocess.Process, IO[bytes]]]:
+    """Start a command with pipes for stdin and stdout, and yield it with the file that receives its stderr.
+
+    Its process group is killed when the block ends. The arguments are those of ``run_command``. Raises EnvironmentProblem.
+    """
+    program = _require_program(argv[0], what=what, path=env.get("PATH", os.defpath), folder=folder)
+    start = _wrap_in_launcher(program, argv, ledger, what=what)
+    with _open_output_file() as errors:
+        try:
+            async with reach.launch_prefix() as launch:
+                process = await asyncio.create_subprocess_exec(
+                    *((*launch.words, start[0]) if launch.words else ()),
+                    *start,
+                    env=dict(env),
+                    cwd=folder,
+                    stdin=asyncio.subprocess.PIPE,
+                    stdout=asyncio.subprocess.PIPE,
+                    stderr=errors,
+                    start_new_session=True,
+                    pass_fds=launch.descriptors,
+                    limit=max_line,
+                )
+        except (OSError, ValueError) as error:
+            raise EnvironmentProblem(f"{what} cannot be run: {error}") from error
+        try:
+            yield process, errors
+        finally:
+            with contextlib.suppress(TimeoutError):  # a child in another session may keep the pipes open
+                await asyncio.wait_for(asyncio.shield(_kill_process_group(process)), _KILL_TIMEOUT_S)
+            _remove_ledger_entry(ledger.folder, process.pid)
 
 
 def find_program(name: str, *, path: str, folder: Path) -> str | None:
@@ -155,7 +197,7 @@ def _first_line(out: IO[bytes]) -> str:
     return lines[0].strip() if lines else ""
 
 
-def _describe_last_output(*files: IO[bytes]) -> str:
+def describe_last_output(*files: IO[bytes]) -> str:
     """Describe the end of a command's output files, in the given order, for an error message."""
     parts = []
     for file in files:

@@ -11,6 +11,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NotRequired, Protocol, TypedDict, Unpack
 
+from msgspec import structs
+
 from meshkit_chaos.campaign.scenario_loop import RunRequest as ScheduledRun
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.environments.command_allowlist import (
@@ -45,6 +47,7 @@ from meshkit_chaos.run.child_process_execution import run_in_process
 from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
 from meshkit_chaos.run.state_machine_event_loop import CollectLogs
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
+from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal.append_only_file_io import Reader
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
@@ -132,6 +135,7 @@ def build_sampler(
     annotator: Annotator | None = None,
     *,
     machine: MachineSource | None = None,
+    workloads: WorkloadRunner | None = None,
 ) -> Sampler:
     """Build the sampler that measures the plan's indicators in the environment."""
     metrics = plan.environment.metrics
@@ -149,6 +153,7 @@ def build_sampler(
         external=build_metrics_connection(plan.environment, environment, clock),
         annotator=annotator,
         machine=machine,
+        measure_workload=workloads.measure if workloads else None,
     )
 
 
@@ -162,6 +167,7 @@ def build_run_request(
     require_complete_plugin(environment, plan.environment.kind)
     annotator = build_grafana_annotator(plan.environment, environment, clock)
     machine = build_machine_monitor(environment, plan.environment)
+    workloads = WorkloadRunner(plan, environment, clock, run=run.run)
     return RunRequest(
         run=run.run,
         plan=plan,
@@ -170,7 +176,8 @@ def build_run_request(
         environment_class=compute_environment_class(plan.environment),
         subject=run.subject,
         repeat=run.repeat,
-        make_sampler=lambda: build_sampler(plan, environment, clock, annotator, machine=machine),
+        make_sampler=lambda: build_sampler(plan, environment, clock, annotator, machine=machine, workloads=workloads),
+        workloads=workloads,
         readers=(annotator.read,) if annotator is not None else (),
         watched=load_driver(plan.environment).watched,
         **target_fields,
@@ -294,7 +301,7 @@ class SimulatedRunTarget:
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
         """Raise CannotRun if a scenario uses commands. A simulation runs none, so a probe that needs one would always fail."""
         del allow
-        if uses := scenario_commands(scenarios):
+        if uses := scenario_commands(structs.replace(one, workloads=()) for one in scenarios):  # workloads are simulated
             raise CannotRun(
                 f"a simulated environment cannot run commands, such as {uses[0]}", hint="choose a real environment with --env"
             )

@@ -55,12 +55,13 @@ class PersistentRunTarget:
     Faults are rolled back, and nothing is torn down.
     """
 
-    def __init__(self, environment_id: str, observers: RunObservers, *, wait: Duration) -> None:
+    def __init__(self, environment_id: str, observers: RunObservers, *, wait: Duration, allow_writes: bool = False) -> None:
         """Lock the running environment, waiting up to ``wait`` for it. Raises EnvironmentDirty if it needs recovery."""
         self._id = environment_id
         self._folder = environment_folder(environment_id)
         self._observers = observers
         self._wait = wait
+        self._allow_writes = allow_writes
         self._allowed_commands: Allowlist = NO_COMMANDS
         self._watchdog_cleanup = NO_FOLLOW_UP
         self._lease = _lock_environment(self._folder, wait)  # lock first, or another process could stop or redeploy it
@@ -95,8 +96,15 @@ class PersistentRunTarget:
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
         """Permit the external commands that the scenarios define, or raise CannotRun if there are any and ``allow`` is false.
 
-        The environment's own commands were permitted when it was registered.
+        The environment's own commands were permitted when it was registered. Also raises CannotRun if a workload would write
+        to a system that was not deployed here, unless that was allowed.
         """
+        writing = [workload.name for scenario in scenarios for workload in scenario.workloads if workload.writes]
+        if writing and not self._allow_writes and not is_deployed(self.description):
+            raise CannotRun(
+                f"the workload {writing[0]} would write to {self._id}, which meshkit-chaos did not deploy",
+                hint="add --allow-writes; the workload uses keys that are unique to each run, and does not delete them",
+            )
         self._allowed_commands = grant_commands(scenario_commands(scenarios), allow=allow)
 
     def execute(self, plan: Plan, run: RunRequest) -> None:

@@ -60,6 +60,7 @@ class TargetOptions:
     environment: str | None = None
     variables: dict[str, str] = field(default_factory=dict)
     allow_commands: bool = False
+    allow_writes: bool = False
     built: Path | None = None
     wait: Duration = ZERO_DURATION
     history: str = DEFAULT_HISTORY
@@ -74,6 +75,7 @@ class TargetOptions:
             observers,
             wait=self.wait,
             allow_commands=self.allow_commands,
+            allow_writes=self.allow_writes,
             built=self.built,
         )
 
@@ -84,6 +86,8 @@ class TargetOptions:
             yield from (word for value in values if value for word in (option, value))
         if self.allow_commands:
             yield "--allow-commands"
+        if self.allow_writes:
+            yield "--allow-writes"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -239,6 +243,7 @@ def open_run_target(
     *,
     wait: Duration,
     allow_commands: bool = False,
+    allow_writes: bool = False,
     built: Path | None = None,
 ) -> tuple[RunTarget, ScenarioFile]:
     """Load the scenario file, and open the environment that its scenarios run in.
@@ -256,7 +261,7 @@ def open_run_target(
         if built is not None:
             hint = f"pass --built to the `env up` command that starts {environment}"
             raise UsageError("--built cannot change the binaries of an environment that is already running", hint=hint)
-        run_target = PersistentRunTarget(environment, observers, wait=wait)
+        run_target = PersistentRunTarget(environment, observers, wait=wait, allow_writes=allow_writes)
         try:
             _require_same_variables(environment, run_target.description, variables)
             return run_target, load_scenarios_for(file, run_target.description)
@@ -271,7 +276,7 @@ def open_run_target(
         state = attach_environment(
             description, variables, environment_id=description.name, allow_commands=allow_commands, wait=wait
         )
-        return PersistentRunTarget(state.id, observers, wait=wait), scenarios
+        return PersistentRunTarget(state.id, observers, wait=wait, allow_writes=allow_writes), scenarios
     build_error = None
     try:
         description = pin_built_binaries(description, built)

@@ -49,6 +49,7 @@ class ShrinkOptions:
     environment: str
     variables: dict[str, str]
     allow_commands: bool
+    allow_writes: bool = False
     history: str
     error_rate: float
     first: int
@@ -65,11 +66,7 @@ def shrink_run(
     variables = {**_get_recorded_variables(failed.started), **options.variables}
     _prepare_output_directory(options.out, failed, resume=options.resume)
     with (
-        closing(
-            _open_target(
-                options.out / FAILING_SCENARIO_FILE, options.environment, variables, allow_commands=options.allow_commands
-            )
-        ) as run_target,
+        closing(_open_target(options.out / FAILING_SCENARIO_FILE, options.environment, variables, options)) as run_target,
         hold_environment_lease(run_target, options.history, None, wait=Duration(0)) as lease,
     ):
         add_redactor(run_target.redactor.text)
@@ -169,13 +166,21 @@ def find_recorded_environment(started: ev.RunStarted) -> str:
     return str(path)
 
 
-def _open_target(file: Path, environment: str, variables: dict[str, str], *, allow_commands: bool) -> RunTarget:
+def _open_target(file: Path, environment: str, variables: dict[str, str], options: ShrinkOptions) -> RunTarget:
     """Open the environment of a scenario file for executing runs, without progress output or waiting for its lock."""
     from meshkit_chaos.execution.environment_per_run import RunObservers  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.run_command_orchestration import open_run_target  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
 
-    return open_run_target(file, environment, variables, RunObservers(), wait=Duration(0), allow_commands=allow_commands)[0]
+    return open_run_target(
+        file,
+        environment,
+        variables,
+        RunObservers(),
+        wait=Duration(0),
+        allow_commands=options.allow_commands,
+        allow_writes=options.allow_writes,
+    )[0]
 
 
 def _restrict_to_objective(failed: FailedRun, description: EnvironmentDescription) -> Scenario:

@@ -21,7 +21,11 @@ from meshkit_chaos.scenario.environment_file_model import (
     MetricsSettings,
 )
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
+from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.text_formatting import format_duration
+
+_LIMITED: Final = ("recovery", "loss")
+"""The measurements for which an objective's ``within`` is an upper limit."""
 
 
 class Relaxation(Struct, frozen=True, kw_only=True):
@@ -57,12 +61,12 @@ def find_relaxations(required: m.Scenario, actual: m.Scenario) -> tuple[Relaxati
     found = [
         Relaxation(sentence=f"{one.id}, within: {change}", objective=one.id, limit=one.within.ns if one.within else None)
         for one, other in _pair_by_key(required.objectives, actual.objectives, "id")
-        if other is not None and one.type.measures == "recovery" and (change := _if_increased(one.within, other.within))
+        if other is not None and one.type.measures in _LIMITED and (change := _if_increased(one.within, other.within))
     ]
     windows = (  # for other types, a shorter time can be the easier one
         f"{one.id}, within: {change}"
         for one, other in _pair_by_key(required.objectives, actual.objectives, "id")
-        if other is not None and one.type.measures != "recovery" and (change := _any_change(one.within, other.within))
+        if other is not None and one.type.measures not in _LIMITED and (change := _any_change(one.within, other.within))
     )
     rest = (*windows, *_compare_fields(required, actual, ""), *_find_diluted_objectives(required, actual))
     return (*found, *(Relaxation(sentence=change) for change in rest))
@@ -321,6 +325,14 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "blast_radius": _ignore_change,  # excess faults are rejected, never skipped
         "timeout": _ignore_change,  # a run that times out does not pass
         "spread": _if_decreased,  # a shorter window covers fewer offsets
+        "workloads": _compare_items_by("name"),
+    },
+    Workload: {
+        "name": _ignore_change,
+        **dict.fromkeys(("model", "operations", "command", "keys", "timeout", "members", "asked_from"), _any_change),
+        "requests": _if_entries_changed,
+        "clients": _if_decreased,
+        "every": _if_increased,
     },
     m.SteadyState: {"indicators": _if_items_removed, "lasting": _if_decreased, "within": _if_increased},
     Indicator: {

@@ -18,7 +18,7 @@ from meshkit_chaos.history.data_model import PastInvocation, PastObjective, Past
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.invocation_verdict import worst_environment_state
 from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, Repetition, Verdict, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Repetition, Verdict, VerdictName
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
@@ -189,7 +189,7 @@ def plan_digest(record: Record, *, binaries: bool = True) -> str:
 _UNSET_STEP_FIELDS: Final = (b',"dependency":null', b',"same":false', b',"between":null', b',"binary":false')
 """The encoded fields of steps that do not use them. User text cannot contain them, because its quotes are escaped."""
 _PLAN_DEFAULTS: Final[dict[str, object]] = {"moment": "0s", "aimed": False}
-_SCENARIO_DEFAULTS: Final[dict[str, object]] = {"spread": "0s"}
+_SCENARIO_DEFAULTS: Final[dict[str, object]] = {"spread": "0s", "workloads": []}
 _ENVIRONMENT_DEFAULTS: Final[dict[str, object]] = {
     "settings": {},
     "lever_lag": "30s",
@@ -244,7 +244,9 @@ def past_objectives(verdict: Verdict) -> tuple[PastObjective, ...]:
 
 def _to_past_objective(finding: Finding, verdict: VerdictName) -> PastObjective:
     """Convert the evaluation of one objective in a run into the value that the history stores, with this verdict."""
-    measured = finding.measured
+    measured, history = finding.measured, finding.history
+    if history and history.lost_for is not None:  # stored like a recovery time, so trends, limits and overrides apply to it
+        measured = Measurement(lo=history.lost_for, hi=history.lost_for, limit=history.may_lose, resolution=0, window=(0, 0))
     return PastObjective(
         name=finding.id,
         verdict=verdict,
@@ -253,6 +255,6 @@ def _to_past_objective(finding: Finding, verdict: VerdictName) -> PastObjective:
         informational=finding.informational,
         lo=measured.lo if measured else None,
         hi=measured.hi if measured else None,
-        limit=measured.limit if measured else None,
+        limit=measured.limit or None if measured else None,
         resolution=measured.resolution if measured else None,
     )

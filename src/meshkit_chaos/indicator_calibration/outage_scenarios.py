@@ -26,6 +26,8 @@ from meshkit_chaos.scenario.model import (
     WaitStep,
 )
 from meshkit_chaos.slo import Duration, Indicator, Ratio
+from meshkit_chaos.slo.probe import WorkloadCheck
+from meshkit_chaos.slo.workload import Workload
 
 Outage = Literal["freeze", "kill"]
 OUTAGES: Final[tuple[Outage, ...]] = ("freeze", "kill")
@@ -59,6 +61,7 @@ def build_outage_scenario(
         prerequisites=prerequisites,
         steady_state=SteadyState(indicators=(), lasting=_NO_TIME),
         indicators=file.indicators,
+        workloads=_measured_workloads(file),
         steps=(
             ParallelStep(id="warm-up", branches=tuple((wait,) for wait in waits)),
             WaitStep(id="baseline", wait=baseline),
@@ -119,3 +122,10 @@ def _setup_checks(file: ScenarioFile) -> Iterator[CheckPrerequisite]:
             elif isinstance(prerequisite, CheckPrerequisite) and prerequisite.check not in seen:
                 seen.append(prerequisite.check)
                 yield structs.replace(prerequisite, within=prerequisite.within + earlier)
+
+
+def _measured_workloads(file: ScenarioFile) -> tuple[Workload, ...]:
+    """Return the workloads that the file's indicators measure."""
+    checks = (one.probe.check for one in file.indicators if one.probe is not None)
+    measured = {check.workload for check in checks if isinstance(check, WorkloadCheck)}
+    return tuple({one.name: one for each in file.scenarios for one in each.workloads if one.name in measured}.values())

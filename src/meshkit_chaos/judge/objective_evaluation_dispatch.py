@@ -16,11 +16,13 @@ from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.handover_false_outages import excuse_handovers
 from meshkit_chaos.judge.host_overload_exemption import excuse_shortages
 from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
+from meshkit_chaos.judge.invariant_objectives import judge_always
 from meshkit_chaos.judge.recovery_objectives import judge_recovery_time, objective_finding
 from meshkit_chaos.judge.recovery_start_points import expected_sampling_end, observation_end, observed_points
 from meshkit_chaos.judge.runner_stalls import find_delayed_period, find_late_revert
 from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
+from meshkit_chaos.judge.workload_objectives import judge_consistent
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
 from meshkit_chaos.scenario.model import Scenario
@@ -35,18 +37,24 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
 
     The result is inconclusive if a stall of the runner process changed the run's planned timing.
     """
+    if objective.on_workload:  # the order of operations is certain, however late the runner was
+        return judge_consistent(record, objective)
     indicator = next((known for known in scenario.indicators if known.name == objective.indicator), None)
     if indicator is None:
         sentence = f"objective {objective.id} names the indicator {objective.indicator!r}, which the scenario does not have"
         return objective_finding(objective, "inconclusive", sentence)
 
     def evaluate(variant: Record) -> Finding:
-        """Evaluate the objective on a variant of the record, as a ``stay`` objective or as a recovery time."""
+        """Evaluate the objective on a variant of the record."""
         match objective.form:
             case "converge" | "recover":
                 return judge_recovery_time(variant, objective, indicator, scenario.objectives)
             case "stay":
                 return judge_stay(variant, objective, indicator)
+            case "always":
+                return judge_always(variant, objective, indicator)
+            case "consistent":
+                return judge_consistent(variant, objective)
             case _:
                 assert_never(objective.form)
 

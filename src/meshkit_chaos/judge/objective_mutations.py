@@ -91,7 +91,7 @@ def evaluate_mutants(record: Record, *, scenario: Scenario | None = None) -> Ite
     chosen = scenario or started.plan.scenario
     for objective in chosen.objectives:
         indicator = next((known for known in chosen.indicators if known.name == objective.indicator), None)
-        if objective.type.measures == "other":
+        if objective.type.measures in ("loss", "other"):
             continue  # the mutations assume that a bad indicator fails the objective
         if objective.informational or indicator is None or judge_objective(record, objective, chosen).verdict != "pass":
             continue
@@ -132,7 +132,7 @@ def _mutation_period(record: Record, objective: Objective) -> _Period | None:
     """
     last = record.entries[-1].t + 1
     if objective.type.measures == "share":
-        spans = [span for span in phase_spans(record) if span.phase == objective.during]
+        spans = [span for span in phase_spans(record) if span.phase == objective.during or objective.type.invariant]
         return _Period(spans[0].start, spans[-1].end) if spans else None
     origin = find_main_origin(record, objective)
     return None if isinstance(origin, str) else _Period(origin.begun, last)

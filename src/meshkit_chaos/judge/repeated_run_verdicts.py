@@ -107,7 +107,9 @@ def _open_decision(
     tally = f"{passes} passed, {failures} failed, {len(verdicts) - passes - failures} neither"
     sentence = f"`repeats` has no verdict after {format_count(len(verdicts), 'run')}: {tally}"
     return RepeatDecision(
-        state=state, verdict=verdict, sentence=sentence if len(verdicts) != 1 else f"the run is {verdicts[0]}"
+        state=state,
+        verdict=verdict,
+        sentence=sentence if len(verdicts) != 1 or passes or failures else f"the run is {verdicts[0]}",
     )
 
 

@@ -158,7 +158,9 @@ def judge_stay_over(spans: Sequence[PhaseSpan], record: Record, objective: Objec
     """
     if not spans:
         return objective_finding(
-            objective, "inconclusive", f"{indicator.name} was not evaluated, because the run has no {objective.during} phase"
+            objective,
+            "inconclusive",
+            f"{indicator.name} was not evaluated, because the run has no {objective.during or 'baseline'} phase",
         )
     points = _mask_revert_rounds(record, observed_points(record, indicator))
     every = sampling_interval(record, indicator)
@@ -195,7 +197,7 @@ def _downgrade_if_stale(
     if record.first(ev.SourceDescribed) is None or age <= max(tolerance.given or 0, usual) + usual:
         return passed
     sentence = (
-        f"it is not known whether {passed.indicator} stayed good during {objective.during}: its values were up to "
+        f"it is not known whether {passed.indicator} stayed good during {objective.during or 'the run'}: its values were up to "
         f"{format_duration(age)} "
         "old, so an outage of that length could have been missed"
     )
@@ -498,7 +500,7 @@ def _build_stay_finding(
     spans: Sequence[PhaseSpan],
 ) -> Finding:
     """Build the finding of a ``stay`` objective, which limits an indicator's share of bad time, with its hints."""
-    name, during = indicator.name, objective.during
+    name, during = indicator.name, objective.during or "the run"
     if not points:
         sentence = f"{name} has no samples during {during}"
     else:
@@ -518,7 +520,7 @@ def _build_stay_finding(
         hints.append(f"{name} was still bad when the run ended, so the length of that outage is unknown")
     if verdict == "inconclusive" and any(point.rose for point in points):
         hints.append("a counter shows only that it rose between two scrapes; scrape more often to narrow down the time")
-    if tolerated[1] and objective.tolerate is None:
+    if tolerated[1] and objective.tolerate is None and objective.during:
         hints.append("by default, an outage of two samples is tolerated; set `tolerate: 0s` to tolerate none")
     if verdict == "inconclusive" and (metrics_hint := missing_metrics_hint(record, indicator.query)):
         hints.append(f"query {indicator.query!r}: {metrics_hint}")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 VerdictName = Literal["pass", "fail", "inconclusive", "invalid", "not-run"]
 OutcomeName = Literal["completed", "aborted", "crashed", "not-run"]
@@ -63,6 +63,29 @@ class Share(Struct, frozen=True, kw_only=True):
     most: int = 0
 
 
+class WitnessOperation(Struct, frozen=True, kw_only=True):
+    """One of the operations that prove an anomaly, with its monotonic times in ns. ``end`` is None if it never completed."""
+
+    description: str
+    start: int
+    end: int | None
+
+
+class HistoryFacts(Struct, frozen=True, kw_only=True):
+    """What the check of a workload's history found. ``anomalies`` counts the violations of each kind.
+
+    ``lost_for``: the time from the first lost write to the last, in ns; None if that amount does not decide the verdict.
+    ``may_lose``: the objective's limit for it.
+    """
+
+    operations: int
+    acknowledged: int
+    anomalies: dict[str, int]
+    lost_for: int | None
+    may_lose: int
+    witness: tuple[WitnessOperation, ...]
+
+
 class Finding(Struct, frozen=True, kw_only=True):
     """The result of one check or objective. ``sentence`` is a message for people, and may be reworded. ``evidence`` lists the
     ``seq`` numbers of journal entries.
@@ -78,6 +101,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     informational: bool = False
     measured: Measurement | None = None
     share: Share | None = None
+    history: HistoryFacts | UnsetType = UNSET
 
 
 class Verdict(Struct, frozen=True, kw_only=True):

@@ -14,7 +14,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -89,7 +89,7 @@ class Prober:
         *,
         probe: Probe,
         members: Iterable[str],
-        check: RunCheck,
+        check: Callable[[str, Any, Duration], Awaitable[CheckResult]],
         clock: Clock,
         on_round: OnRound,
         max_outstanding: int | None = None,

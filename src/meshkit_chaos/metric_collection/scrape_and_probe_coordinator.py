@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Final
@@ -32,7 +32,8 @@ from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples, Reco
 from meshkit_chaos.run_journal.sample_data_types import Round
 from meshkit_chaos.run_journal.sample_rows import TimedSamples
 from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
-from meshkit_chaos.slo import CommandCheck, Duration, Indicator, Probe
+from meshkit_chaos.slo import CheckResult, CommandCheck, Duration, Indicator, Probe
+from meshkit_chaos.slo.probe import WorkloadCheck
 
 _NAME_CHECK_ROUNDS: Final = frozenset(4**power for power in range(1, 12))
 """The rounds after which to search for misspelled metric names. Some metrics appear only with their first event."""
@@ -59,7 +60,7 @@ class Sampler:
     ``client`` is left open, and ``tls`` applies only if the sampler creates the client. With ``external``, samples come from a
     metrics server instead of direct scrapes. ``machine`` supplies the load of the members' host. ``check_from`` runs the checks
     of probes that name a client. ``check_for`` replaces both ``check`` and ``check_from``, for an environment that handles each
-    probe by name.
+    probe by name. ``measure_workload`` takes the samples of indicators on workloads.
     """
 
     def __init__(
@@ -79,17 +80,24 @@ class Sampler:
         machine: MachineSource | None = None,
         check_from: Callable[[str], RunCheck] | None = None,
         check_for: Callable[[Probe], RunCheck] | None = None,
+        measure_workload: Callable[[Probe], Awaitable[CheckResult]] | None = None,
     ) -> None:
         self.recorder = Recorder()
         self._clock, self._client, self._targets, self._tls = clock, client, targets, tls
         self._every, self._timeout = every, min(timeout, every)
         self._queries = {text: parse(text) for text in dict.fromkeys(indicator.query for indicator in indicators)}
         probes = unique_probes(indicators)
+
+        def runner_for(probe: Probe) -> RunCheck:
+            if isinstance(probe.check, WorkloadCheck) and measure_workload is not None:
+                return lambda *_: measure_workload(probe)
+            return check_for(probe) if check_for else _select_check_runner(probe, check, check_from)
+
         self._probers = [
             Prober(
                 probe=probe,
                 members=members,
-                check=check_for(probe) if check_for else _select_check_runner(probe, check, check_from),
+                check=runner_for(probe),
                 clock=clock,
                 on_round=self._on_round,
                 timed=any(PROBE_DURATION in query.metric_names for query in self._queries.values()),
@@ -100,7 +108,7 @@ class Sampler:
         ranges = [query for text, query in self._queries.items() if "[" in text]
         # Extra samples would bias averages over a range, and commands are expensive.
         self._fixed_rate = {source for query in ranges for source in find_query_sources(query, by_name)}
-        self._fixed_rate |= {probe.name for probe in probes if isinstance(probe.check, CommandCheck)}
+        self._fixed_rate |= {probe.name for probe in probes if isinstance(probe.check, CommandCheck | WorkloadCheck)}
         self._external, self._annotator = external, annotator
         self._machine_sampler = MachineSampler(machine, clock=clock, on_round=self._on_round) if machine is not None else None
         if annotator is not None:

@@ -58,11 +58,24 @@ def find_plan_rejections(
         *_check_fault_steps(scenario, environment, capabilities, limit),
         *kind_of(environment).find_rejections(scenario, environment),
         *_check_metrics_source(scenario, environment),
+        *_check_workloads(scenario, environment),
     ]
     if (number := count_expanded_steps(scenario.steps)) > MAX_STEPS:
         return (*found, PlanRejection(reason=f"with all repetitions the run has {number} steps; expected at most {MAX_STEPS}"))
     nodes = compile_steps(scenario.steps, members=capabilities.members, seed=seed)
     return (*found, *_check_graph(nodes, capabilities, limit))
+
+
+def _check_workloads(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRejection]:
+    """Yield the reasons why the environment cannot run the scenario's workloads."""
+    kind = kind_of(environment)
+    for workload in scenario.workloads:
+        if not kind.runs_workloads:
+            reason = f"an environment of kind {environment.kind} cannot run workloads, such as {workload.name}"
+            yield PlanRejection(reason=reason, hint="use kind `process` or `attached`, or remove what names the workload")
+        elif workload.command and environment.network and not workload.asked_from and not kind.virtual:
+            reason = f"the program of the workload {workload.name} has no place in the environment's isolated network"
+            yield PlanRejection(reason=reason, hint="set the workload's `from` to one of the environment's `clients`")
 
 
 def sample_lag(environment: EnvironmentDescription) -> Duration:

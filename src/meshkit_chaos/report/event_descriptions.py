@@ -275,6 +275,12 @@ _SAFETY_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.SamplesFlushed: lambda e: EventDescription(
         "samples", f"{format_count(e.samples, 'sample')} from {format_count(e.rounds, 'scrape')}, {e.bytes} bytes", "noise"
     ),
+    ev.OperationsFlushed: lambda e: EventDescription(
+        "operations", f"{format_count(e.events, 'event')} of {e.workload}", "noise"
+    ),
+    ev.WorkloadFinished: lambda e: EventDescription(
+        "workload", f"{e.workload} has stopped, {'after' if e.final_read else 'without'} a final read", "detail"
+    ),
     ev.SourceDescribed: lambda e: EventDescription(
         "source",
         f"{e.flavour} {e.version} at {e.server}, every {format_span(e.every)}; clock offset: {format_span(e.offset)}",

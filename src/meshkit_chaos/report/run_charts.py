@@ -75,7 +75,11 @@ def draw_run_charts(run: RunReport, *, axis: TimeAxis) -> RunCharts:
         end=f"{(axis.end - axis.zero) / 1e9:.4f}",
         zero="the first injection" if windows else "the start of the chart",
         time_line=draw_timeline(
-            spans, windows=windows, axis=axis, roles_by_node=describe_targets(record.started.plan) if record.started else {}
+            spans,
+            windows=windows,
+            axis=axis,
+            roles_by_node=describe_targets(record.started.plan) if record.started else {},
+            witness=[one for finding in run.verdict.findings if finding.history for one in finding.history.witness],
         ),
         plots=tuple(
             _build_plot_view(plot, run=run, axis=axis, windows=active) for plot in (*run.plots, *machine_plots(record))

@@ -7,12 +7,13 @@ from typing import Final
 
 from markupsafe import Markup
 
-from meshkit_chaos.judge.verdict_and_finding_types import Measurement, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import Measurement, VerdictName, WitnessOperation
 from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.event_descriptions import format_members, format_offset
 from meshkit_chaos.report.indicator_plot import draw_time_labels
 from meshkit_chaos.report.shared_labels_and_formats import format_limit, format_measurement, format_span
+from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, PhaseSpan
 
 _PHASE_ROW_HEIGHT: Final = 24
@@ -24,10 +25,16 @@ _FAULT_PHASES: Final = frozenset({"inject", "hold", "revert"})
 
 
 def draw_timeline(
-    phases: Sequence[PhaseSpan], *, windows: Sequence[FaultWindow], axis: TimeAxis, roles_by_node: Mapping[str, str]
+    phases: Sequence[PhaseSpan],
+    *,
+    windows: Sequence[FaultWindow],
+    axis: TimeAxis,
+    roles_by_node: Mapping[str, str],
+    witness: Sequence[WitnessOperation] = (),
 ) -> Markup:
-    """Draw a run's timeline as SVG: a row of phases, and a lane for each fault in order of injection."""
-    height = _PHASE_ROW_HEIGHT + 8 + len(windows) * _LANE_HEIGHT
+    """Draw a run's timeline as SVG: its phases, and a lane for each fault and for each operation that proves an anomaly."""
+    faults_end = _PHASE_ROW_HEIGHT + 8 + len(windows) * _LANE_HEIGHT
+    height = faults_end + len(witness) * _LANE_HEIGHT
     lanes = [
         part
         for index, window in enumerate(windows)
@@ -39,9 +46,15 @@ def draw_timeline(
         *(svg_elements.vertical_line(axis.at(t), top=_PHASE_ROW_HEIGHT, bottom=height, class_="grid") for t, _ in axis.ticks()),
         *(_draw_phase(span, axis=axis) for span in phases if span.end > axis.start and span.start < axis.end),
         *lanes,
+        *(
+            part
+            for index, one in enumerate(witness)
+            for part in _draw_operation(one, axis=axis, y=faults_end + index * _LANE_HEIGHT)
+        ),
         *draw_time_labels(axis, y=height + 14),
         height=height + 20,
-        label=_describe_timeline(phases, windows, axis=axis),
+        label=_describe_timeline(phases, windows, axis=axis)
+        + "".join(f" {describe_operation(one, axis.zero)}." for one in witness),
         class_="time-line",
     )
 
@@ -105,6 +118,24 @@ def _draw_fault_lane(window: FaultWindow, *, axis: TimeAxis, y: float, role: str
     place, anchor = (x, "start") if x < 60 else (axis.at(end), "end")
     parts.append(svg_elements.text(name, x=place, y=y + 13, anchor=anchor, class_="fault-label"))
     return parts
+
+
+def describe_operation(operation: WitnessOperation, zero: int) -> str:
+    """Describe a workload's operation with its times, relative to ``zero``."""
+    end = "" if operation.end is None else f" to {format_offset(operation.end, zero)}"
+    return one_line(f"{operation.description}, from {format_offset(operation.start, zero)}{end}")
+
+
+def _draw_operation(operation: WitnessOperation, *, axis: TimeAxis, y: float) -> list[Markup]:
+    """Draw an operation as a bar from its invocation to its completion. Most take milliseconds, so it has a minimum width."""
+    x = min(axis.at(operation.start), 99.6)
+    end = max(x + 0.4, axis.at(axis.end if operation.end is None else operation.end))
+    text = describe_operation(operation, axis.zero)
+    place, anchor = (x, "start") if x < 50 else (end, "end")
+    return [
+        svg_elements.rect(x, end - x, y=y + 19, height=12, class_="mark fail block", title=text),
+        svg_elements.text(text, x=place, y=y + 13, anchor=anchor, class_="fault-label"),
+    ]
 
 
 def _draw_fault_segment(axis: TimeAxis, start: int, end: int, *, y: float, class_: str, title: str) -> Markup:

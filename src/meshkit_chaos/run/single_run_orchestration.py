@@ -23,6 +23,7 @@ from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler
 from meshkit_chaos.run.signals import handled_in_loop
 from meshkit_chaos.run.state_machine_event_loop import CollectLogs, Engine
 from meshkit_chaos.run.watchdog_heartbeat_client import NO_FOLLOW_UP, FollowUpCommand, Watchdog
+from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal, Reader
 
@@ -48,6 +49,7 @@ class RunRequest:
     subject: dict[str, str]
     repeat: int
     make_sampler: Callable[[], RunSampler]
+    workloads: WorkloadRunner | None = None
     collect_logs: CollectLogs | None = None
     redactor: Redactor = NULL_REDACTOR
     readers: tuple[Reader, ...] = ()
@@ -79,6 +81,8 @@ async def run_once(request: RunRequest, clock: Clock) -> ev.Outcome:
             collect_logs=request.collect_logs,
             find_leaks=lambda: find_leaks(request.folder, request.redactor),
             flush_every_s=request.flush_every_s,
+            workloads=request.workloads,
+            redact=request.redactor.text,
         )
         if request.watched:
             try:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
@@ -28,6 +29,7 @@ from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, Sampl
 from meshkit_chaos.run.scenario_prerequisite_checks import check_prerequisites
 from meshkit_chaos.run.state_machine import State, expected_unavailable, step
 from meshkit_chaos.run.unexpected_exits import DeathDetector
+from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
@@ -58,6 +60,8 @@ class Engine:
         collect_logs: CollectLogs | None = None,
         find_leaks: Callable[[], list[ev.SecretLeaked]] = list,
         flush_every_s: float = FLUSH_EVERY_S,
+        workloads: WorkloadRunner | None = None,
+        redact: Callable[[str], str] = str,
     ) -> None:
         self._plan = plan
         self._environment = environment
@@ -80,6 +84,8 @@ class Engine:
             on_error=self._on_background_error,
         )
         self._collector = SampleCollector(make_sampler, self._build_live_indicators, sink, flush_every_s=flush_every_s)
+        self._workloads = workloads or WorkloadRunner(plan, environment, clock, run="")
+        self._run_workloads = partial(self._workloads.run, sink, flush_every_s=flush_every_s, redact=redact)
         self._steady_state = SteadyStateMonitor(
             indicators=startup_indicators(plan.scenario),
             clock=clock,
@@ -268,11 +274,12 @@ class Engine:
         self.emit(ev.DeployDone(members=members))
 
     def _start_sampling(self) -> None:
-        """Start the sampler and the background watchers for members, the gateway and runner stalls."""
+        """Start the sampler, the workloads, and the background watchers for members, the gateway and runner stalls."""
         self._collector.start(
             self._watch_members,
             lambda: watch_gateway(self._environment, self.emit),
             lambda: self._executor.stalls.watch(self._append),
+            self._run_workloads,
         )
 
     def _build_live_indicators(self, sampler: RunSampler) -> LiveIndicators:
@@ -402,9 +409,14 @@ class Engine:
             names = self._plan.scenario.rollback.verify
             await asyncio.gather(*(live.wait_until_good(name, after=now, within=left) for name in names))
 
+    async def _stop_measuring(self) -> None:
+        """Stop sampling, and only then the workloads, because indicators may measure their operations."""
+        await self._collector.stop()
+        await self._workloads.finish(aborted=lambda: bool(self._state.abort))
+
     async def _teardown(self) -> None:
         """Stop sampling, collect the members' logs, and tear down the environment."""
-        await self._collector.stop()
+        await self._stop_measuring()
         deadline = self._clock.monotonic_ns() + kind_of(self._plan.environment).teardown_within.ns
         self.emit(ev.TeardownIntended(marker=self._environment.marker, deadline=deadline), sync=True)
         for logged in await self._try_collect_logs():
@@ -421,7 +433,7 @@ class Engine:
 
     async def _finish(self, outcome: ev.Outcome) -> None:
         """Stop sampling, record any leaked secrets, and write the journal's final entry."""
-        await self._collector.stop()
+        await self._stop_measuring()
         await asyncio.sleep(_SIGNAL_GRACE_S)  # handle a signal that arrived while the teardown blocked this thread
         for leaked in self._find_leaks():
             self._append(leaked)
@@ -466,6 +478,7 @@ class Engine:
         for timer in self._timers:
             timer.cancel()
         await self._collector.stop()
+        await self._workloads.cancel()
         for task in self._action_tasks | self._cleanup_tasks:
             task.cancel()
         await asyncio.gather(*self._action_tasks, *self._cleanup_tasks, return_exceptions=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TypeVar, cast
 
@@ -32,11 +32,13 @@ class Record:
     """The journal entries and samples of one run.
 
     ``damage``: messages about the parts that could not be read. ``digest``: the SHA-256 of the journal's bytes. ``excused``:
-    periods in which bad samples count as unknown; the evaluation sets these, and they are not recorded.
+    periods in which bad samples count as unknown; the evaluation sets these, and they are not recorded. ``histories``: each
+    workload's operations, in Jepsen's JSON shape.
     """
 
     entries: tuple[ev.Entry, ...]
     samples: Samples = field(default_factory=Samples)
+    histories: Mapping[str, bytes] = field(default_factory=dict)
     damage: tuple[str, ...] = ()
     digest: str = ""
     excused: tuple[ExcusedPeriod, ...] = ()

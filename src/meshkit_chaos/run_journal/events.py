@@ -315,6 +315,21 @@ class SamplesFlushed(Event, frozen=True, kw_only=True, tag="samples.flushed"):
     samples: int
 
 
+class OperationsFlushed(Event, frozen=True, kw_only=True, tag="operations.flushed"):
+    """A block of a workload's history was written and synced, beside the samples. It has ``events`` JSON lines, compressed."""
+
+    workload: str
+    block: str
+    events: int
+
+
+class WorkloadFinished(Event, frozen=True, kw_only=True, tag="workload.finished"):
+    """A workload's clients have stopped, and its whole history is stored. ``final_read``: it read the final state."""
+
+    workload: str
+    final_read: bool
+
+
 class SourceDescribed(Event, frozen=True, kw_only=True, tag="source.described"):
     """A description of the metrics server behind ``source``, as that server reported it.
 
@@ -429,6 +444,8 @@ AnyEvent = (
     | TeardownIntended
     | TeardownDone
     | SamplesFlushed
+    | OperationsFlushed
+    | WorkloadFinished
     | SourceDescribed
     | MetricMissing
     | LogCollected

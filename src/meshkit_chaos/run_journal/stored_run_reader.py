@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import zlib
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +29,7 @@ def read_record(folder: Path) -> Record:
     for entry in entries:
         if isinstance(entry.event, ev.SamplesFlushed):
             try:
-                blocks.append(_read_block(folder, entry.event.block))
+                blocks.append(decode_block(_read_block(folder, entry.event.block)))
             except JournalDamaged as error:
                 problems.append(error.message)
     try:
@@ -36,11 +37,31 @@ def read_record(folder: Path) -> Record:
     except JournalDamaged as error:
         problems.append(error.message)
         samples = join_blocks([])
-    return Record(entries=tuple(entries), samples=samples, damage=tuple(problems), digest=hashlib.sha256(data).hexdigest())
+    histories = {}
+    flushed = [entry.event for entry in entries if isinstance(entry.event, ev.OperationsFlushed)]
+    for workload in dict.fromkeys(event.workload for event in flushed):
+        try:  # with a block missing, correct reads would look impossible, so none of the history is kept
+            histories[workload] = b"".join(_read_operations(folder, one.block) for one in flushed if one.workload == workload)
+        except JournalDamaged as error:
+            problems.append(error.message)
+    digest = hashlib.sha256(data).hexdigest()
+    return Record(entries=tuple(entries), samples=samples, histories=histories, damage=tuple(problems), digest=digest)
 
 
-def _read_block(folder: Path, name: str) -> Block:
-    """Read and decode a sample block. Raises JournalDamaged if it is missing, too large or fails its digest check."""
+def _read_operations(folder: Path, name: str) -> bytes:
+    """Read and decompress a block of a workload's history. Raises JournalDamaged."""
+    decompressor = zlib.decompressobj()
+    try:
+        lines = decompressor.decompress(_read_block(folder, name), _MAX_BLOCK_BYTES)
+    except zlib.error as error:
+        raise JournalDamaged(f"the block {name} of a workload's history cannot be decompressed") from error
+    if not decompressor.eof:
+        raise JournalDamaged(f"the block {name} of a workload's history is incomplete or too large")
+    return lines
+
+
+def _read_block(folder: Path, name: str) -> bytes:
+    """Read a block of samples or operations. Raises JournalDamaged if it is missing, too large or fails its digest check."""
     if not _BLOCK_NAME.fullmatch(name):
         raise JournalDamaged(f"a sample block has the invalid name {name[:80]!r}")
     path = folder / SAMPLES / name
@@ -52,4 +73,4 @@ def _read_block(folder: Path, name: str) -> Block:
         raise JournalDamaged(f"the sample block {name} cannot be read: {error.strerror}") from error
     if hashlib.sha256(data).hexdigest()[:32] != name:
         raise JournalDamaged(f"the sample block {name} was altered: its digest differs")
-    return decode_block(data)
+    return data

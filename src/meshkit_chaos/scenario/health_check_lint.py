@@ -17,7 +17,7 @@ _FULL_ADDRESS_TEMPLATE: Final = re.compile(r"\$\{(joined|var|secret)\.")
 
 def lint_check(check: Check, *, at: Location, known: TemplateNames) -> None:
     """Lint the templates and address of a check. ``at`` is the mapping with the ``http``, ``tcp`` or ``command`` key."""
-    for place, text in _templated_strings(check, at):
+    for place, text in templated_strings(check, at):
         lint_template(text, at=place, known=known)
     if isinstance(check, HttpCheck):
         lint_url(check.url, at=at.child("http", "url"))
@@ -38,7 +38,7 @@ def lint_template(text: str, *, at: Location, known: TemplateNames) -> None:
         at.report("MC116", found[0], hint=found[1])
 
 
-def _templated_strings(check: Check, at: Location) -> Iterator[tuple[Location, str]]:
+def templated_strings(check: Check, at: Location) -> Iterator[tuple[Location, str]]:
     """Yield the YAML location and text of each string in an HTTP, TCP or command check that may contain ``${…}``."""
     match check:
         case HttpCheck():

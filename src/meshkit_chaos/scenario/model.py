@@ -8,6 +8,8 @@ from msgspec import Struct
 
 from meshkit_chaos.faults import ParameterValue
 from meshkit_chaos.slo import Band, Check, Duration, Indicator, Objective, Ratio
+from meshkit_chaos.slo.probe import WorkloadCheck
+from meshkit_chaos.slo.workload import Workload
 
 ScenarioSeverity = Literal["low", "medium", "high", "critical"]
 
@@ -208,6 +210,14 @@ class Scenario(Struct, frozen=True, kw_only=True):
     blast_radius: BlastRadius = BlastRadius()
     timeout: Duration = Duration.parse("5m")
     spread: Duration = Duration(0)
+    workloads: tuple[Workload, ...] = ()
+
+    @property
+    def named_workloads(self) -> frozenset[str]:
+        """The names of the workloads that the scenario's objectives and indicators refer to."""
+        checks = (indicator.probe.check for indicator in self.indicators if indicator.probe is not None)
+        measured = (check.workload for check in checks if isinstance(check, WorkloadCheck))
+        return frozenset((*measured, *(objective.indicator for objective in self.objectives if objective.on_workload)))
 
     @property
     def quiet(self) -> bool:

@@ -121,6 +121,9 @@ class World(Struct, frozen=True, kw_only=True):
     lease: LeaderLease | None = None
     out_of_order: tuple[WorldWindow, ...] = ()
     two_leaders: tuple[WorldWindow, ...] = ()
+    writes_lost: tuple[WorldWindow, ...] = ()
+    stale_reads: tuple[WorldWindow, ...] = ()
+    token_repeats: bool = False
     vanish: tuple[WorldWindow, ...] = ()
     not_numbers: tuple[WorldWindow, ...] = ()
     frozen: tuple[WorldWindow, ...] = ()

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import Any, Final, assert_never
 
 import yaml
+from msgspec import structs
 
 from meshkit_chaos import promql
 from meshkit_chaos.faults import CATALOGUE
@@ -32,6 +33,8 @@ from meshkit_chaos.scenario.model import (
     WaitStep,
 )
 from meshkit_chaos.slo import Check, CommandCheck, Duration, HttpCheck, Indicator, Objective, Probe, Ratio, TcpCheck
+from meshkit_chaos.slo.probe import WorkloadCheck
+from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
 
 _LINE_WIDTH: Final = 110
@@ -48,6 +51,7 @@ def scenario_to_yaml(scenario: Scenario, *, environment: str | None) -> str:
     document["indicators"] = {
         indicator.name: _dump_indicator(indicator) for indicator in scenario.indicators if indicator.name in used
     }
+    document |= _omit_empty(workloads={one.name: _dump_workload(one) for one in scenario.workloads})
     document["scenarios"] = [_dump_scenario(scenario)]
     return yaml.dump(
         document, Dumper=_NoAliasDumper, sort_keys=False, allow_unicode=True, width=_LINE_WIDTH, default_flow_style=None
@@ -81,7 +85,7 @@ def _referenced_indicators(scenario: Scenario) -> frozenset[str]:
             *scenario.steady_state.indicators,
             *required,
             *_awaited_indicators(scenario.steps),
-            *(objective.indicator for objective in scenario.objectives),
+            *(objective.indicator for objective in scenario.objectives if not objective.on_workload),
             *(rail.indicator for rail in scenario.guard_rails),
             *scenario.rollback.verify,
         ]
@@ -153,16 +157,30 @@ def _dump_indicator(indicator: Indicator) -> YamlMapping:
         {"alert": indicator.query} if indicator.alert else {"promql": indicator.query, "good": str(indicator.band)}
     )
     if indicator.probe is not None:
-        keys["probe"] = _dump_probe(indicator.probe)
+        if isinstance(check := indicator.probe.check, WorkloadCheck):
+            keys = {"workload": check.workload, "measure": check.measure, "good": str(indicator.band)}
+        else:
+            keys["probe"] = _dump_check(check) | _dump_schedule(indicator.probe)
     keys |= _omit_default("state", kind=indicator.kind) | _omit_default("unknown", missing=indicator.missing)
     return keys | _omit_empty(description=indicator.description)
 
 
-def _dump_probe(probe: Probe) -> YamlMapping:
-    """Convert a probe to its YAML mapping."""
-    return {**_dump_check(probe.check), "every": str(probe.every), "timeout": str(probe.timeout)} | _omit_default(
-        "", **{"from": probe.asked_from}
-    )
+def _dump_schedule(sender: Probe | Workload) -> YamlMapping:
+    """Return the YAML keys that say when and from where a probe or a workload sends its requests."""
+    return {"every": str(sender.every), "timeout": str(sender.timeout)} | _omit_default("", **{"from": sender.asked_from})
+
+
+def _dump_workload(workload: Workload) -> YamlMapping:
+    """Convert a workload to its YAML mapping."""
+    keys: YamlMapping = {"model": workload.model, "members": workload.members, "keys": workload.keys} | _dump_schedule(workload)
+    keys |= {} if workload.members == "each" else {"clients": workload.clients}
+    if workload.command:
+        return keys | {"program": {"command": list(workload.command), "operations": list(workload.operations)}}
+    keys["operations"] = {
+        f: _dump_check(one.check) | _omit_empty(fail=one.fail, value=one.value and _omit_empty(**structs.asdict(one.value)))
+        for f, one in workload.requests.items()
+    }
+    return keys
 
 
 def _dump_check(check: Check) -> YamlMapping:
@@ -220,6 +238,10 @@ def _dump_objective(objective: Objective) -> YamlMapping:
         case "stay":
             keys |= _omit_empty(during=objective.during, tolerate=_optional_str(objective.tolerate))
             keys |= _omit_default("0%", allowed=str(objective.allowed))
+        case "always":
+            keys |= _omit_default("0s", tolerate=str(objective.tolerate))
+        case "consistent":
+            keys |= _omit_default("0s", lose=str(objective.within))
         case _:
             assert_never(objective.form)
     return keys | _omit_default(False, informational=objective.informational)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from typing import Any
 
-from msgspec import Struct
+from msgspec import Struct, structs
 from pydantic_core import ValidationError
 
 from meshkit_chaos.errors import Problem
@@ -18,11 +18,13 @@ from meshkit_chaos.scenario.environment_kinds.yaml_schema_selection import selec
 from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
 from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
 from meshkit_chaos.scenario.lint.whole_scenario_rules import lint_plans, lint_scenarios, lint_unused_indicators
+from meshkit_chaos.scenario.lint.workloads import lint_workload_names
 from meshkit_chaos.scenario.model import ScenarioFile
 from meshkit_chaos.scenario.yaml_schema.scenarios import DefaultsText, ScenariosText
 from meshkit_chaos.scenario.yaml_to_model.environment import build_environment_description
 from meshkit_chaos.scenario.yaml_to_model.indicators import LintContext, build_indicators
 from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft, build_scenario_draft
+from meshkit_chaos.scenario.yaml_to_model.workloads import build_workloads
 from meshkit_chaos.slo import Duration, Indicator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
 from meshkit_chaos.yaml_loading.model_lookup_by_path import KeyPath
@@ -115,6 +117,7 @@ class _ValidatedScenarios(Struct, frozen=True, kw_only=True):
     positions: tuple[int, ...] = ()
     broken: frozenset[str] | None = frozenset()
     defaults_broken: bool = False
+    workloads_broken: bool = False
 
 
 def _validate_scenarios(root: YamlNode, *, path: str) -> _ValidatedScenarios:
@@ -145,13 +148,21 @@ def _validate_remainder(data: Any, error_paths: list[KeyPath], problems: tuple[P
     defaults_broken = any(place[0] == "defaults" for place in error_paths)
     if not defaults_broken and "defaults" in data:
         rest["defaults"] = data["defaults"]
+    workloads_broken = any(place[0] == "workloads" for place in error_paths)
+    if not workloads_broken and "workloads" in data:
+        rest["workloads"] = data["workloads"]
     try:
         text = ScenariosText.model_validate(rest)
     except ValidationError:
         return _ValidatedScenarios(text=None, problems=problems)
     unknown = None if "indicators" in invalid_keys else frozenset(broken)
     return _ValidatedScenarios(
-        text=text, problems=problems, positions=positions, broken=unknown, defaults_broken=defaults_broken
+        text=text,
+        problems=problems,
+        positions=positions,
+        broken=unknown,
+        defaults_broken=defaults_broken,
+        workloads_broken=workloads_broken,
     )
 
 
@@ -161,17 +172,22 @@ def _build_and_lint(
     """Build and lint the scenarios and indicators of a file that passed schema validation, and return both."""
     assert validated.text is not None
     at = Location(findings, ())
+    workloads = build_workloads(validated.text.workloads or {}, at=at.child("workloads"), context=context)
+    context = structs.replace(context, workloads=None if validated.workloads_broken else workloads)
     measured = build_indicators(
         validated.text.indicators or {}, at=at.child("indicators"), context=context, broken=validated.broken
     )
     shared, defaults_at = validated.text.defaults or DefaultsText(), at.child("defaults")
     drafts = [
-        build_scenario_draft(text, at=at.child("scenarios", place), defaults=shared, defaults_at=defaults_at, measured=measured)
+        build_scenario_draft(
+            text, at=at.child("scenarios", place), defaults=shared, defaults_at=defaults_at, measured=measured, context=context
+        )
         for text, place in zip(validated.text.scenarios, validated.positions, strict=True)
     ]
     lint_scenarios(drafts, measured=measured, broken=validated.broken, context=context)
     if not validated.problems:
         lint_unused_indicators(drafts, measured, at=at.child("indicators"))
+        lint_workload_names(drafts, workloads, measured, at=at.child("workloads"))
     if validated.defaults_broken:
         findings.problems[:] = [found for found in findings.problems if found.rule != "MC120"]
     return drafts, tuple(analysed.indicator for analysed in measured.values())

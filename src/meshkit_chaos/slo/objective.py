@@ -14,7 +14,7 @@ from meshkit_chaos.slo.threshold import Band
 
 IndicatorKind = Literal["state", "event"]
 Missing = Literal["unknown", "skip"]
-Form = Literal["converge", "recover", "stay"]
+Form = Literal["converge", "recover", "stay", "always", "consistent"]
 PhaseName = Literal["deploy", "prerequisites", "baseline", "inject", "hold", "revert", "settle", "verify", "teardown"]
 
 
@@ -52,17 +52,20 @@ class ObjectiveType:
     Code asks these fields and never compares ``Objective.form`` with a name.
     """
 
-    measures: Literal["recovery", "share", "other"]
-    """A recovery time, the share of a phase in which the indicator was bad, or anything else.
+    measures: Literal["recovery", "share", "loss", "other"]
+    """A recovery time, the share of a phase in which the indicator was bad, a workload's lost writes, or anything else.
 
-    Reports, the history and ``mutate`` treat ``Finding.measured`` as a recovery time, so the other two must not set it.
+    Reports, the history and ``mutate`` treat ``Finding.measured`` as a recovery time, so the others must not set it. For
+    ``loss``, ``Objective.indicator`` names a workload.
     """
     starts_at: Literal["injection", "revert"] | None
     """The event after which the run observes the indicator for ``Objective.observed_for``; None if there is none."""
     describe: Callable[[Objective], str]
     """Returns what the objective requires, as ``plan`` prints it."""
     example: str
-    """An objective on the indicator ``one-leader``, which sets every key of its type. A test runs it and writes it back."""
+    """An objective on the indicator ``one-leader`` that sets every key of its type. A test runs it and writes it back."""
+    invariant: bool = False
+    """Whether it covers the whole run, whatever the faults are, so that all scenarios of a file can share it."""
 
 
 class Objective(Struct, frozen=True, kw_only=True):
@@ -73,6 +76,8 @@ class Objective(Struct, frozen=True, kw_only=True):
     * ``recover``: the same, measured from the revert of that injection (default: the last revert).
     * ``stay``: the indicator must be good in the phase ``during``, except for the share ``allowed``. Outages up to ``tolerate``
       are ignored (default: two sampling intervals, or zero for events).
+    * ``always``: the indicator must be good from the baseline to the end, except for outages up to ``tolerate``.
+    * ``consistent``: the history of the workload ``indicator`` must fit its model. Writes from ``within`` may be lost.
     """
 
     id: str
@@ -91,8 +96,13 @@ class Objective(Struct, frozen=True, kw_only=True):
 
     @property
     def type(self) -> ObjectiveType:
-        """The properties of this objective's type (``converge``, ``recover`` or ``stay``), such as what it measures."""
+        """The properties of this objective's type, such as what it measures."""
         return OBJECTIVE_TYPES[self.form]
+
+    @property
+    def on_workload(self) -> bool:
+        """Whether ``indicator`` is the name of a workload instead of an indicator."""
+        return self.type.measures == "loss"
 
     @property
     def observed_for(self) -> Duration:
@@ -124,6 +134,16 @@ def _describe_stay(objective: Objective) -> str:
     return f"{objective.indicator} stays good during {objective.during} (may be bad for {objective.allowed} of the time)"
 
 
+def _describe_always(objective: Objective) -> str:
+    exception = f", except for up to {objective.tolerate} at a time" if objective.tolerate and objective.tolerate.ns else ""
+    return f"{objective.indicator} is good from the baseline to the end of the run{exception}"
+
+
+def _describe_consistent(objective: Objective) -> str:
+    exception = f", except that {objective.within} of writes may be lost" if objective.within and objective.within.ns else ""
+    return f"the history of the workload {objective.indicator} has no anomaly{exception}"
+
+
 _RECOVERY_KEYS: Final = "within: 5s, settle: 2s, after: leader-dies, onset_within: 4s, disturbance: optional, flaps: allowed"
 OBJECTIVE_TYPES: Final[Mapping[Form, ObjectiveType]] = {
     "converge": ObjectiveType(
@@ -143,5 +163,19 @@ OBJECTIVE_TYPES: Final[Mapping[Form, ObjectiveType]] = {
         starts_at=None,
         describe=_describe_stay,
         example="{stay: one-leader, during: hold, allowed: 1%, tolerate: 1s}",
+    ),
+    "always": ObjectiveType(
+        measures="share",
+        starts_at=None,
+        describe=_describe_always,
+        example="{always: one-leader, tolerate: 1s}",
+        invariant=True,
+    ),
+    "consistent": ObjectiveType(
+        measures="loss",
+        starts_at=None,
+        describe=_describe_consistent,
+        example="{consistent: numbers, lose: 1s}",
+        invariant=True,
     ),
 }

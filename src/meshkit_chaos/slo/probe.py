@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -64,6 +64,13 @@ class CommandCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="co
 Check = HttpCheck | TcpCheck | CommandCheck
 
 
+class WorkloadCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="workload"):
+    """A measurement of a workload's recent operations, which a probe records instead of contacting a member."""
+
+    workload: str
+    measure: Literal["success", "latency"] = "success"
+
+
 class Probe(Struct, frozen=True, kw_only=True):
     """A check that runs against each member on an open-loop schedule, and is recorded as metrics.
 
@@ -73,7 +80,7 @@ class Probe(Struct, frozen=True, kw_only=True):
     """
 
     name: str
-    check: Check
+    check: Check | WorkloadCheck
     every: Duration = Duration(200 * 10**6)
     timeout: Duration
     asked_from: str = ""

@@ -309,6 +309,12 @@ _TABLE: Final = (
         "loaded. Fix or upgrade its package.",
         bad="- fault: hung-restart  # its package fails on import", good="- fault: hung-restart  # its package works",
     ),
+    Rule(
+        id="MC144", name="workload",
+        reason="A workload needs the operations of its model, and requests that use the generated keys and values. Otherwise, "
+        "its history could not show an anomaly.",
+        bad='add: {tcp: {send: "SADD numbers 1\\r\\n", …}}', good='add: {tcp: {send: "SADD ${key} ${value}\\r\\n", …}}',
+    ),
     *OTHER_FILE_RULES,
 )  # fmt: skip
 

@@ -42,6 +42,8 @@ class EnvironmentKind:
 
     If not, the fault counts as effective if it was active throughout.
     """
+    runs_workloads = False
+    """Whether the driver's environments implement ``RunsWorkloads``."""
     look_every_s = 0.5
     """The interval in seconds between checks for members that exited unexpectedly."""
     teardown_within = Duration(10 * 10**9)

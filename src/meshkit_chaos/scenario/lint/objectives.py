@@ -21,7 +21,7 @@ def lint_objectives(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicat
 
     ``measured`` holds the indicators of the scenario file, by name.
     """
-    objectives = draft.scenario.objectives
+    objectives = draft.scenario.objectives[: len(draft.text.objectives)]  # invariants do not show that a fault was noticed
     at = draft.at.child("objectives")
     if not objectives:
         at.report(
@@ -36,13 +36,12 @@ def lint_objectives(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicat
     else:
         deciding = [objective for objective in objectives if not objective.informational]
         _lint_fault_coverage(deciding, at, faultless=draft.scenario.quiet)
-    _lint_duplicate_ids(objectives, at)
+    _lint_duplicate_ids(draft.scenario.objectives, draft.objectives_at)
     faults = [placed.step.id for placed in draft.steps if isinstance(placed.step, FaultStep)]
-    for number, objective in enumerate(objectives):
-        place = at.child(number)
+    for objective, place in zip(draft.scenario.objectives, draft.objectives_at, strict=True):
         _lint_after(objective, faults, place)
         _lint_tolerance(objective, draft.scenario.steady_state.lasting, place)
-        if (found := measured.get(objective.indicator)) is not None:
+        if not objective.on_workload and (found := measured.get(objective.indicator)) is not None:
             _lint_measurable(objective, found, place)
 
 
@@ -86,14 +85,14 @@ def _lint_tolerance(objective: Objective, baseline: Duration, at: Location) -> N
         at.child("tolerate").report("MC105", message, hint=f"write less than {baseline}")
 
 
-def _lint_duplicate_ids(objectives: tuple[Objective, ...], at: Location) -> None:
+def _lint_duplicate_ids(objectives: tuple[Objective, ...], places: tuple[Location, ...]) -> None:
     """Report each objective of a scenario whose id an earlier objective already has."""
     first: dict[str, int] = {}
     for number, objective in enumerate(objectives):
         if objective.id in first:
-            line = at.child(first[objective.id]).line
+            line = places[first[objective.id]].line
             message = f"two objectives are called {objective.id!r}; the first is on line {line}"
-            at.child(number).report("MC110", message, hint="give one of them an `id`")
+            places[number].report("MC110", message, hint="give one of them an `id`")
         first.setdefault(objective.id, number)
 
 

@@ -17,6 +17,7 @@ from meshkit_chaos.scenario.lint.objectives import lint_multiple_series, lint_ob
 from meshkit_chaos.scenario.lint.probe_usage_in_queries import connect_only_probes
 from meshkit_chaos.scenario.lint.similar_names import lint_name_spellings
 from meshkit_chaos.scenario.lint.steps import lint_role, lint_steps
+from meshkit_chaos.scenario.lint.workloads import lint_workload_objectives
 from meshkit_chaos.scenario.model import (
     CheckPrerequisite,
     FaultStep,
@@ -148,7 +149,7 @@ def lint_connect_only(draft: ScenarioDraft) -> None:
             message = (
                 f"the probe {probes[0]!r} only opens a TCP connection, which the kernel still accepts during the {fault} fault"
             )
-            draft.at.child("objectives", number, objective.form).report(
+            draft.objectives_at[number].child(objective.form).report(
                 "MC142", message, hint=CONNECT_ONLY_HINT, severity="warning"
             )
 
@@ -251,6 +252,7 @@ def lint_scenarios(
         _lint_prerequisites(draft, context)
         lint_baseline(draft, measured, context.environment)
         lint_objectives(draft, measured)
+        lint_workload_objectives(draft, context)
         lint_missing_hold_phase(draft)
         lint_faultless_scenario(draft)
         lint_undetectable_client_faults(draft, context.environment)

@@ -1,10 +1,10 @@
-"""The YAML schema of a scenario's ``objectives`` (SLOs): ``converge``, ``recover`` and ``stay``."""
+"""The YAML schema of a scenario's ``objectives`` (SLOs) and ``invariants``."""
 
 from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from meshkit_chaos.slo import Form, Objective
+from meshkit_chaos.slo import Duration, Form, Objective
 from meshkit_chaos.yaml_loading.field_types import (
     TAG_PREFIX,
     DurationOrZero,
@@ -115,9 +115,58 @@ class StayText(StrictModel):
         )
 
 
+class _InvariantText(StrictModel):
+    """The YAML keys that the objectives for a whole run share."""
+
+    id: Identifier | None = optional_key(
+        "The name of the objective, which must be unique in the scenario. The default combines the objective's type and "
+        "its indicator or workload."
+    )
+    informational: bool | None = optional_key(
+        "Measure and report the objective, but do not let it affect the verdict.", Objective.informational
+    )
+
+
+class AlwaysText(_InvariantText):
+    """An invariant: the indicator must be good from the baseline to the end of the run."""
+
+    always: Line = required_key("The indicator that must always be good.", examples=["at-most-one-leader"])
+    tolerate: DurationOrZero | None = optional_key(
+        "Ignore violations up to this length, for a system that allows a brief overlap by design.", default="0s"
+    )
+
+    def value(self) -> Objective:
+        """Convert these YAML settings to a frozen objective."""
+        name, tolerate = self.id or f"always-{self.always}", self.tolerate or Duration(0)
+        return build_value(Objective, self, id=name, form="always", indicator=self.always, tolerate=tolerate)
+
+
+class ConsistentText(_InvariantText):
+    """An invariant: the history of a workload's operations must have no anomaly, such as a lost write or a stale read."""
+
+    consistent: Line = required_key("The workload whose history is checked.", examples=["numbers"])
+    lose: DurationOrZero | None = optional_key(
+        "Allow the loss of acknowledged writes, if all lost ones were sent within a period of this length. Only for the models "
+        "`set` and `queue`.",
+        default="0s",
+        examples=["11s"],
+    )
+
+    def value(self) -> Objective:
+        """Convert these YAML settings to a frozen objective."""
+        name, within = self.id or f"consistent-{self.consistent}", self.lose or Duration(0)
+        return build_value(Objective, self, id=name, form="consistent", indicator=self.consistent, within=within)
+
+
+InvariantText = Annotated[
+    Annotated[AlwaysText, Tag(TAG_PREFIX + "always")] | Annotated[ConsistentText, Tag(TAG_PREFIX + "consistent")],
+    discriminate_by_key("always", "consistent", what="an invariant"),
+]
 ObjectiveText = Annotated[
     Annotated[ConvergeText, Tag(TAG_PREFIX + "converge")]
     | Annotated[RecoverText, Tag(TAG_PREFIX + "recover")]
-    | Annotated[StayText, Tag(TAG_PREFIX + "stay")],
-    discriminate_by_key("converge", "recover", "stay", what="an objective"),
+    | Annotated[StayText, Tag(TAG_PREFIX + "stay")]
+    | Annotated[AlwaysText, Tag(TAG_PREFIX + "always")]
+    | Annotated[ConsistentText, Tag(TAG_PREFIX + "consistent")],
+    discriminate_by_key("converge", "recover", "stay", "always", "consistent", what="an objective"),
 ]

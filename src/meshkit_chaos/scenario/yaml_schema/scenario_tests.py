@@ -285,9 +285,22 @@ class WorldText(StrictModel):
         examples=[{"from": "0s", "for": "3s"}],
     )
     two_leaders: Windows | None = optional_key(
-        "Periods in which a second member also claims to be the leader.",
+        "Periods in which a second member also claims to be the leader, and a workload's lock is granted to every client.",
         alias="two leaders",
         examples=[{"from": "1s", "for": "2s"}],
+    )
+    writes_lost: Windows | None = optional_key(
+        "Periods in which a workload's writes are acknowledged, but not stored.",
+        alias="writes are lost",
+        examples=[{"from": "0s", "for": "1s"}],
+    )
+    stale_reads: Windows | None = optional_key(
+        "Periods in which a workload's reads of a register return its previous value.",
+        alias="reads are stale",
+        examples=[{"from": "5s", "for": "1s"}],
+    )
+    token_repeats: bool | None = optional_key(
+        "Give every holder of a workload's lock the same fencing token.", World.token_repeats, alias="token repeats"
     )
     metrics_vanish: MetricsWindows | None = optional_key(
         "Periods in which metrics are not exported.", alias="metrics vanish", examples=[{"from": "1s", "for": "4s"}]

@@ -23,7 +23,8 @@ from meshkit_chaos.scenario.model import (
     WaitStep,
 )
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import CheckText
-from meshkit_chaos.scenario.yaml_schema.objectives import ObjectiveText
+from meshkit_chaos.scenario.yaml_schema.objectives import InvariantText, ObjectiveText
+from meshkit_chaos.scenario.yaml_schema.workloads import WorkloadText
 from meshkit_chaos.slo import Indicator, Probe
 from meshkit_chaos.yaml_loading.field_types import (
     TAG_PREFIX,
@@ -91,6 +92,12 @@ class IndicatorText(StrictModel):
         examples=["etcd_server_has_leader == 0"],
     )
     probe: ProbeText | None = optional_key("Measure the indicator by sending a check to each member at a fixed interval.")
+    workload: Line | None = optional_key("Measure the operations of this workload, instead of using a query or a probe.")
+    measure: Literal["success", "latency"] | None = optional_key(
+        "What to measure of the `workload`: the share of operations that succeed, from 0 to 1, or the time of the slowest one, "
+        "in seconds.",
+        default="success",
+    )
     good: BandText | None = optional_key(
         "The threshold: the values that count as good, such as `== 1`, `<= 0.5` or `between 1 and 3`. Put it in quotes: "
         '`">= 1"`. For probes, `need` sets the threshold. For `kind: event`, the default is `== 0` (no increase).',
@@ -352,6 +359,9 @@ class DefaultsText(StrictModel):
     steady_state: SteadyStateText | None = optional_key(
         "The definition of a healthy system, which is checked before any fault is injected."
     )
+    invariants: list[InvariantText] | None = optional_key(
+        "Objectives for the whole run, in addition to `objectives`. An entry of `objectives` with the same id replaces one."
+    )
     guard_rails: list[GuardRailText] | None = optional_key("Conditions that abort the run early and roll it back.")
     rollback: RollbackText | None = optional_key("The timeout of the rollback, and what must be true afterwards.")
     spread: DurationOrZero | None = optional_key(
@@ -369,7 +379,7 @@ class DefaultsText(StrictModel):
 
     DEFAULTABLE: ClassVar[tuple[str, ...]] = (
         "owner", "severity", "tags", "modules", "steady_state", "guard_rails", "rollback", "spread", "repeats",
-        "blast_radius",
+        "blast_radius", "invariants",
     )  # fmt: skip
     """The scenario keys that can be set under ``defaults``."""
 
@@ -405,5 +415,8 @@ class ScenariosText(StrictModel):
     defaults: DefaultsText | None = optional_key("Default settings for all scenarios in this file.")
     indicators: dict[Identifier, IndicatorText] | None = optional_key(
         "The indicators (SLIs) that scenarios can measure, by name."
+    )
+    workloads: dict[Identifier, WorkloadText] | None = optional_key(
+        "The workloads, by name. A scenario runs those that its objectives or indicators name."
     )
     scenarios: Annotated[list[ScenarioText], Field(min_length=1)] = required_key("The scenarios (chaos experiments).")

@@ -18,7 +18,8 @@ from meshkit_chaos.scenario.placeholder_validation import TemplateNames
 from meshkit_chaos.scenario.promql_static_analysis import InvalidQuery, QueryFacts, analyse_query
 from meshkit_chaos.scenario.yaml_schema.scenarios import IndicatorText, ProbeText
 from meshkit_chaos.slo import Band, CommandCheck, Duration, HttpCheck, Indicator, Probe
-from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE
+from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE, WorkloadCheck
+from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value, field_default
 from meshkit_chaos.yaml_loading.problem_collector import Location
 
@@ -56,6 +57,8 @@ class LintContext(Struct, frozen=True, kw_only=True):
     environment: EnvironmentDescription | None
     round_every: Duration
     exported: ExportedSeries | None = None
+    workloads: Mapping[str, Workload] | None = {}
+    """The file's workloads, or None if some are invalid."""
 
     @property
     def known_templates(self) -> TemplateNames:
@@ -89,8 +92,8 @@ def build_indicators(
 
 
 def _extracts_value(probe: Probe) -> bool:
-    """Return whether a health probe is an HTTP check that reads a number from the JSON response."""
-    return isinstance(probe.check, HttpCheck) and probe.check.path is not None
+    """Return whether a probe records a number: from a JSON response, or about a workload."""
+    return isinstance(probe.check, WorkloadCheck) or (isinstance(probe.check, HttpCheck) and probe.check.path is not None)
 
 
 def _link_to_probes(analysed: AnalysedIndicator, probes: Mapping[str, Probe]) -> AnalysedIndicator:
@@ -156,6 +159,10 @@ def _comes_only_from_probes(metric: str, context: LintContext) -> bool:
 
 def _build_indicator(name: str, text: IndicatorText, *, at: Location, context: LintContext) -> AnalysedIndicator:
     """Build one indicator (SLI) from its YAML settings, analyse its query, and report its lint problems."""
+    if text.workload is not None:
+        return _build_workload_indicator(name, text, text.workload, at=at, context=context)
+    if text.measure is not None:
+        at.child("measure").report("MC144", "`measure` needs a `workload`", hint="add `workload: NAME`", of_key=True)
     probe = _build_probe(name, text.probe, at=at.child("probe"), context=context) if text.probe is not None else None
     query, band = _resolve_query_and_threshold(name, text, at=at)
     has_query = text.promql is not None or text.alert is not None
@@ -178,6 +185,36 @@ def _build_indicator(name: str, text: IndicatorText, *, at: Location, context: L
     )
     every = probe.every if probe is not None else context.round_every
     return AnalysedIndicator(indicator=indicator, every=every, facts=facts if isinstance(facts, QueryFacts) else None)
+
+
+def _build_workload_indicator(
+    name: str, text: IndicatorText, workload_name: str, *, at: Location, context: LintContext
+) -> AnalysedIndicator:
+    """Build an indicator on a workload's operations. It is recorded by a probe that contacts no member."""
+    for key in ("promql", "alert", "probe", "kind"):
+        if getattr(text, key) is not None:
+            at.child(key).report("MC014", f"`{key}` cannot be combined with `workload`", hint=f"remove `{key}`", of_key=True)
+    check = WorkloadCheck(workload=workload_name, measure=text.measure or "success")
+    if text.good is None:
+        hint = 'good: ">= 0.9"' if check.measure == "success" else 'good: "< 0.1"'
+        at.report("MC113", f"the indicator {name!r} has no threshold", hint=hint, of_key=True)
+    workload = find_workload(workload_name, context, at=at.child("workload")) or Workload(name="", model="set", operations=())
+    every = max(field_default(Probe.every), workload.every * 2)
+    probe = Probe(name=name, check=check, every=every, timeout=every * 2 + workload.timeout, asked_from=workload.asked_from)
+    query = f'max({PROBE_VALUE}{{probe="{name}"}})'
+    indicator = build_value(
+        Indicator, text, name=name, query=query, band=text.good or Band("==", 1.0), source=name, probe=probe
+    )
+    facts = analyse_query(query)
+    return AnalysedIndicator(indicator=indicator, every=every, facts=facts if isinstance(facts, QueryFacts) else None)
+
+
+def find_workload(name: str, context: LintContext, *, at: Location) -> Workload | None:
+    """Return the workload that a key at ``at`` names, or report that the file has none of that name."""
+    if context.workloads is not None and name not in context.workloads:
+        hint = at.suggest(name, context.workloads) or f"workloads: {', '.join(context.workloads) or 'none'}"
+        at.report("MC144", f"unknown workload {name!r}", hint=hint)
+    return (context.workloads or {}).get(name)
 
 
 def _query_key(text: IndicatorText) -> str:
@@ -279,7 +316,7 @@ def _build_probe(name: str, text: ProbeText, *, at: Location, context: LintConte
     check = text.value()
     lint_check(check, at=at, known=context.known_templates)
     if text.asked_from is not None and context.environment is not None:
-        _lint_probe_origin(text.asked_from, context.environment, at=at.child("from"))
+        lint_client_name(text.asked_from, context.environment, at=at.child("from"))
     is_command = isinstance(check, CommandCheck)
     every = text.every or (_MIN_COMMAND_INTERVAL if is_command else field_default(Probe.every))
     fastest = _MIN_COMMAND_INTERVAL if is_command else _MIN_PROBE_INTERVAL
@@ -291,8 +328,8 @@ def _build_probe(name: str, text: ProbeText, *, at: Location, context: LintConte
     return build_value(Probe, text, name=name, check=check, every=every, timeout=text.timeout or every)
 
 
-def _lint_probe_origin(client: str, environment: EnvironmentDescription, *, at: Location) -> None:
-    """Report a probe whose ``from`` key (the client that sends it) names no long-running client of the environment."""
+def lint_client_name(client: str, environment: EnvironmentDescription, *, at: Location) -> None:
+    """Report a ``from`` key of a probe or a workload that names no long-running client of the environment."""
     clients = [one.name for one in environment.clients if not one.once]
     if client not in clients:
         hint = at.suggest(client, clients) or (
@@ -300,4 +337,4 @@ def _lint_probe_origin(client: str, environment: EnvironmentDescription, *, at: 
             if clients
             else "add a long-running client under `clients`, or remove `from`"
         )
-        at.report("MC139", f"{environment.name} has no client {client!r} to probe from", hint=hint)
+        at.report("MC139", f"{environment.name} has no client {client!r} to send requests from", hint=hint)

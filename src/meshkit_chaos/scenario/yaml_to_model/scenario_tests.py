@@ -132,6 +132,8 @@ def _build_world(text: WorldText, *, shared_series: Mapping[Labels, WorldSeries]
         lease=text.lease.value() if text.lease else None,
         out_of_order=_build_time_windows(text.out_of_order),
         two_leaders=_build_time_windows(text.two_leaders),
+        writes_lost=_build_time_windows(text.writes_lost),
+        stale_reads=_build_time_windows(text.stale_reads),
         vanish=_build_time_windows(text.metrics_vanish),
         not_numbers=_build_time_windows(text.metrics_are_nan),
         frozen=_build_time_windows(text.metrics_freeze),

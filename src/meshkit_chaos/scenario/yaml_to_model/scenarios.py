@@ -52,7 +52,7 @@ from meshkit_chaos.scenario.yaml_schema.scenarios import (
     WhenText,
 )
 from meshkit_chaos.scenario.yaml_to_model.fault_parameters import resolve_fault_parameters
-from meshkit_chaos.scenario.yaml_to_model.indicators import AnalysedIndicator
+from meshkit_chaos.scenario.yaml_to_model.indicators import AnalysedIndicator, LintContext
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location
@@ -79,6 +79,8 @@ class ScenarioDraft(Struct, frozen=True, kw_only=True):
     steps: tuple[LocatedStep, ...]
     uses: tuple[tuple[str, Location], ...]
     shared: DefaultsText
+    objectives_at: tuple[Location, ...]
+    """The location of each objective. The scenario's own come first, and then its invariants."""
 
     def is_set(self, key: str) -> bool:
         """Return whether the scenario or the file's defaults set ``key`` explicitly, even to its default value."""
@@ -96,7 +98,13 @@ def _key_location(key: str, *, text: ScenarioText, at: Location, defaults_at: Lo
 
 
 def build_scenario_draft(
-    text: ScenarioText, *, at: Location, defaults: DefaultsText, defaults_at: Location, measured: dict[str, AnalysedIndicator]
+    text: ScenarioText,
+    *,
+    at: Location,
+    defaults: DefaultsText,
+    defaults_at: Location,
+    measured: dict[str, AnalysedIndicator],
+    context: LintContext,
 ) -> ScenarioDraft:
     """Build one scenario from its validated YAML, together with the source locations that lint needs.
 
@@ -106,12 +114,29 @@ def build_scenario_draft(
     steps = _StepBuilder(placed).build_steps(text.steps, at.child("steps"))
     scenario = _build_scenario(text, steps=steps, shared=defaults)
     place = partial(_key_location, text=text, at=at, defaults_at=defaults_at)
-    uses = tuple(_find_indicator_uses(scenario, place, placed))
+    own_ids = {objective.id for objective in scenario.objectives}
+    listed = (defaults.invariants if text.invariants is None else text.invariants) or ()
+    invariants = {number: one.value() for number, one in enumerate(listed) if one.value().id not in own_ids}
+    objectives_at = (
+        *(at.child("objectives", number) for number in range(len(scenario.objectives))),
+        *(place("invariants").child(number) for number in invariants),
+    )
+    scenario = structs.replace(scenario, objectives=(*scenario.objectives, *invariants.values()))
+    uses = tuple(_find_indicator_uses(scenario, place, placed, objectives_at))
     used = with_probe_dependencies((name for name, _ in uses), measured)
     indicators = tuple(found.indicator for name, found in measured.items() if name in used)
     complete = structs.replace(scenario, indicators=indicators)
+    workloads = (context.workloads or {}).values()
+    complete = structs.replace(complete, workloads=tuple(one for one in workloads if one.name in complete.named_workloads))
     return ScenarioDraft(
-        scenario=complete, text=text, at=at, defaults_at=defaults_at, steps=tuple(placed), uses=uses, shared=defaults
+        scenario=complete,
+        text=text,
+        at=at,
+        defaults_at=defaults_at,
+        steps=tuple(placed),
+        uses=uses,
+        shared=defaults,
+        objectives_at=objectives_at,
     )
 
 
@@ -230,7 +255,7 @@ def _build_ramp(text: RampText) -> Ramp:
 
 
 def _find_indicator_uses(
-    scenario: Scenario, locate: Callable[[str], Location], steps: list[LocatedStep]
+    scenario: Scenario, locate: Callable[[str], Location], steps: list[LocatedStep], objectives_at: tuple[Location, ...]
 ) -> Iterator[tuple[str, Location]]:
     """Yield the name and location of every reference to an indicator in a scenario."""
     for number, name in enumerate(scenario.steady_state.indicators):
@@ -243,8 +268,9 @@ def _find_indicator_uses(
             yield placed.step.until, placed.at.child("until")
         if isinstance(placed.step, FaultStep):
             yield from ((condition.until, placed.at.child(key, "until")) for key, condition in placed.step.wait_conditions)
-    for number, objective in enumerate(scenario.objectives):
-        yield objective.indicator, locate("objectives").child(number, objective.form)
+    for objective, at in zip(scenario.objectives, objectives_at, strict=True):
+        if not objective.on_workload:
+            yield objective.indicator, at.child(objective.form)
     for number, rail in enumerate(scenario.guard_rails):
         yield rail.indicator, locate("guard_rails").child(number, "indicator")
     for number, name in enumerate(scenario.rollback.verify):

@@ -23,12 +23,15 @@ from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
 from meshkit_chaos.environments.http_tcp_command_checks import command_result, run_redacted_check
 from meshkit_chaos.environments.kinds.attached.member_spec_resolution import resolve_attached
+from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION
+from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets, with_absolute_paths
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, find_program, kill_orphaned_commands
 from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
     Impose,
@@ -53,6 +56,7 @@ from meshkit_chaos.plan import Capabilities, capabilities_of
 from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ObserveSettings, StateCheck
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
+from meshkit_chaos.slo.workload import Workload
 
 _ROLE_TIMEOUT: Final = Duration(2 * 10**9)
 _POLL_INTERVAL_S: Final = 0.05
@@ -206,6 +210,22 @@ class AttachedEnvironment:
         return await run_redacted_check(
             check, values=spec.values, secrets=self.secrets, may_run=NO_COMMANDS, client=self._client, timeout=timeout
         )
+
+    def open_workload_client(self, workload: Workload) -> WorkloadClient:
+        """Return a client that reaches the members from this machine."""
+        from meshkit_chaos.environments.workload_clients.client_factory import open_client  # noqa: PLC0415  # not in watchdogs
+
+        access = ClientAccess(
+            values={name: spec.values for name, spec in self._specs.items()},
+            location=lambda _: HOST_LOCATION,
+            http=self._client,
+            secrets=self.secrets,
+            may_run=self._may_run,
+            folder=_working_directory(self._description),
+            env={name: self.secrets.reveal(text) for name, text in self.state.members[0].env.items()},
+            ledger=Ledger(folder=self._folder, required=True),
+        )
+        return open_client(workload, access)
 
     async def _check_command(self, spec: MemberSpec, check: CommandCheck, within: Duration) -> CheckResult:
         """Run a command check against a member, with the environment variables needed to reach the members.

@@ -17,6 +17,7 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 from meshkit_chaos.scenario.model import CheckPrerequisite, Scenario
 from meshkit_chaos.slo import Check, HttpCheck, TcpCheck
+from meshkit_chaos.slo.probe import WorkloadCheck
 
 
 class ClusterNeed(Enum):
@@ -116,7 +117,8 @@ def find_cluster_needs(
     checks = list(_environment_checks(description))
     for scenario in scenarios:
         found.update(_needs_of_faults(scenario, mesh))
-        checks += [indicator.probe.check for indicator in scenario.indicators if indicator.probe]
+        probed = (indicator.probe.check for indicator in scenario.indicators if indicator.probe)
+        checks += [check for check in probed if not isinstance(check, WorkloadCheck)]
         checks += [prerequisite.check for prerequisite in scenario.prerequisites if isinstance(prerequisite, CheckPrerequisite)]
     if mesh.pause_helper is not None and found.intersection(LIMIT_NEEDS):
         found.add(ClusterNeed.METERING)

@@ -5,6 +5,7 @@ Templates are filled in, and secrets are redacted from results. On loopback, all
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -15,9 +16,11 @@ from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.http_tcp_command_checks import run_redacted_check
 from meshkit_chaos.environments.kinds.process.certificates import MemberClients
 from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, ClientLocation, MemberLocation, NetworkLocation
+from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger
+from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.network.namespace_control_client import IsolatedNetwork, Streams
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Check, CheckResult, Duration, HttpCheck
@@ -69,11 +72,7 @@ class MemberChecker:
         ``origin`` names the client from whose network the check is sent. If ``verify`` is true, the member's certificate is
         verified as a real client would.
         """
-        reach, clients = self.location_of(member), self._default_clients
-        if origin and self.lab is not None:
-            reach = ClientLocation(self.lab, origin)
-            clients = self._clients_by_origin.get(origin) or MemberClients(self._description, self._data, reach.connect)
-            self._clients_by_origin[origin] = clients
+        reach, clients = self._route(member, origin)
         keep_alive = bool(origin) or _wants_keep_alive(check)  # from a client, a handshake would add to the link's delay
         return await run_redacted_check(
             check,
@@ -84,6 +83,28 @@ class MemberChecker:
             timeout=timeout,
             marker=self._marker,
             reach=reach,
+        )
+
+    def _route(self, member: str, origin: str) -> tuple[NetworkLocation, MemberClients]:
+        """Return where requests to a member start, and their HTTP clients. ``origin`` names a client, or is empty."""
+        if not origin or self.lab is None:
+            return self.location_of(member), self._default_clients
+        reach = ClientLocation(self.lab, origin)
+        if origin not in self._clients_by_origin:
+            self._clients_by_origin[origin] = MemberClients(self._description, self._data, reach.connect)
+        return reach, self._clients_by_origin[origin]
+
+    def client_access(self, origin: str, values: Mapping[str, Mapping[str, str]]) -> ClientAccess:
+        """Return the way to the members from the network of the client ``origin``. ``values`` are their template values."""
+        return ClientAccess(
+            values=values,
+            location=lambda member: self._route(member, origin)[0],
+            http=self._route(next(iter(values)), origin)[1].seeing,
+            secrets=self._secrets,
+            may_run=self.may_run,
+            folder=Path(self._description.path).parent,
+            env={**os.environ, MARKER_VARIABLE: self._marker},
+            ledger=Ledger(folder=self._data, required=True),
         )
 
     async def run_member_command(

@@ -47,6 +47,7 @@ from meshkit_chaos.environments.kinds.process.verified_binaries import install_b
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
 from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, log_name
+from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
@@ -74,6 +75,7 @@ from meshkit_chaos.plan import Capabilities, capabilities_of
 from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ReadinessCheck
 from meshkit_chaos.slo import Check, CheckResult, Duration
+from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
 
 
@@ -407,6 +409,13 @@ class ProcessEnvironment:
     async def check_as(self, client: str, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # as above
         """Run a check against a member from the network location of ``client``, so that network faults affect it."""
         return await self._checker.run_check(member, check, timeout, values=self._specs[member].values, origin=client)
+
+    def open_workload_client(self, workload: Workload) -> WorkloadClient:
+        """Return a client that reaches the members from the workload's place in the network."""
+        from meshkit_chaos.environments.workload_clients.client_factory import open_client  # noqa: PLC0415  # not in watchdogs
+
+        values = {member.name: self._specs[member.name].values for member in self._description.members}
+        return open_client(workload, self._checker.client_access(workload.asked_from, values))
 
     async def run_member_command(
         self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool

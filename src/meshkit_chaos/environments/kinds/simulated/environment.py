@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from functools import partial
 from itertools import count
 from typing import Final, Literal
 
@@ -23,6 +24,8 @@ from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttp
 from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
 from meshkit_chaos.environments.kinds.simulated.links import check_port_name
 from meshkit_chaos.environments.kinds.simulated.resource_fault_effects import request_delay_s, simulated_readings, write_delay_s
+from meshkit_chaos.environments.kinds.simulated.workload_store import MemberBehaviour, SimulatedClient, WorkloadStore
+from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.secret_resolution_and_redaction import secret_reference
 from meshkit_chaos.environments.template_substitution import render, render_check
 from meshkit_chaos.errors import EnvironmentProblem
@@ -48,6 +51,7 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
 from meshkit_chaos.scenario.tls_certificate_settings import certificate_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
+from meshkit_chaos.slo.workload import Workload
 
 _RESPONSE_TIME_S: Final = 0.001
 _REQUEST_TIMEOUT_S: Final = 5.0
@@ -95,6 +99,7 @@ class SimulatedEnvironment:
             member.name: self._template_values(member.name, member.ports, overrides or {}) for member in description.members
         }
         self._client = SimulatedHttpClient(self.answer)
+        self._store = WorkloadStore()
 
     def _template_values(self, name: str, ports: tuple[str, ...], overrides: Mapping[str, str]) -> dict[str, str]:
         variables = {f"var.{key}": text for key, text in {**self._description.vars, **overrides}.items()}
@@ -228,6 +233,22 @@ class SimulatedEnvironment:
             await asyncio.sleep(timeout.seconds)
             return CheckResult(False, f"no response within {timeout}")
         return await self.check(member, check, timeout)
+
+    def open_workload_client(self, workload: Workload) -> WorkloadClient:
+        """Return a client of the simulated system's data."""
+        return SimulatedClient(self._store, workload.model, partial(self._behaviour_of, workload.asked_from))
+
+    def _behaviour_of(self, client: str, name: str) -> MemberBehaviour:
+        """Return how a member treats an operation from the network of ``client`` right now."""
+        now, member = self._clock.monotonic_ns(), self.mesh.members[name]
+        self.mesh.advance(now)
+        reachable = not client or self.mesh.links.are_connected(client, name, now)
+        return MemberBehaviour(
+            up=member.up,
+            responsive=member.available and reachable,
+            serves=self.mesh.accepts_writes,
+            leads=self.mesh.leader == name,
+        )
 
     def _can_reach(self, client: str, member: str, check: Check) -> bool:
         """Return whether packets pass between a client and the port of a member that a check uses."""

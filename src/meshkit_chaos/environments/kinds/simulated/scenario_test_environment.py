@@ -7,6 +7,7 @@ run's events, because the script's time windows are relative to them.
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import math
 import re
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -20,6 +21,7 @@ from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.kinds.simulated.certificates import certificate_failure
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import cached_response
+from meshkit_chaos.environments.kinds.simulated.workload_store import MemberBehaviour
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CONDITION_NAMES, FIRST_LEVERS, Kill, LeverCall, MemberState, lever_name
 from meshkit_chaos.plan import Capabilities
@@ -211,6 +213,19 @@ class ScriptedEnvironment(SimulatedEnvironment):
             await asyncio.sleep(timeout.seconds)  # a write without a leader waits for one
             return CheckResult(False, f"no response within {timeout}")
         return CheckResult(True, "the check succeeds", value)
+
+    def _behaviour_of(self, client: str, name: str) -> MemberBehaviour:
+        """Return how a member treats an operation right now, with the anomalies that the test's script plants."""
+        now = self._advance()
+        return dataclasses.replace(
+            super()._behaviour_of(client, name),
+            serves=self._is_healthy(now),
+            leads=self._claims_leadership(name, now),
+            loses_writes=self._in_window(self._world.writes_lost, now, ""),
+            stale_reads=self._in_window(self._world.stale_reads, now, ""),
+            grants_twice=self._in_window(self._world.two_leaders, now, ""),
+            token_repeats=self._world.token_repeats,
+        )
 
     def _probe_succeeds(self, name: str, series: WorldSeries, now: int) -> bool:
         """Return whether a probe succeeds on the member ``name``, according to a metric series that the test scripts.

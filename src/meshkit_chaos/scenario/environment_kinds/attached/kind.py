@@ -19,6 +19,7 @@ class AttachedKind(EnvironmentKind):
     """The capabilities of an environment that is already running: the actions for which the user wrote commands."""
 
     remote = True
+    runs_workloads = True
     outlives_boots = True
     look_every_s = 2.0
 

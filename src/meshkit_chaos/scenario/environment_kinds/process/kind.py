@@ -18,6 +18,7 @@ class ProcessKind(EnvironmentKind):
     """
 
     restarts_unready = True
+    runs_workloads = True
 
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         """Return the actions (levers) that work on local processes. Network and membership actions must be configured."""

@@ -17,6 +17,7 @@ class SimulatedKind(EnvironmentKind):
     """The capabilities of a simulated environment. It supports every action, so that any scenario can be tried on it."""
 
     virtual = True
+    runs_workloads = True
 
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         """Return all process, network and membership actions (levers), because the simulation supports each of them."""

@@ -1,0 +1,32 @@
+"""What the clients of a workload need from an environment, whatever its kind."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+import httpx2
+
+from meshkit_chaos.environments.command_allowlist import Allowlist
+from meshkit_chaos.environments.network_vantage_point import NetworkLocation
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.subprocess_with_timeout import Ledger
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClientAccess:
+    """The way from a workload's place in the network to the members.
+
+    ``values`` has each member's template values, and ``location`` returns where connections to a member start. A client program
+    runs in ``folder`` with the variables ``env``, and is recorded in ``ledger`` so that crash recovery can end it.
+    """
+
+    values: Mapping[str, Mapping[str, str]]
+    location: Callable[[str], NetworkLocation]
+    http: httpx2.AsyncClient
+    secrets: Secrets
+    may_run: Allowlist
+    folder: Path
+    env: Mapping[str, str]
+    ledger: Ledger

@@ -1,0 +1,114 @@
+"""A workload client that passes operations to the user's program as JSON lines, and restarts it if it crashes or hangs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Mapping
+from typing import IO, Any, Final
+
+from meshkit_chaos.consistency.response_values import normalise_value
+from meshkit_chaos.environments.subprocess_with_timeout import describe_last_output, start_interactive
+from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.workload_clients.access import ClientAccess
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.slo.workload import Reply, Request, Workload
+
+_START_TIMEOUT_S: Final = 10.0
+_MAX_LINE_BYTES: Final = 32 * 1024 * 1024
+_PORT_PREFIX: Final = "member.port."
+
+
+class _BrokenProgram(Exception):
+    """The program has exited, or has written something other than a reply."""
+
+
+class ProgramClient:
+    """One process of a workload's program. It first gets the operation ``start``, so a slow start times out no real one."""
+
+    def __init__(self, workload: Workload, access: ClientAccess) -> None:
+        if workload.command not in access.may_run:
+            raise CannotRun(f"the program of the workload {workload.name} was not allowed", hint="add --allow-commands")
+        self._workload, self._access = workload, access
+        self._members = {name: _describe_member(name, values) for name, values in access.values.items()}
+        self._running: tuple[asyncio.subprocess.Process, IO[bytes]] | None = None
+        self._cleanup = contextlib.AsyncExitStack()
+        self._in_step = False
+        """Whether the program has answered every line so far."""
+        self._problem = ""
+
+    async def prepare(self) -> None:
+        """Start the program, unless it is running and in step. Raises EnvironmentProblem if it cannot be executed."""
+        if self._in_step:
+            return
+        await self.close()
+        member, values = next(iter(self._access.values.items()))
+        self._running = await self._cleanup.enter_async_context(
+            start_interactive(
+                tuple(self._access.secrets.reveal(render(text, values)) for text in self._workload.command),
+                what=f"the program of the workload {self._workload.name}",
+                env=self._access.env,
+                folder=self._access.folder,
+                ledger=self._access.ledger,
+                reach=self._access.location(member),
+                max_line=_MAX_LINE_BYTES,
+            )
+        )
+        try:
+            async with asyncio.timeout(_START_TIMEOUT_S):
+                await self._exchange({"f": "start", "members": list(self._members.values())})
+        except (TimeoutError, _BrokenProgram) as error:
+            self._problem = str(error) or f"the program did not answer `start` within {_START_TIMEOUT_S:g} s"
+
+    async def send(self, member: str, request: Request) -> Reply:
+        """Pass an operation to the program, and return the outcome that it reports."""
+        if not self._in_step:
+            return Reply("fail", error=self._problem)
+        line = {"f": request.f, "key": request.key, "value": request.value, "client": request.client}
+        try:
+            answer = await self._exchange(line | {"member": self._members[member]})
+        except _BrokenProgram as error:
+            return Reply("unknown", error=str(error))
+        value, error_text = answer.get("value"), str(answer.get("error") or "")
+        if answer["type"] == "ok":
+            return Reply("ok", list(map(normalise_value, value)) if isinstance(value, list) else normalise_value(value))
+        if answer["type"] == "fail":
+            return Reply("fail", error=error_text, declined=not error_text and request.f in ("cas", "acquire", "claim"))
+        return Reply("unknown", error=error_text)
+
+    async def _exchange(self, operation: Mapping[str, Any]) -> dict[str, Any]:
+        """Write one line to the program, and read its answer. Raises _BrokenProgram."""
+        assert self._running is not None
+        process, errors = self._running
+        assert process.stdin is not None
+        assert process.stdout is not None
+        self._in_step = False
+        if not process.stdin.is_closing():
+            process.stdin.write(json.dumps(operation).encode() + b"\n")
+        line = b""
+        try:
+            line = await process.stdout.readline()
+            answer = json.loads(line) if line else None
+        except (ValueError, RecursionError):
+            answer, line = None, line or b"a line that is too long"
+        if not line:
+            raise _BrokenProgram(f"the program exited; {describe_last_output(errors)}")
+        if not isinstance(answer, dict) or answer.get("type") not in ("ok", "fail", "info", "unknown"):
+            raise _BrokenProgram(
+                f"expected a JSON object with a `type`, but the program wrote: {line[:4096].decode(errors='replace')}"
+            )
+        self._in_step = True
+        return answer
+
+    async def close(self) -> None:
+        """Kill the program with its process group."""
+        self._in_step = False
+        await self._cleanup.aclose()
+
+
+def _describe_member(name: str, values: Mapping[str, str]) -> dict[str, Any]:
+    ports = {
+        key.removeprefix(_PORT_PREFIX): normalise_value(text) for key, text in values.items() if key.startswith(_PORT_PREFIX)
+    }
+    return {"name": name, "host": values["member.host"], "ports": ports}

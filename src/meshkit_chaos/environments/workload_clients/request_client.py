@@ -1,0 +1,128 @@
+"""A workload client that sends operations as HTTP or TCP requests, filled in from templates."""
+
+from __future__ import annotations
+
+import base64
+from typing import Final
+
+import httpx2
+
+from meshkit_chaos.consistency.models import MODELS
+from meshkit_chaos.consistency.response_values import compile_pattern, extract_value
+from meshkit_chaos.environments.http_tcp_command_checks import check_json_body
+from meshkit_chaos.environments.template_substitution import map_check_strings, render
+from meshkit_chaos.environments.workload_clients.access import ClientAccess
+from meshkit_chaos.network.namespace_control_client import Streams
+from meshkit_chaos.slo import HttpCheck, TcpCheck
+from meshkit_chaos.slo.workload import Reply, Request, RequestTemplate, Workload
+
+_MAX_RESPONSE_BYTES: Final = 32 * 1024 * 1024
+_CHUNK_BYTES: Final = 65536
+_QUOTED_BYTES: Final = 4096
+"""How much of a response becomes the error. It is shortened further only after secrets have been redacted."""
+
+
+class _NotSent(Exception):
+    """No connection could be opened, so the operation certainly did not happen."""
+
+
+class RequestClient:
+    """A client that keeps one TCP connection to each address, as a connection pool does."""
+
+    def __init__(self, workload: Workload, access: ClientAccess) -> None:
+        self._workload, self._access = workload, access
+        self._connections: dict[str, Streams] = {}
+
+    async def prepare(self) -> None:
+        """Do nothing: a connection is opened as part of the operation that needs it."""
+
+    async def send(self, member: str, request: Request) -> Reply:
+        """Send the operation's request, and classify the response."""
+        template, values = self._workload.requests[request.f], {**self._access.values[member], **_template_values(request)}
+        check = map_check_strings(template.check, lambda text: self._access.secrets.reveal(render(text, values)))
+        try:
+            if isinstance(check, HttpCheck):
+                answered, succeeded, response = await self._send_http(check)
+            else:
+                assert isinstance(check, TcpCheck)
+                response = await self._send_tcp(member, check)
+                answered, succeeded = True, check.spoken(check.expect or "") in response
+        except (_NotSent, httpx2.ConnectError, httpx2.InvalidURL, httpx2.UnsupportedProtocol) as error:
+            return Reply("fail", error=str(error) or type(error).__name__)
+        except (OSError, httpx2.HTTPError) as error:
+            return Reply("unknown", error=str(error) or type(error).__name__)
+        if succeeded:
+            return self._read_result(request.f, template, response)
+        text = response[:_QUOTED_BYTES].decode(errors="replace").strip() or "an empty response"
+        if request.f == "claim" or (template.fail and compile_pattern(template.fail).search(response)):
+            return Reply("fail", error=text, declined=answered and request.f in ("cas", "acquire", "claim"))
+        return Reply("unknown", error=text)
+
+    def _read_result(self, f: str, template: RequestTemplate, response: bytes) -> Reply:
+        if template.value is None:
+            return Reply("ok")
+        try:
+            return Reply(
+                "ok", extract_value(template.value, response, many=MODELS[self._workload.model].reads.get(f) == "list")
+            )
+        except (ValueError, RecursionError) as error:
+            return Reply("unknown", error=f"the value cannot be read from the response: {error}")
+
+    async def _send_http(self, check: HttpCheck) -> tuple[bool, bool, bytes]:
+        """Return whether the status was as expected, whether the whole check succeeded, and the body."""
+        body = bytearray()
+        async with self._access.http.stream(check.method, check.url, content=check.body, headers=check.headers) as response:
+            async for chunk in response.aiter_bytes():
+                _append_limited(body, chunk)
+        if response.status_code not in check.status:
+            return False, False, b"status %d: %s" % (response.status_code, body)
+        return True, check.path is None or check_json_body(check, bytes(body)).ok, bytes(body)
+
+    async def _send_tcp(self, member: str, check: TcpCheck) -> bytes:
+        """Send a request, and return the response up to ``until``. The connection is kept only after a clean exchange."""
+        streams = self._connections.pop(check.address, None)
+        if streams is not None and (streams[0].at_eof() or streams[1].is_closing()):
+            streams[1].close()
+            streams = None
+        reader, writer = streams = streams or await self._connect(member, check.address)
+        terminator, response, searched = check.spoken(check.until or ""), bytearray(), 0
+        try:
+            writer.write(check.spoken(check.send or ""))
+            while (end := response.find(terminator, searched)) < 0:
+                searched = max(0, len(response) - len(terminator))
+                if not (chunk := await reader.read(_CHUNK_BYTES)):
+                    raise ConnectionResetError("the member closed the connection")
+                _append_limited(response, chunk)
+            if end + len(terminator) == len(response):
+                self._connections[check.address] = streams
+        finally:
+            if check.address not in self._connections:
+                writer.close()
+        return bytes(response)
+
+    async def _connect(self, member: str, address: str) -> Streams:
+        host, _, port = address.rpartition(":")
+        try:
+            return await self._access.location(member).connect(host.strip("[]"), int(port))
+        except (OSError, OverflowError, ValueError) as error:
+            raise _NotSent(str(error)) from error
+
+    async def close(self) -> None:
+        """Close the TCP connections. The HTTP client belongs to the environment."""
+        for _, writer in self._connections.values():
+            writer.close()
+        self._connections.clear()
+
+
+def _append_limited(response: bytearray, chunk: bytes) -> None:
+    response += chunk
+    if len(response) > _MAX_RESPONSE_BYTES:
+        raise OSError(f"the response is larger than {_MAX_RESPONSE_BYTES} bytes")
+
+
+def _template_values(request: Request) -> dict[str, str]:
+    """Return the values of an operation's own templates, plain and in base64."""
+    old, value = request.value if isinstance(request.value, tuple) else (None, request.value)
+    named = {"key": request.key, "client": request.client, "old": old, "value": value}
+    plain = {name: "" if one is None else str(one) for name, one in named.items()}
+    return plain | {f"{name}.base64": base64.b64encode(text.encode()).decode() for name, text in plain.items()}

@@ -1,0 +1,45 @@
+"""Evaluates ``always`` objectives: whether an indicator was good from the baseline to the end of the run."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.judge.indicator_series import sampling_interval
+from meshkit_chaos.judge.recovery_start_points import expected_sampling_end, observation_end, observed_points
+from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay_over
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.run_journal.completed_run_data import PhaseSpan, Record, phase_spans
+from meshkit_chaos.slo import Indicator, Objective
+
+_FRESH_ROUNDS: Final = 2.5  # the last round may be in flight, and one may be skipped
+
+
+def judge_always(record: Record, objective: Objective, indicator: Indicator) -> Finding:
+    """Evaluate an ``always`` objective.
+
+    Sampling never covers every instant, so if no sample was bad, a gap of up to two samples does not prevent a pass.
+    """
+    spans = whole_run_spans(record, indicator)
+    result = judge_stay_over(spans, record, objective, indicator)
+    if result.verdict != "inconclusive" or not spans:
+        return result
+    if any(point.state == "bad" and point.end >= spans[0].start for point in observed_points(record, indicator)):
+        return result
+    with_gaps = judge_stay_over(spans, record, structs.replace(objective, tolerate=None), indicator)
+    return with_gaps if with_gaps.verdict == "pass" else result
+
+
+def whole_run_spans(record: Record, indicator: Indicator) -> tuple[PhaseSpan, ...]:
+    """Return the period from the baseline to an indicator's last sample, or nothing if the run never got that far.
+
+    If the samples end early, the period lasts as long as the run should have had samples.
+    """
+    first = next((span for span in phase_spans(record) if span.phase not in ("deploy", "prerequisites", "teardown")), None)
+    if first is None:
+        return ()
+    end, points = expected_sampling_end(record) or observation_end(record), observed_points(record, indicator)
+    if points and points[-1].end + _FRESH_ROUNDS * sampling_interval(record, indicator) >= end:
+        end = points[-1].tick + 1
+    return (PhaseSpan(phase=first.phase, start=first.start, end=end, seq=first.seq),) if end > first.start else ()

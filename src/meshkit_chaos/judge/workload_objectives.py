@@ -1,0 +1,96 @@
+"""Evaluates ``consistent`` objectives: whether the recorded history of a workload fits its model."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from functools import partial
+
+from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
+from meshkit_chaos.consistency.models import HistoryResult, check_history
+from meshkit_chaos.consistency.operations import Operation, format_value
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
+from meshkit_chaos.slo import Objective
+from meshkit_chaos.slo.workload import Workload
+from meshkit_chaos.text_formatting import format_duration, format_upper_bound
+
+
+def judge_consistent(record: Record, objective: Objective) -> Finding:
+    """Evaluate a ``consistent`` objective. An anomaly fails it even in an incomplete history, but only a whole one passes."""
+    name, recorded = objective.indicator, record.started.plan.scenario.workloads if record.started else ()
+    build = partial(Finding, about="objective", id=objective.id, informational=objective.informational)
+    workload = next((one for one in recorded if one.name == name), None)
+    if workload is None or name not in record.histories:
+        return build(verdict="inconclusive", sentence=f"the run has no history of the workload {name}")
+    result = record.cached(f"history of {name}", lambda: _check_workload(record, workload))
+    ends = [(entry.seq, event.final_read) for entry, event in record.of(ev.WorkloadFinished) if event.workload == name]
+    doubt = result.doubt or ("" if any(read for _, read in ends) else "there is no final read")
+    lost = next((one.affected for one in result.anomalies if one.kind == "lost"), ())
+    only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
+    lost_for, may_lose = _time_span(lost), objective.within.ns if objective.within else 0
+    verdict: VerdictName = "inconclusive" if doubt else "pass"
+    if result.anomalies and not (only_loss and may_lose and lost_for <= may_lose):
+        verdict = "fail"
+    sentence = result.describe(partial(_describe_when, record)) if result.anomalies or not doubt else ""
+    if lost and may_lose:
+        sentence += f" ({format_upper_bound(lost_for)} of writes; {format_duration(may_lose)} allowed)"
+    if verdict == "inconclusive":
+        sentence = f"{sentence}; but {doubt}" if sentence else doubt
+    facts = HistoryFacts(
+        operations=result.operations,
+        acknowledged=result.acknowledged,
+        anomalies={one.kind: len(one.affected) for one in result.anomalies},
+        lost_for=lost_for if only_loss and not doubt and (lost or may_lose) else None,
+        may_lose=may_lose,
+        witness=tuple(_to_witness(one) for anomaly in result.anomalies for one in anomaly.witness),
+    )
+    hint = _build_hint(record, workload, result, verdict)
+    return build(
+        verdict=verdict, sentence=f"{name}: {sentence}", hint=hint, evidence=tuple(seq for seq, _ in ends), history=facts
+    )
+
+
+def _check_workload(record: Record, workload: Workload) -> HistoryResult:
+    operations = read_history(record.histories[workload.name].splitlines(), workload.model, name=workload.name)
+    return check_history(operations, workload.model)
+
+
+def _time_span(operations: Sequence[Operation]) -> int:
+    """Return the time from the first start to the last end of the operations in ns, or 0 if there are none."""
+    return max(one.end_ns or 0 for one in operations) - min(one.start_ns or 0 for one in operations) if operations else 0
+
+
+def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
+    """Return a clause that places operations in time, relative to the injection that they followed or else to the first."""
+    windows = fault_windows(record)
+    first, last = min(one.start_ns or 0 for one in operations), max(one.end_ns or 0 for one in operations)
+    if not windows:
+        return ""
+    window = next((one for one in reversed(windows) if one.intended <= last and one.intended - first < 10**9), windows[0])
+    (begin, begin_side), (end, end_side) = (
+        (format_duration(abs(time - window.intended)), "before" if time < window.intended else "after")
+        for time in (first, last)
+    )
+    if len(operations) == 1:
+        return f", {end} {end_side} the {window.fault}"
+    begin += "" if begin_side == end_side else f" {begin_side}"
+    return f", all between {begin} and {end} {end_side} the {window.fault}"
+
+
+def _to_witness(operation: Operation) -> WitnessOperation:
+    argument = "" if operation.value is None and operation.f != "read" else f" {format_value(operation.value)}"
+    at = f" at {operation.member}" if operation.member else ""
+    description = f"client {operation.process}{at}: {operation.f}{argument}, {operation.outcome}"
+    return WitnessOperation(description=description, start=operation.start_ns or 0, end=operation.end_ns)
+
+
+def _build_hint(record: Record, workload: Workload, result: HistoryResult, verdict: VerdictName) -> str:
+    """Return the commonest errors if the history lacks evidence, and otherwise how to see the history of a failure."""
+    if verdict == "inconclusive":
+        errors = Counter(read_errors(record.histories[workload.name].splitlines())).most_common(3)
+        return "the most frequent errors: " + "; ".join(f"{error} ({count}×)" for error, count in errors) if errors else ""
+    if any(one.kind == "lost" and len(one.affected) == result.acknowledged for one in result.anomalies):
+        return "the final read returned none of the values; check that the workload extracts them correctly"
+    return "`meshkit-chaos export-history` prints every operation of the run" if verdict == "fail" else ""

@@ -1,0 +1,248 @@
+"""Runs the clients of a run's workloads, and records their operations.
+
+An invocation is recorded before its request is sent, and a completion after its response has arrived. All clients share one
+event loop, so the order of the records is the real order, however late the runner is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import zlib
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from itertools import count, cycle
+from random import Random
+from typing import Any, Final, Literal
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.consistency.jepsen_format import Event, fits_shape
+from meshkit_chaos.consistency.models import MODELS
+from meshkit_chaos.environments.http_tcp_command_checks import not_checked
+from meshkit_chaos.environments.protocol import Environment, RunsWorkloads, WorkloadClient
+from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
+from meshkit_chaos.json_codec import encode
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.run.sample_collection import SampleSink
+from meshkit_chaos.run.workload_operations import OperationChooser, final_operation
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.slo import CheckResult, Duration, Probe
+from meshkit_chaos.slo.probe import WorkloadCheck
+from meshkit_chaos.slo.workload import Reply, Request, Workload
+
+_WITHOUT_EFFECT: Final = frozenset({"read", "claim"})
+_EVENT_TYPES: Final[Mapping[str, Literal["ok", "fail", "info"]]] = {"ok": "ok", "fail": "fail", "unknown": "info"}
+_MAX_ERROR_LENGTH: Final = 160
+_RECENT_OPERATIONS: Final = 20_000
+_FINAL_READ_PAUSE_S: Final = 0.05
+_FINAL_READ_TIMEOUT: Final = Duration(5 * 10**9)
+"""The least time that one attempt at the final read gets, because it may return every value of the run."""
+
+
+@dataclass(slots=True)
+class _Timing:
+    """The start of a recent operation, and a future for its duration in seconds. That is None if it did not succeed."""
+
+    start: int
+    took: asyncio.Future[float | None]
+
+
+class _RunningWorkload:
+    """The clients and the unwritten history of one workload."""
+
+    def __init__(self, workload: Workload, plan: Plan, environment: Environment, clock: Clock, *, run: str) -> None:
+        self.workload = workload
+        self.lines: list[bytes] = []
+        self.stopping = False
+        self.redact: Callable[[str], str] = str
+        self._environment, self._clock, self._seed = environment, clock, plan.seed
+        self._members = tuple(member.name for member in plan.environment.members)
+        self._prefix = f"chaos-{run.lower()}-{workload.name}"
+        self._keys = tuple(f"{self._prefix}-{number}" for number in range(workload.keys))
+        self._numbers = count(1)
+        self.client_count = len(self._members) if workload.members == "each" else workload.clients
+        self._new_processes = count(self.client_count)
+        self._recent: deque[_Timing] = deque(maxlen=_RECENT_OPERATIONS)
+
+    def _open_client(self) -> WorkloadClient:
+        if not isinstance(self._environment, RunsWorkloads):
+            raise EnvironmentProblem("this kind of environment cannot run workloads")
+        return self._environment.open_workload_client(self.workload)
+
+    async def run_client(self, number: int) -> None:
+        """Send one client's operations until the workload stops."""
+        workload, rng = self.workload, Random(f"{self._seed}/{self.workload.name}/{number}")  # noqa: S311  # reproducible
+        chooser = OperationChooser(workload, f"{self._prefix}-client-{number}", self._keys, self._numbers, rng)
+        client, process, position, due = self._open_client(), number, number, 0
+        try:
+            while not self.stopping:
+                await client.prepare()
+                due = max(due + workload.every.ns, self._clock.monotonic_ns())
+                await asyncio.sleep((due - self._clock.monotonic_ns()) / 1e9)
+                position = rng.randrange(len(self._members)) if workload.members == "random" else position
+                request = chooser.next_request()
+                reply = await self._perform(client, process, self._members[position % len(self._members)], request)
+                chooser.observe(request, reply)
+                position += workload.members == "sticky" and reply.outcome != "ok" and not reply.declined
+                if reply.outcome == "unknown" and workload.model != "lock":  # in Jepsen's shape, that process never returns
+                    process = next(self._new_processes)
+        finally:
+            await client.close()
+
+    async def read_final_state(self, *, within: Duration, aborted: Callable[[], bool]) -> bool:
+        """Read every key, trying the members in turn. Return false if one key yields nothing for the time ``within``."""
+        f = final_operation(self.workload)
+        if not f:
+            return True
+        client, members = self._open_client(), cycle(self._members)
+        member, process, timeout = next(members), next(self._new_processes), max(self.workload.timeout, _FINAL_READ_TIMEOUT)
+        try:
+            for key in self._keys:
+                deadline, done = self._clock.monotonic_ns() + within.ns, False
+                while not done:
+                    if aborted() or self._clock.monotonic_ns() > deadline:
+                        return False
+                    await client.prepare()
+                    reply = await self._perform(
+                        client, process, member, Request(f, key, None, f"{self._prefix}-final"), timeout
+                    )
+                    done = reply.outcome == "ok" and (f != "dequeue" or reply.value is None)
+                    if reply.outcome != "ok":
+                        member, process = next(members), next(self._new_processes)
+                        await asyncio.sleep(_FINAL_READ_PAUSE_S)
+        finally:
+            await client.close()
+        return True
+
+    async def _perform(
+        self, client: WorkloadClient, process: int, member: str, request: Request, limit: Duration | None = None
+    ) -> Reply:
+        """Send one operation, and record its invocation and completion."""
+        limit, timing = limit or self.workload.timeout, _Timing(self._clock.monotonic_ns(), asyncio.Future())
+        self._recent.append(timing)
+        self._record(Event(process, "invoke", request.f, request.value, request.key, timing.start, member))
+        try:
+            async with asyncio.timeout(limit.seconds):
+                reply = self._correct_outcome(request.f, await client.send(member, request))
+        except TimeoutError:
+            reply = self._correct_outcome(request.f, Reply("unknown", error=f"no response within {limit}"))
+        now = self._clock.monotonic_ns()
+        value = self._redact_value(reply.value) if request.f in MODELS[self.workload.model].reads else request.value
+        error = None if reply.declined else " ".join(self.redact(reply.error).split())[:_MAX_ERROR_LENGTH] or None
+        self._record(Event(process, _EVENT_TYPES[reply.outcome], request.f, value, request.key, now, member, error))
+        timing.took.set_result((now - timing.start) / 1e9 if reply.outcome == "ok" or reply.declined else None)
+        return reply
+
+    def _correct_outcome(self, f: str, reply: Reply) -> Reply:
+        """Apply the rules that hold for every kind of client."""
+        shape = MODELS[self.workload.model].reads.get(f, "any")
+        if reply.outcome == "ok" and not fits_shape(reply.value, shape):
+            reply = Reply("unknown", error=f"the value is not a {'list' if shape == 'list' else 'number'}")
+        if reply.outcome == "unknown" and f in _WITHOUT_EFFECT:
+            return Reply("fail", error=reply.error)
+        if reply.outcome == "fail" and f == "release":  # the client no longer uses the lock, and a lease may expire
+            return Reply("unknown", error=reply.error)
+        return reply
+
+    def _redact_value(self, value: Any) -> Any:
+        """Redact secrets from a value that the system returned. Workloads write only numbers, so anything else becomes text."""
+        if isinstance(value, list):
+            return [self._redact_value(one if isinstance(one, int | float | str) else repr(one)) for one in value]
+        return value if value is None or isinstance(value, int | float) else self.redact(str(value))
+
+    def _record(self, event: Event) -> None:
+        self.lines.append(encode(event) + b"\n")
+
+    async def measure(self, check: WorkloadCheck, window: Duration) -> CheckResult:
+        """Measure the operations that begin within ``window`` from now. If none does, all clients are waiting."""
+        since = self._clock.monotonic_ns()
+        await asyncio.sleep(window.seconds)
+        begun = []
+        for timing in reversed(self._recent):
+            if timing.start < since:
+                break
+            begun.append(timing.took)
+        if not begun and all(one.took.done() for one in self._recent):
+            return not_checked("the workload's clients are not ready")
+        if begun:
+            await asyncio.wait(begun)
+        times = [took.result() for took in begun] or [None]
+        if check.measure == "success":
+            return CheckResult(True, value=1 - times.count(None) / len(times))
+        return CheckResult(True, value=max(self.workload.timeout.seconds if one is None else one for one in times))
+
+
+class WorkloadRunner:
+    """Runs all workloads of one run in the background, until ``finish``. The run's id makes their keys unique."""
+
+    def __init__(self, plan: Plan, environment: Environment, clock: Clock, *, run: str) -> None:
+        self._within = plan.scenario.rollback.within
+        self._workloads = {
+            one.name: _RunningWorkload(one, plan, environment, clock, run=run) for one in plan.scenario.workloads
+        }
+        self._clients: list[asyncio.Task[None]] = []
+        self._sink: SampleSink | None = None
+        self._writing = asyncio.Lock()
+        self._unwritable = False
+
+    async def run(self, sink: SampleSink, *, flush_every_s: float, redact: Callable[[str], str]) -> None:
+        """Start the clients, and write their history at intervals until this is cancelled. The clients then continue."""
+        self._sink = sink
+        for running in self._workloads.values():
+            running.redact = redact
+            self._clients += (asyncio.create_task(running.run_client(number)) for number in range(running.client_count))
+        for task in self._clients:
+            task.add_done_callback(
+                lambda done: sink.on_error(error) if not done.cancelled() and (error := done.exception()) else None
+            )
+        while self._workloads:
+            await asyncio.sleep(flush_every_s)
+            await asyncio.shield(self._flush(sink))
+
+    async def measure(self, probe: Probe) -> CheckResult:
+        """Take one sample for the probe of an indicator on a workload."""
+        assert isinstance(probe.check, WorkloadCheck)
+        if probe.check.workload not in self._workloads:
+            return not_checked(f"the workload {probe.check.workload} is not running")
+        return await self._workloads[probe.check.workload].measure(probe.check, probe.every)
+
+    async def finish(self, *, aborted: Callable[[], bool]) -> None:
+        """Let the clients complete their operations, read the final state unless the run was aborted, and store the history."""
+        sink, self._sink = self._sink, None
+        if sink is None:
+            return
+        for running in self._workloads.values():
+            running.stopping = True
+        if aborted():
+            await self.cancel()
+        await asyncio.gather(*self._clients, return_exceptions=True)
+        for name, running in self._workloads.items():
+            try:
+                was_read = not aborted() and await running.read_final_state(within=self._within, aborted=aborted)
+            except EnvironmentProblem as error:
+                sink.record(ev.ProblemNoted(where=f"workload {name}", message=error.message))
+                was_read = False
+            await self._flush(sink)
+            if not self._unwritable:
+                sink.record(ev.WorkloadFinished(workload=name, final_read=was_read))
+
+    async def cancel(self) -> None:
+        """Stop the clients at once. Their operations in progress keep an unknown outcome."""
+        for task in self._clients:
+            task.cancel()
+        await asyncio.gather(*self._clients, return_exceptions=True)
+
+    async def _flush(self, sink: SampleSink) -> None:
+        """Write the new events of each workload. After a failed write nothing follows, so a history never has a gap."""
+        async with self._writing:
+            for name, running in self._workloads.items():
+                lines, running.lines = running.lines, []
+                if not lines or self._unwritable:
+                    continue
+                try:
+                    block = await asyncio.to_thread(lambda data: sink.keep(zlib.compress(data)), b"".join(lines))
+                except JournalUnwritable as error:
+                    self._unwritable = True
+                    sink.on_unwritable(error)
+                else:
+                    sink.record(ev.OperationsFlushed(workload=name, block=block, events=len(lines)))

@@ -1,0 +1,31 @@
+"""Lint rules for the way in which scenarios use workloads."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from meshkit_chaos.scenario.yaml_to_model.indicators import LintContext, find_workload
+from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft
+from meshkit_chaos.yaml_loading.problem_collector import Location
+
+
+def lint_workload_objectives(draft: ScenarioDraft, context: LintContext) -> None:
+    """Report an objective on an unknown workload, and one that allows a loss that its model does not measure."""
+    for objective, at in zip(draft.scenario.objectives, draft.objectives_at, strict=True):
+        workload = find_workload(objective.indicator, context, at=at.child(objective.form)) if objective.on_workload else None
+        if workload is not None and objective.within and objective.within.ns and workload.model not in ("set", "queue"):
+            message = f"the {workload.model} model does not count lost writes, so `lose` has no effect"
+            at.child("lose").report("MC144", message, hint="remove `lose`, or use a workload with `model: set`", of_key=True)
+
+
+def lint_workload_names(
+    drafts: Iterable[ScenarioDraft], workloads: Iterable[str], indicators: Collection[str], *, at: Location
+) -> None:
+    """Report a workload that has the name of an indicator, and warn about one that no scenario runs."""
+    used = {name for draft in drafts for name in draft.scenario.named_workloads}
+    for name in workloads:
+        if name in indicators:
+            at.child(name).report("MC110", f"an indicator is also called {name!r}", hint="rename one of them", of_key=True)
+        elif name not in used:
+            hint = f"add the objective {{consistent: {name}}}, or delete the workload"
+            at.child(name).report("MC114", f"no scenario uses the workload {name!r}", hint=hint, of_key=True)
