@@ -20,6 +20,8 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "dashboard/test_dashboard_browser.py::test_every_page_renders_cleanly_in_a_browser": 11,
     "notify/test_outbox_under_load.py::test_many_pipelines_notify_once_per_cause_in_postgresql": 0,
     "notify/test_ticket_network_faults.py::test_network_faults_lose_and_duplicate_nothing_for_many_seeds": 1,
+    "consistency/test_workloads_on_real_systems.py::test_only_serializable_reads_of_etcd_are_stale": 1,
+    "consistency/test_workloads_on_real_systems.py::test_stand_in_fails_only_with_a_bug": ("repeated-token-0", "late-writes-0"),
     "gate/test_gate_intermittent_failures.py::test_documented_tables_match_the_simulation": 0,
     "kubernetes/test_kubernetes_end_to_end.py::test_the_etcd_pack_runs_with_the_printed_roles": 1,
     "lab/test_lab_crashes.py::test_killed_runner_leaves_nothing_behind": 5,

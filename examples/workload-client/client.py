@@ -26,4 +26,5 @@ def perform(operation):
 
 for line in sys.stdin:
     operation = json.loads(line)
-    print(json.dumps({"type": "ok"} if operation["f"] == "start" else perform(operation)), flush=True)
+    sys.stdout.write(json.dumps({"type": "ok"} if operation["f"] == "start" else perform(operation)) + "\n")
+    sys.stdout.flush()

@@ -5,4 +5,4 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[1] / "run"))
+sys.path[:0] = [str(Path(__file__).parents[1] / name) for name in ("run", "lab")]

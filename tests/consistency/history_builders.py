@@ -15,7 +15,7 @@ def events_of(text):
             types, words[0] = ["invoke", "info" if words[0][-1] == "?" else "fail"], words[0][:-1]
         value = json.loads(words[1]) if words[1:] else None
         for kind in types:
-            is_request = kind == "invoke" and words[0] in {"read", "dequeue", "drain", "acquire"}
+            is_request = kind == "invoke" and words[0] in {"read", "dequeue", "drain", "acquire", "claim"}
             yield {"process": int(process), "type": kind, "f": words[0], "value": None if is_request else value}
 
 

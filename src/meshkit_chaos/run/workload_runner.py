@@ -73,11 +73,12 @@ class _RunningWorkload:
         """Send one client's operations until the workload stops."""
         workload, rng = self.workload, Random(f"{self._seed}/{self.workload.name}/{number}")  # noqa: S311  # reproducible
         chooser = OperationChooser(workload, f"{self._prefix}-client-{number}", self._keys, self._numbers, rng)
-        client, process, position, due = self._open_client(), number, number, 0
+        client, process, position, due = self._open_client(), number, number, self._clock.monotonic_ns()
         try:
             while not self.stopping:
                 await client.prepare()
-                due = max(due + workload.every.ns, self._clock.monotonic_ns())
+                # Clients in step would only send concurrent operations, which no read can prove stale.
+                due = max(due + round(workload.every.ns * rng.uniform(0.5, 1.5)), self._clock.monotonic_ns())
                 await asyncio.sleep((due - self._clock.monotonic_ns()) / 1e9)
                 position = rng.randrange(len(self._members)) if workload.members == "random" else position
                 request = chooser.next_request()

@@ -35,7 +35,7 @@ class RequestTemplate(Struct, frozen=True, kw_only=True):
 class Workload(Struct, frozen=True, kw_only=True):
     """Concurrent clients that send ``operations``, either as ``requests`` or through the user's program ``command``.
 
-    Each client starts at most one operation in ``every``. ``asked_from`` is the environment's client whose network they use.
+    A client starts one operation in ``every``, on average. ``asked_from`` is the environment's client whose network they use.
     """
 
     name: str

@@ -6,6 +6,7 @@ import base64
 from typing import Final
 
 import httpx2
+from msgspec import structs
 
 from meshkit_chaos.consistency.models import MODELS
 from meshkit_chaos.consistency.response_values import compile_pattern, extract_value
@@ -52,19 +53,19 @@ class RequestClient:
         except (OSError, httpx2.HTTPError) as error:
             return Reply("unknown", error=str(error) or type(error).__name__)
         if succeeded:
-            return self._read_result(request.f, template, response)
+            return self._read_result(request, template, response)
         text = response[:_QUOTED_BYTES].decode(errors="replace").strip() or "an empty response"
         if request.f == "claim" or (template.fail and compile_pattern(template.fail).search(response)):
             return Reply("fail", error=text, declined=answered and request.f in ("cas", "acquire", "claim"))
         return Reply("unknown", error=text)
 
-    def _read_result(self, f: str, template: RequestTemplate, response: bytes) -> Reply:
+    def _read_result(self, request: Request, template: RequestTemplate, response: bytes) -> Reply:
         if template.value is None:
             return Reply("ok")
+        source = structs.replace(template.value, pattern=template.value.pattern.replace("${key}", request.key))
+        many = MODELS[self._workload.model].reads.get(request.f) == "list"
         try:
-            return Reply(
-                "ok", extract_value(template.value, response, many=MODELS[self._workload.model].reads.get(f) == "list")
-            )
+            return Reply("ok", extract_value(source, response, many=many))
         except (ValueError, RecursionError) as error:
             return Reply("unknown", error=f"the value cannot be read from the response: {error}")
 

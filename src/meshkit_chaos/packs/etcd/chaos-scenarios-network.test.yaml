@@ -54,3 +54,8 @@ tests:
   - {scenario: follower-lossy, world: {probes fail: {from: 200ms, for: 2s}}, expect: {verdict: fail, objective: stay-writes}}
   - {scenario: follower-corrupted, world: {probes fail: {from: 200ms, for: 2s}}, expect: {verdict: fail, objective: stay-writes}}
   - {scenario: follower-narrow, world: {probes fail: {from: 200ms, for: 2s}}, expect: {verdict: fail, objective: stay-writes}}
+
+  - name: two leaders
+    scenario: leader-isolated
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 4s}}
+    expect: {verdict: fail, objective: always-one-at-most}

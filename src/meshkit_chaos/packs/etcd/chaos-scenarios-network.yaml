@@ -11,6 +11,8 @@ defaults:
   steady_state: {for: 2500ms, indicators: [one-leader, writes]}
   spread: 2s # vary the injection time, so that runs hit different points between two heartbeats
   rollback: {within: 20s, verify: [one-leader, writes]}
+  invariants:
+    - {always: one-at-most, tolerate: 2500ms} # a partitioned leader steps down after two election timeouts at most
   guard_rails: [{indicator: writes, bad_for: 15s}]
 
 indicators:
@@ -37,6 +39,11 @@ indicators:
     kind: event
     good: "<= 1"
     description: at most one member sees a leader anew, as one does that was cut off
+  one-at-most:
+    promql: sum(etcd_server_is_leader)
+    good: "<= 1"
+    good_when_down: true
+    description: no two members say that they lead
 
 scenarios:
   - id: leader-isolated

@@ -46,3 +46,8 @@ tests:
   - scenario: upgrade
     world: {leader back after: 100ms, probes fail: {after: revert, for: 8s, probes: [all-healthy]}}
     expect: {verdict: fail, objective: recover-all-healthy}
+
+  - name: two leaders
+    scenario: leader-killed
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 4s}}
+    expect: {verdict: fail, objective: always-one-at-most}

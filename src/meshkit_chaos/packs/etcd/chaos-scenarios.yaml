@@ -11,6 +11,8 @@ defaults:
   steady_state: {for: 2s, within: 20s, indicators: [one-leader, writes]}
   spread: 1s # vary the injection time, so that runs hit different points between two heartbeats
   rollback: {within: 20s, verify: [one-leader, all-healthy]}
+  invariants:
+    - {always: one-at-most, tolerate: 1s} # a leader that resumes steps down when it hears of its successor
 
 indicators:
   one-leader:
@@ -38,6 +40,11 @@ indicators:
     promql: etcd_server_leader_changes_seen_total
     kind: event
     description: no member sees the leader change
+  one-at-most:
+    promql: sum(etcd_server_is_leader)
+    good: "<= 1"
+    good_when_down: true
+    description: no two members say that they lead
 
 scenarios:
   - id: leader-killed

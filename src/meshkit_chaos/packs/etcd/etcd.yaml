@@ -6,6 +6,7 @@ class: etcd-3-loopback
 
 vars:
   etcd: etcd                          # override with --var etcd=/path/to/etcd
+  serializable: "false"               # "true" lets a member answer reads without asking the leader
 
 members: {count: 3, name: "etcd-${index}"}
 ports: [client, peer]

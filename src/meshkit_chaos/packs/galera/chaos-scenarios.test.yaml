@@ -2,7 +2,7 @@
 #   meshkit-chaos test --strict
 version: 1
 scenarios: chaos-scenarios.yaml
-probes: {all-synced: member}
+probes: {all-synced: member, one-at-most: leader}
 
 tests:
   - scenario: server-killed
@@ -48,3 +48,8 @@ tests:
     scenario: upgrade
     world: {out of order: {from: 1s, for: 4s}, probes: {all-synced: mesh}}
     expect: {verdict: fail, objective: stay-writes}
+
+  - name: two primary components
+    scenario: server-killed
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 8s}}
+    expect: {verdict: fail, objective: always-one-at-most}

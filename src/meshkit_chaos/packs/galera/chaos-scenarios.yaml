@@ -9,6 +9,8 @@ defaults:
   severity: high
   steady_state: {for: 4s, within: 40s, indicators: [writes, all-synced]}
   rollback: {within: 90s, verify: [writes, all-synced]}
+  invariants:
+    - {always: one-at-most, tolerate: 5s} # a server that resumes keeps its old view until it hears the others
 
 indicators:
   writes:
@@ -33,6 +35,22 @@ indicators:
       timeout: 1s
       need: all
     description: every server says that it has what the others have
+  one-at-most:
+    probe:
+      tcp: # succeeds on the first server of a primary component
+        address: ${member.host}:${member.port.sql}
+        binary: true
+        send: >-
+          ${var.login}\xb5\x00\x00\x00\x03SELECT CONCAT("fir", "st") AS a FROM information_schema.GLOBAL_STATUS
+          HAVING SUM(CONCAT(VARIABLE_NAME, VARIABLE_VALUE)
+          IN ("WSREP_LOCAL_INDEX0", "WSREP_CLUSTER_STATUSPrimary")) = 2\x01\x00\x00\x00\x01
+        expect: first
+      every: 500ms
+      timeout: 1s
+    promql: sum(probe_success{probe="one-at-most"})
+    good: "<= 1"
+    good_when_down: true
+    description: the cluster has no two primary components
 
 scenarios:
   - id: server-killed

@@ -90,3 +90,12 @@ tests:
     world:
       series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {6s: 4, 10s: 5}, by: each}}
     expect: {verdict: fail, objective: stay-all-alive}
+
+  - name: two leaders
+    scenario: leader-cut-off
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 2s}}
+    expect: {verdict: fail, objective: always-one-at-most}
+  - name: the new leader gets the same fence token
+    scenario: leader-cut-off
+    world: {leader back after: 1s, token repeats: true}
+    expect: {verdict: fail, objective: consistent-lease}

@@ -12,6 +12,9 @@ defaults:
   steady_state: {for: 3s, within: 30s, indicators: [one-leader, all-alive]}
   spread: 8s # vary the injection time across one full MeshKit lease
   rollback: {within: 40s, verify: [one-leader, all-alive]}
+  invariants:
+    - {always: one-at-most}
+    - {consistent: lease}
 
 indicators:
   one-leader:
@@ -34,6 +37,25 @@ indicators:
     good: ">= 3"
     missing: skip # there is no leader between two leases
     description: whoever leads counts most nodes as alive, itself among them
+  one-at-most:
+    promql: sum(probe_success{probe="one-leader"})
+    good: "<= 1"
+    good_when_down: true
+    description: no two nodes say that they lead
+
+workloads:
+  lease:                              # finds two leaders between two samples, and a fence token that does not increase
+    model: lock
+    members: each
+    every: 200ms
+    timeout: 500ms
+    operations:
+      claim:
+        http:
+          url: http://${member.host}:${member.port.control}/control/leaders?scope=global-control
+          path: tokens.0.leaderId
+          equals: ${member.name}
+        value: {path: tokens.0.fenceToken}
 
 scenarios:
   - id: leader-cut-off

@@ -4,6 +4,7 @@ version: 1
 scenarios: chaos-scenarios.yaml
 probes: {one-leader: leader}
 series:
+  mesh_leadership_split_brain_total_events_total: {good: 0, bad: 0, by: each}
   'probe_value{probe="fence-grows"}': {good: 7, steps: {0s: 7, 4s: 8}, by: each}
   'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {0s: 5}, by: each}
 
@@ -215,3 +216,17 @@ tests:
     scenario: quiet
     world: {out of order: {from: 20s, for: 1s}}
     expect: {verdict: fail, objective: stay-one-leader}
+
+  - name: two leaders
+    scenario: leader-crashed
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 2s}}
+    expect: {verdict: fail, objective: always-one-at-most}
+  - name: the new leader gets the same fence token
+    scenario: leader-crashed
+    world: {leader back after: 1s, token repeats: true}
+    expect: {verdict: fail, objective: consistent-lease}
+
+  - name: a node counts a split brain
+    scenario: leader-crashed
+    world: {leader back after: 1s, series: {mesh_leadership_split_brain_total_events_total: {good: 0, steps: {3s: 1}, by: each}}}
+    expect: {verdict: fail, objective: always-no-split-brain}

@@ -11,6 +11,10 @@ defaults:
   steady_state: {for: 3s, within: 30s, indicators: [one-leader, all-alive]}
   spread: 8s # vary the injection time across one full MeshKit lease
   rollback: {within: 40s, verify: [one-leader, all-alive]}
+  invariants:
+    - {always: one-at-most}
+    - {always: no-split-brain}
+    - {consistent: lease}
 
 indicators:
   one-leader:
@@ -54,6 +58,26 @@ indicators:
     promql: max(mesh_gossip_members_peers{mesh_status="alive"})
     good: "<= 4"
     description: no node counts the lost one as alive any more
+  no-split-brain:
+    promql: >- # the counter is absent until its first event, which counts as zero only while the nodes are scraped
+      sum(increase(mesh_leadership_split_brain_total_events_total[2s])) or 0 * sum(mesh_gossip_members_peers)
+    good: "== 0"
+    good_when_down: true
+    description: no node finds that the holder of the lease is not alive
+
+workloads:
+  lease:                              # finds two leaders between two samples, and a fence token that does not increase
+    model: lock
+    members: each
+    every: 200ms
+    timeout: 500ms
+    operations:
+      claim:
+        http:
+          url: http://${member.host}:${member.port.control}/control/leaders?scope=global-control
+          path: tokens.0.leaderId
+          equals: ${member.name}
+        value: {path: tokens.0.fenceToken}
 
 scenarios:
   - id: leader-crashed
@@ -207,6 +231,7 @@ scenarios:
       - {stay: all-alive, during: hold, tolerate: 1s}
 
   - id: certificate-expired
+    invariants: [{always: one-at-most}, {consistent: lease}] # the excluded node counts a split brain by design
     title: A node whose certificate has expired is shut out within twelve seconds, and with a new one it is back within six
     description: "Look at what is checked when a connection is made, on both ends."
     modules: [transport, gossip]

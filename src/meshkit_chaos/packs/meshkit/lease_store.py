@@ -3,6 +3,8 @@
 It grants one lease per scope, and expires leases by its own clock. Each acquisition gets a new fence token. All leases are
 saved in a file, so that tokens stay unique after a restart.
 
+It is also a fenced store for tests, which MeshKit does not have: it counts the writes that arrive with an old fence token.
+
 Usage: ``python3 lease_store.py HOST PORT FILE``
 """
 
@@ -12,6 +14,7 @@ import json
 import sys
 import threading
 import time
+from collections import Counter
 from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -33,6 +36,7 @@ class Store:
         """Load the leader leases from ``file``, or start with none if it does not exist."""
         self.file, self.lock = file, threading.Lock()
         self.leases: dict[str, dict[str, Any]] = json.loads(file.read_text("utf-8")) if file.exists() else {}
+        self.rejected: Counter[int] = Counter()
 
     def answer(self, action: str, request: dict[str, Any]) -> dict[str, Any]:
         """Acquire, renew, release or get a leader lease as far as allowed, and return it with its remaining seconds.
@@ -43,13 +47,15 @@ class Store:
         with self.lock:
             lease = self.leases.setdefault(request["scope"], {"leaderId": "", "fenceToken": 0, "until": 0.0, "since": 0.0})
             mine, free = lease["leaderId"] == request["leaderId"], now >= lease["until"]
+            if action == "write" and request["fenceToken"] < lease["fenceToken"]:
+                self.rejected[request["fenceToken"]] += 1
             if action == "acquire" and (free or mine):
-                lease |= {"leaderId": request["leaderId"], "fenceToken": lease["fenceToken"] + 1}
+                lease |= {"leaderId": request["leaderId"], "fenceToken": request.get("fenceToken", lease["fenceToken"] + 1)}
             if (action == "acquire" and (free or mine)) or (action == "renew" and mine and not free):
                 lease |= {"since": now, "until": now + request["lasting"]}
             if action == "release" and mine:
                 lease["until"] = 0.0
-            if action != "get":
+            if action not in {"get", "write"}:
                 self._keep()
             return self._describe_lease(request["scope"], lease, now)
 
@@ -71,14 +77,19 @@ class Store:
 class Answers(BaseHTTPRequestHandler):
     """The lease store's HTTP handler.
 
-    ``POST /acquire``, ``/renew``, ``/release`` and ``/get`` take a scope. ``GET`` is a health check.
+    ``POST /acquire``, ``/renew``, ``/release``, ``/get`` and ``/write`` take a scope. ``GET`` is a health check.
     """
 
     store: Store
 
     def do_GET(self) -> None:  # name required by http.server
-        """Respond to a health check with the number of leases."""
-        self._respond({"leases": len(self.store.leases)})
+        """Respond to a health check with the number of leases and of late writes.
+
+        One write for each token is not late, because a correct leader can be frozen just after it has checked its lease.
+        """
+        with self.store.lock:
+            late = sum(count - 1 for count in self.store.rejected.values())
+        self._respond({"leases": len(self.store.leases), "lateWrites": late})
 
     def do_POST(self) -> None:  # name required by http.server
         """Perform the lease action that the path names, and respond with the lease."""

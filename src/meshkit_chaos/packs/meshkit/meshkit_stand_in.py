@@ -12,6 +12,8 @@ fencing in a shared store (``lease_store.py``). It uses MeshKit's timings, and i
 * ``deaf-leader``: leads and stands for election although it hears no other node
 * ``no-downgrade``: gossips only over HTTP/3, with no fallback
 * ``any-certificate``: gossips with peers that present any certificate, or none
+* ``repeated-token``: takes the lease with the same fence token as every other leader
+* ``late-writes``: keeps writing to the fenced test store for 50 ms after its lease has expired
 """
 
 from __future__ import annotations
@@ -47,6 +49,8 @@ FAULTS = (
     "deaf-leader",
     "no-downgrade",
     "any-certificate",
+    "repeated-token",
+    "late-writes",
 )
 SCOPE = "global-control"
 SNAPSHOT, OBSERVED, ELECTED, RENEWED, LOST, EXPIRED, STEPPED_DOWN = range(7)
@@ -54,6 +58,7 @@ TRANSITIONS = ("snapshot", "observed", "elected", "renewed", "lost", "expired", 
 ALIVE, SUSPECT, LEFT = "Alive", "Suspect", "Left"
 BOUNDS = (0, 5, 10, 25, 50, 75, 100, 250, 500, 750, 1000, 2500, 5000, 7500, 10000)
 JOIN_HELD_BACK_S = 5.0
+LATE_WRITES_S = 0.05
 LONGEST_DATAGRAM = 1200
 SEEKING = 0.2
 
@@ -422,6 +427,8 @@ class Leadership:
         """Perform one election step: acquire, renew or release the lease, or fetch its current holder."""
         with self._lock:
             if self.token is not None and self._over():
+                if "late-writes" in self.faults and self.token["leaderId"] == self.name:
+                    self._write_for(LATE_WRITES_S)
                 self._publish_event(EXPIRED, "lease expired")
                 self.token = None
             alone = self.gossip.alive() == [self.name] and len(self.gossip.peers) > 1 and "deaf-leader" not in self.faults
@@ -439,6 +446,16 @@ class Leadership:
                 self.give_back("not heard by anybody" if alone else "drained")
             elif self._left() <= self.times.renew_at:
                 self._ask("renew")
+            else:
+                self._ask("write")
+
+    def _write_for(self, seconds: float) -> None:
+        """Write to the fenced test store again and again, without checking the lease."""
+        ends = time.monotonic() + seconds
+        for _ in range(2):
+            self._ask("write")
+        while time.monotonic() < ends:
+            self._ask("write")
 
     def give_back(self, reason: str) -> None:
         """Release the lease if this node is the leader, so that the next leader need not wait for it to expire."""
@@ -456,6 +473,10 @@ class Leadership:
         began, lease_request = time.monotonic(), {"scope": SCOPE, "leaderId": self.name, "lasting": self.times.lease}
         if "local-clock" in self.faults:
             lease_request["now"] = time.time()
+        if action == "write" and self.token is not None:
+            lease_request["fenceToken"] = self.token["fenceToken"]
+        elif "repeated-token" in self.faults:
+            lease_request["fenceToken"] = 7
         try:
             with contextlib.closing(http.client.HTTPConnection(setting("LEASES"), timeout=self.times.ping)) as link:
                 link.request("POST", f"/{action}", json.dumps(lease_request))
@@ -463,7 +484,7 @@ class Leadership:
         except (OSError, ValueError, http.client.HTTPException) as error:
             print(f"the store of the leases does not answer: {error or type(error).__name__}", flush=True)
             return
-        if action != "release":
+        if action not in {"release", "write"}:
             self._learn(lease, action, began)
 
     def _learn(self, lease: dict[str, Any], action: str, began: float) -> None:

@@ -60,3 +60,12 @@ tests:
   - scenario: upgrade
     world: {leader back after: 500ms, probes fail: {after: revert, for: 12s, probes: [all-healthy]}}
     expect: {verdict: fail, objective: recover-all-healthy}
+
+  - name: two leaders
+    scenario: leader-killed
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 6s}}
+    expect: {verdict: fail, objective: always-one-at-most}
+  - name: acknowledged messages are lost
+    scenario: leader-killed
+    world: {leader back after: 1s, writes are lost: {from: 3s, for: 1s}}
+    expect: {verdict: fail, objective: consistent-messages}

@@ -12,6 +12,9 @@ defaults:
   steady_state: {for: 2s, within: 30s, indicators: [one-leader, writes]}
   spread: 2s # vary the injection time, so that runs hit different points between two heartbeats
   rollback: {within: 30s, verify: [one-leader, writes]}
+  invariants:
+    - {always: one-at-most, tolerate: 2s} # a leader that resumes steps down when it hears of its successor
+    - {consistent: messages}
 
 indicators:
   one-leader:
@@ -39,6 +42,32 @@ indicators:
       timeout: 500ms
       need: all
     description: every server has caught up with all that it stores
+  one-at-most:
+    promql: sum(probe_success{probe="one-leader"})
+    good: "<= 1"
+    good_when_down: true
+    description: no two servers say that they lead the cluster
+
+workloads:
+  messages:                           # each message has its own subject, and the stream's leader lists them at the end
+    model: set
+    clients: 2
+    every: 100ms
+    operations:
+      add:
+        tcp:
+          address: ${member.host}:${member.port.client}
+          send: "CONNECT {\"verbose\":false}\r\nSUB ${client} 1\r\nPUB chaos.${key}_${value} ${client} 0\r\n\r\n"
+          expect: '{"stream":'
+          until: '"seq":'
+      read:
+        tcp:
+          address: ${member.host}:${member.port.client}
+          send: "CONNECT {\"verbose\":false}\r\nSUB ${client} 1\r\n\
+            PUB $JS.API.STREAM.INFO.CHAOS ${client} 29\r\n{\"subjects_filter\":\"chaos.*\"}\r\n"
+          expect: '"subjects":{'
+          until: '"cluster":{'
+        value: {pattern: '${key}_([0-9]+)":'}
 
 scenarios:
   - id: leader-killed
@@ -51,8 +80,8 @@ scenarios:
         check:
           tcp:
             address: ${member.host}:${member.port.client}
-            send: "CONNECT {\"verbose\":false}\r\nSUB _INBOX.make 1\r\nPUB $JS.API.STREAM.CREATE.CHAOS _INBOX.make 72\r\n\
-              {\"name\":\"CHAOS\",\"subjects\":[\"chaos.*\"],\"num_replicas\":3,\"max_msgs\":1000}\r\n"
+            send: "CONNECT {\"verbose\":false}\r\nSUB _INBOX.make 1\r\nPUB $JS.API.STREAM.CREATE.CHAOS _INBOX.make 73\r\n\
+              {\"name\":\"CHAOS\",\"subjects\":[\"chaos.*\"],\"num_replicas\":3,\"max_msgs\":90000}\r\n"
             expect: '"num_replicas":3'
         within: 20s
     steps:

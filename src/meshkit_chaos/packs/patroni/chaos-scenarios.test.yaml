@@ -110,3 +110,8 @@ tests:
     scenario: all-restarted
     world: {leader back after: 13s}
     expect: {verdict: fail, objective: stay-writes}
+
+  - name: two leaders
+    scenario: primary-killed
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 15s}}
+    expect: {verdict: fail, objective: always-one-at-most}

@@ -64,3 +64,8 @@ tests:
     scenario: upgrade
     world: {leader back after: 12s, probes: {one-leader: leader, three-replicas: mesh}}
     expect: {verdict: fail, objective: stay-publish}
+
+  - name: two leaders
+    scenario: leader-killed
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 6s}}
+    expect: {verdict: fail, objective: always-one-at-most}

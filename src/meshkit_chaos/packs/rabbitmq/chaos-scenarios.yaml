@@ -9,6 +9,8 @@ defaults:
   severity: high
   steady_state: {for: 4s, within: 40s, indicators: [publish, one-leader, three-replicas]}
   rollback: {within: 90s, verify: [publish, one-leader, three-replicas]}
+  invariants:
+    - {always: one-at-most, tolerate: 3s} # a leader that resumes steps down when it hears of its successor
 
 indicators:
   publish:
@@ -38,6 +40,11 @@ indicators:
       timeout: 2s
       need: all
     description: every node says that all three take part in the queue
+  one-at-most:
+    promql: sum(probe_success{probe="one-leader"})
+    good: "<= 1"
+    good_when_down: true
+    description: no two members say that they lead
 
 scenarios:
   - id: leader-killed

@@ -48,3 +48,8 @@ tests:
   - {scenario: upgrade, world: {leader back after: 1s}, expect: pass}
   - {scenario: upgrade, world: {out of order: {from: 200ms, for: 9s}}, expect: {verdict: fail, objective: stay-everything}}
   - {scenario: upgrade, world: {out of order: {after: revert, for: 8s}}, expect: {verdict: fail, objective: all-back}}
+
+  - name: two nodes take writes for b
+    scenario: master-killed
+    world: {series: {'probe_success{probe="write-b"}': {good: 1, steps: {0s: 0, 2s: 2, 6s: 1}}}}
+    expect: {verdict: fail, objective: always-one-at-most}

@@ -12,6 +12,8 @@ defaults:
   steady_state: {for: 2s, within: 30s, indicators: [everything]}
   spread: 1s # vary the injection time, so that runs hit different points between two cluster pings
   rollback: {within: 30s, verify: [whole]}
+  invariants:
+    - {always: one-at-most, tolerate: 1s} # a master that resumes takes writes until it hears of its successor
 
 indicators:
   write-a:
@@ -56,6 +58,11 @@ indicators:
     promql: sum(probe_success{probe=~"write-.*|replicated"})
     good: "== 6"
     description: every master takes writes, and has a replica that follows
+  one-at-most:
+    promql: max(sum by (probe) (probe_success{probe=~"write-.*"}))
+    good: "<= 1"
+    good_when_down: true
+    description: no third of the keys has two nodes that take writes
 
 scenarios:
   - id: master-killed

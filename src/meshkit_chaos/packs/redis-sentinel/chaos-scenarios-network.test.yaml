@@ -23,3 +23,17 @@ tests:
   - scenario: replica-cut-off
     world: {leader back after: 0s, out of order: {after: revert, for: 12s}}
     expect: {verdict: fail, objective: recover-replicated}
+
+  - name: two leaders
+    scenario: replica-cut-off
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 2s}}
+    expect: {verdict: fail, objective: always-one-at-most}
+  - name: acknowledged writes are lost
+    scenario: replica-cut-off
+    world: {leader back after: 1s, writes are lost: {from: 3s, for: 1s}}
+    expect: {verdict: fail, objective: consistent-numbers}
+
+  - name: two leaders
+    scenario: primary-cut-off
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 14s}}
+    expect: {verdict: fail, objective: always-one-at-most}

@@ -10,6 +10,9 @@ defaults:
   steady_state: {for: 2s, within: 30s, indicators: [one-writer, kept]}
   spread: 1s # vary the injection time, so that runs hit different points between two Sentinel checks
   rollback: {within: 40s, verify: [one-writer, kept, replicated]}
+  invariants:
+    - {always: one-at-most, tolerate: 500ms} # a primary that resumes notices only then that it has no replicas
+    - {consistent: numbers, lose: 100ms} # replication is asynchronous, so a crash may lose the last writes
 
 indicators:
   one-writer:
@@ -55,6 +58,32 @@ indicators:
     promql: sum(probe_success{probe="watched"})
     good: ">= 3"
     description: all three Sentinels know of each other, and of both replicas
+  one-at-most:
+    promql: sum(probe_success{probe="one-writer"})
+    good: "<= 1"
+    good_when_down: true
+    description: no two servers take writes
+
+workloads:
+  numbers:                            # clients add unique numbers to a set, which is read from the primary at the end
+    model: set
+    clients: 2
+    timeout: 500ms
+    operations:
+      add:
+        tcp:
+          address: ${member.host}:${member.port.main}
+          send: "SADD ${key} ${value}\r\n"
+          expect: ":1\r\n"
+          until: "\r\n"
+        fail: ^-(READONLY|NOREPLICAS|LOADING|ERR unknown command)
+      read:
+        tcp:
+          address: ${member.host}:${member.port.main}
+          send: "INFO replication\r\nSMEMBERS ${key}\r\nPING\r\n"
+          expect: "role:master\r\n"
+          until: "+PONG\r\n"
+        value: {pattern: '(?m)^([0-9]+)\r$'}
 
 scenarios:
   - id: primary-cut-off
@@ -69,6 +98,7 @@ scenarios:
       - {fault: partition, id: cut, target: {role: primary}, hold: 20s}
     objectives:
       - {converge: one-writer, within: 15s}
+      - {always: one-at-most, tolerate: 12s} # by design, the old primary takes writes for min-replicas-max-lag (10 s)
 
   - id: replica-cut-off
     title: A replica that is cut off costs no write, and follows again within ten seconds

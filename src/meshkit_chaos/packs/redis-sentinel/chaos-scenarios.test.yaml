@@ -54,3 +54,12 @@ tests:
   - scenario: upgrade
     world: {probes fail: {after: revert, for: 4s, probes: [kept]}}
     expect: {verdict: fail, objective: recover-kept}
+
+  - name: two leaders
+    scenario: primary-killed
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 2s}}
+    expect: {verdict: fail, objective: always-one-at-most}
+  - name: acknowledged writes are lost
+    scenario: primary-killed
+    world: {leader back after: 1s, writes are lost: {from: 3s, for: 1s}}
+    expect: {verdict: fail, objective: consistent-numbers}

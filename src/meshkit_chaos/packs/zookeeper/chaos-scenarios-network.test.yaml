@@ -30,3 +30,8 @@ tests:
   - scenario: follower-cut-off
     world: {leader back after: 0s, probes fail: {after: revert, for: 17s, probes: [all-serving]}}
     expect: {verdict: fail, objective: recover-all-serving}
+
+  - name: two leaders
+    scenario: leader-cut-off
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 6s}}
+    expect: {verdict: fail, objective: always-one-at-most}

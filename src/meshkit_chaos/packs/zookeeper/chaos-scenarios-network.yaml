@@ -10,6 +10,8 @@ defaults:
   steady_state: {for: 2s, within: 30s, indicators: [one-leader, writes]}
   spread: 1s # vary the injection time, so that runs hit different points between two ticks
   rollback: {within: 60s, verify: [one-leader, all-serving]}
+  invariants:
+    - {always: one-at-most, tolerate: 4s} # a partitioned leader steps down after syncLimit
 
 indicators:
   one-leader:
@@ -36,6 +38,11 @@ indicators:
       timeout: 500ms
       need: all
     description: every server belongs to the quorum, and serves clients
+  one-at-most:
+    promql: sum(probe_success{probe="one-leader"})
+    good: "<= 1"
+    good_when_down: true
+    description: no two members say that they lead
 
 scenarios:
   - id: leader-cut-off

@@ -42,3 +42,8 @@ tests:
   - scenario: upgrade
     world: {leader back after: 1s, probes fail: {after: revert, for: 17s}}
     expect: {verdict: fail, objective: recover-all-serving}
+
+  - name: two leaders
+    scenario: leader-killed
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 6s}}
+    expect: {verdict: fail, objective: always-one-at-most}

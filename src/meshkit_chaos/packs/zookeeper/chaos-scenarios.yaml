@@ -11,6 +11,8 @@ defaults:
   steady_state: {for: 2s, within: 30s, indicators: [one-leader, writes]}
   spread: 1s # vary the injection time, so that runs hit different points between two ticks
   rollback: {within: 60s, verify: [one-leader, all-serving]}
+  invariants:
+    - {always: one-at-most, tolerate: 2s} # a leader that resumes steps down when it finds its followers gone
 
 indicators:
   one-leader:
@@ -37,6 +39,11 @@ indicators:
       timeout: 500ms
       need: all
     description: every server belongs to the quorum, and serves clients
+  one-at-most:
+    promql: sum(probe_success{probe="one-leader"})
+    good: "<= 1"
+    good_when_down: true
+    description: no two members say that they lead
 
 scenarios:
   - id: leader-killed

@@ -21,7 +21,7 @@ class ValueText(StrictModel):
     )
     pattern: Text | None = optional_key(
         "A regular expression (RE2) whose first group is the value. For an operation that returns a list, every match counts. "
-        "Without a match, the value is null.",
+        "Without a match, the value is null. May contain `${key}`.",
         ValueSource.pattern,
         examples=["value=([0-9]+)"],
     )
@@ -66,7 +66,7 @@ class WorkloadText(StrictModel):
     program: ProgramText | None = optional_key("Send the operations through your own program instead.")
     clients: Annotated[int, Field(ge=1, le=64)] | None = optional_key("The number of concurrent clients.", Workload.clients)
     keys: Annotated[int, Field(ge=1, le=100)] | None = optional_key("The number of keys that the clients use.", Workload.keys)
-    every: PositiveDuration | None = optional_key("The shortest interval between two operations of a client.", Workload.every)
+    every: PositiveDuration | None = optional_key("The average interval between two operations of a client.", Workload.every)
     timeout: PositiveDuration | None = optional_key(
         "How long to wait for an operation. After that, the outcome of a write is unknown.", Workload.timeout
     )

@@ -74,6 +74,7 @@ def _build_request(f: str, text: OperationText, model: ModelName, *, at: Locatio
     own = [name + suffix for name in ("key", "client", *arguments, *["value"] * (f == "release")) for suffix in ("", ".base64")]
     lint_check(check, at=at, known=replace(context.known_templates, member=(*context.known_templates.member, *own)))
     used = {name.removesuffix(".base64") for _, string in templated_strings(check, at) for name in template_references(string)}
+    used.update(template_references(text.value.pattern or "") if text.value else ())
     for name in (name for name in (*["key"] * (f != "claim"), *arguments) if name not in used):
         at.report(
             _RULE, f"the request of {f} does not use ${{{name}}}", hint=f"add ${{{name}}} or ${{{name}.base64}}", of_key=True

@@ -1,0 +1,211 @@
+"""Tests of invariants and workloads in virtual time: verdicts, reports, the export, lint, the history and the gate."""
+
+import json
+from pathlib import Path
+
+import pytest
+import yaml
+from in_process_cli import command
+
+from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
+from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.project_store_opener import read_history
+from meshkit_chaos.input_files import load_scenarios_and_environment
+from meshkit_chaos.scenario.scenario_test_loader import load_tests
+from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+
+OPERATIONS = {
+    "set": ["add", "read"],
+    "register": ["read", "write", "cas"],
+    "queue": ["enqueue", "dequeue"],
+    "log": ["enqueue", "drain"],
+    "lock": ["acquire", "release"],
+    "claims": ["claim"],
+}
+REQUEST = {"address": "${member.host}:1", "send": "${key} ${value}", "expect": "ok", "until": "\n"}
+READ = {"tcp": REQUEST | {"send": "${key}"}, "value": {"pattern": "([0-9]+)"}}
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    assert command("init", "--simulated").code == 0
+
+
+def make_workload(kind):
+    model = {"log": "queue", "claims": "lock"}.get(kind, kind)
+    program = {"command": ["client"], "operations": OPERATIONS[kind]}
+    return {"model": model, "every": "100ms", "program": program} | ({"members": "each"} if kind == "claims" else {})
+
+
+def write_scenarios(*invariants, workload=None, indicators=None, **scenario):
+    """Write a file in which the leader is killed for 4 s, with these invariants as defaults."""
+    own = {"one-leader": {"promql": "sum(etcd_server_is_leader)", "good": "== 1"}}
+    if {"always": "at-most-one"}.items() <= next(iter(invariants), {}).items():
+        own["at-most-one"] = {"promql": "sum(etcd_server_is_leader)", "good": "<= 1"}
+    steps = [{"fault": "kill", "target": {"role": "leader"}, "hold": "4s"}]
+    killed = {
+        "id": "killed",
+        "title": "Killed",
+        "steps": steps,
+        "objectives": [{"converge": "one-leader", "within": "20s", "flaps": "allowed"}],
+    }
+    file = {
+        "version": 1,
+        "environment": "simulated-mesh.yaml",
+        "defaults": {
+            "steady_state": {"for": "2s", "within": "9s", "indicators": ["one-leader"]},
+            "invariants": list(invariants),
+        },
+        "indicators": own | (indicators or {}),
+        "scenarios": [killed | scenario],
+    }
+    Path("chaos-scenarios.yaml").write_text(yaml.safe_dump(file | ({"workloads": {"data": workload}} if workload else {})))
+
+
+def simulate(world):
+    """Run the scenario in a scripted world, and return its findings by id. The record is in ``run``."""
+    scenarios, environment, _ = load_scenarios_and_environment(Path("chaos-scenarios.yaml"), None)
+    text = f"{{version: 1, scenarios: chaos-scenarios.yaml, tests: [{{scenario: killed, world: {{{world}}}, expect: pass}}]}}"
+    (test,) = load_tests(text.encode(), path="t.yaml").value.tests
+    verdict = simulate_scenario(scenarios.scenarios[0], test.world, environment, folder=Path("run"))
+    return {finding.id: finding for finding in verdict.findings}
+
+
+@pytest.mark.parametrize(
+    ("world", "tolerate", "verdict"),
+    [
+        ("", "0s", "pass"),
+        ("two leaders: {from: 2s, for: 250ms}", "0s", "fail"),
+        ("two leaders: {after: revert, from: 0s, for: 250ms}", "0s", "fail"),
+        ("two leaders: {from: 19s, for: 250ms}", "0s", "fail"),
+        ("two leaders: {from: 2s, for: 250ms}", "1s", "pass"),
+        ("two leaders: {from: 2s, for: 2s}", "1s", "fail"),
+        ("scrapes fail: {from: 8s, for: 250ms}", "0s", "pass"),
+        ("scrapes fail: {from: 8s, for: 2s}", "0s", "inconclusive"),
+        ("metrics vanish: {from: 15s}", "0s", "inconclusive"),
+    ],
+)
+def test_always_covers_every_phase(world, tolerate, verdict):
+    """One bad sample anywhere fails the invariant, and a long gap in the samples is no pass."""
+    write_scenarios({"always": "at-most-one", "tolerate": tolerate})
+    assert simulate(world)["always-at-most-one"].verdict == verdict
+
+
+def test_a_scenario_can_replace_or_drop_an_invariant():
+    """An objective with the same id replaces the shared one, and the scenario's own list replaces all of them."""
+    write_scenarios({"always": "at-most-one"}, objectives=[{"always": "at-most-one", "tolerate": "3s"}])
+    (scenario,) = load_scenarios(Path("chaos-scenarios.yaml").read_bytes(), path="a").value.scenarios
+    assert [str(objective.tolerate) for objective in scenario.objectives] == ["3s"]
+    write_scenarios({"always": "at-most-one"}, invariants=[])
+    assert "always-at-most-one" not in simulate("")
+
+
+@pytest.mark.parametrize(
+    ("kind", "world", "anomalies"),
+    [
+        *((kind, "", set()) for kind in OPERATIONS),
+        *((kind, "writes are lost: {from: 3s, for: 1s}", {"lost"}) for kind in ("set", "queue", "log")),
+        ("register", "reads are stale: {from: 3s, for: 1s}", {"not-linearizable"}),
+        ("register", "writes are lost: {from: 3s, for: 1s}", {"not-linearizable"}),
+        ("lock", "two leaders: {from: 3s, for: 1s}", {"two-holders"}),
+        ("claims", "two leaders: {from: 3s, for: 1s}", {"two-holders"}),
+        *((kind, "token repeats: true", {"token-not-increased"}) for kind in ("lock", "claims")),
+    ],
+)
+def test_planted_anomalies_are_found_and_exported(kind, world, anomalies):
+    """Each model finds exactly what was planted, and ``check-history`` gives the exported history the same verdict."""
+    workload = make_workload(kind)
+    write_scenarios({"consistent": "data"}, workload=workload)
+    finding = simulate(world)["consistent-data"]
+    assert (set(finding.history.anomalies), finding.verdict) == (anomalies, "fail" if anomalies else "pass")
+    assert bool(finding.history.witness) == bool(anomalies)
+    Path("h.jsonl").write_text(command("export-history", "run").out)
+    assert command("check-history", "h.jsonl", "--model", workload["model"]).code == bool(anomalies)
+
+
+@pytest.mark.parametrize(("lose", "verdict"), [("3s", "pass"), ("1s", "fail")])
+def test_a_loss_can_be_allowed(lose, verdict, golden):
+    """The loss is reported either way, with its time relative to the fault."""
+    write_scenarios({"consistent": "data", "lose": lose}, workload=make_workload("set"))
+    finding = simulate("writes are lost: {from: 3s, for: 2s}")["consistent-data"]
+    assert (finding.verdict, round(finding.history.lost_for / 1e9)) == (verdict, 2)
+    assert finding.sentence == golden
+
+
+def test_no_final_read_is_no_pass():
+    """A system that never recovers cannot be read, so its writes are neither kept nor lost."""
+    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    finding = simulate("leader back after: never, out of order: {from: 0s}")["consistent-data"]
+    assert (finding.verdict, finding.history.anomalies, finding.history.lost_for) == ("inconclusive", {}, None)
+    assert "there is no leader" in finding.hint
+
+
+@pytest.mark.parametrize("indicator", [{"good": ">= 0.9"}, {"measure": "latency", "good": "< 0.1"}])
+def test_a_workloads_indicator_measures_the_recovery(indicator):
+    """The interval contains the true time of 2 s, and the scenario survives being written back as YAML."""
+    objectives = [{"converge": "served", "within": "5s"}]
+    write_scenarios(
+        workload=make_workload("set"), indicators={"served": {"workload": "data"} | indicator}, objectives=objectives
+    )
+    finding = simulate("leader back after: 2s")["converge-served"]
+    assert finding.verdict == "pass"
+    assert finding.measured.lo <= 2e9 <= finding.measured.hi < 3e9
+    (scenario,) = load_scenarios(Path("chaos-scenarios.yaml").read_bytes(), path="a").value.scenarios
+    assert load_scenarios(scenario_to_yaml(scenario, environment=None).encode(), path="b").value.scenarios == (scenario,)
+
+
+def test_a_damaged_history_is_invalid_and_shows_no_anomaly():
+    """With a block missing, the values that it added would look as if nobody had written them."""
+    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    assert command("run", "--out", "out").code == 0
+    (journal,) = Path("out").rglob("journal.jsonl")
+    events = [json.loads(line)["event"] for line in journal.read_text().splitlines()]
+    (journal.parent / "samples" / next(one["block"] for one in events if one["kind"] == "operations.flushed")).unlink()
+    verdict = json.loads(command("judge", journal.parent, "--format", "json").out)
+    assert (verdict["verdict"], "fail" in {one["verdict"] for one in verdict["findings"]}) == ("invalid", False)
+    assert command("export-history", "out").code != 0
+
+
+def test_the_history_stores_the_amount_lost_and_verifies():
+    """The amount is stored like a recovery time, and the stored run gets the same verdict again."""
+    write_scenarios({"consistent": "data", "lose": "2s"}, workload=make_workload("set"))
+    assert command("run", "--out", "out").code == command("history", "import", "out", "--history", "h").code == 0
+    assert command("history", "verify", "--history", "h").code == 0
+    assert command("dashboard", "export", "site", "--history", "h").code == 0
+    with read_history("h", artifacts=None) as history:
+        (result,) = history.results(ResultQuery())
+    stored = next(one for one in result.runs[0].objectives if one.name == "consistent-data")
+    assert (stored.hi, stored.limit) == (0, 2 * 10**9)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"program": None},
+        {"model": "register"},
+        {"model": "lock", "program": {"command": ["x"], "operations": ["claim"]}},
+        {"members": "each", "clients": 2},
+        {"operations": {"add": {"tcp": REQUEST}}},
+        {"operations": {"add": {"tcp": REQUEST | {"send": "${key} 1"}}, "read": READ}},
+        {"operations": {"add": {"tcp": REQUEST | {"send": "${key} ${value} ${old}"}}, "read": READ}},
+        {"operations": {"add": {"tcp": REQUEST | {"until": None}}, "read": READ}},
+        {"operations": {"add": {"tcp": REQUEST, "fail": "(?=x)"}, "read": READ}},
+        {"operations": {"add": {"tcp": REQUEST, "fail": "x*"}, "read": READ}},
+        {"operations": {"add": {"tcp": REQUEST}, "read": READ | {"value": None}}},
+        {"operations": {"add": {"tcp": REQUEST}, "read": READ | {"value": {"pattern": "[0-9]+"}}}},
+    ],
+)
+def test_lint_rejects_a_workload_that_could_not_find_an_anomaly(change, golden):
+    """Each mistake is an error with a place."""
+
+    def without_none(value):
+        return {k: without_none(v) for k, v in value.items() if v is not None} if isinstance(value, dict) else value
+
+    base = make_workload("set") | ({"program": None} if "operations" in change else {})
+    write_scenarios({"consistent": "data"}, workload=without_none(base | change))
+    loaded = load_scenarios(Path("chaos-scenarios.yaml").read_bytes(), path="a")
+    assert loaded.value is None
+    assert [(problem.rule, problem.message) for problem in loaded.problems] == golden

@@ -1,0 +1,173 @@
+"""Tests of workloads on real Redis, etcd and the MeshKit stand-in. ``MESHKIT_CHAOS_CONSISTENCY_RUNS`` repeats each case."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+from lab_runs import Sandbox
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.lab,
+    pytest.mark.timeout(3600),
+    pytest.mark.skipif(shutil.which("redis-sentinel") is None, reason="apt-get install redis-server redis-sentinel"),
+]
+RUNS = range(int(os.environ.get("MESHKIT_CHAOS_CONSISTENCY_RUNS", "1")))
+CLIENT = Path(__file__).parents[2] / "examples/workload-client/client.py"
+SECRET = "hunter2-very-secret"
+
+
+@pytest.fixture
+def sandbox(tmp_path):
+    place = Sandbox(tmp_path)
+    try:
+        yield place
+    finally:
+        place.sweep()
+
+
+def write_pack(sandbox, name):
+    assert sandbox.command("init", str(sandbox.folder / "pack"), "--mesh", name)[0] == 0
+    return sandbox.folder / "pack"
+
+
+def run(sandbox, file, *words):
+    """Run one scenario, and return its findings by id."""
+    out = sandbox.folder / "out"
+    shutil.rmtree(out, ignore_errors=True)
+    code, _, stderr = sandbox.command("run", "--file", str(file), "--out", str(out), *words, within=300)
+    assert code < 3, stderr
+    return {one["id"]: one for one in json.loads((out / "verdict.json").read_text())["runs"][0]["findings"]}
+
+
+def exported(sandbox):
+    return [json.loads(line) for line in sandbox.command("export-history", str(sandbox.folder / "out"))[1].splitlines()]
+
+
+@pytest.mark.parametrize("_run", RUNS)
+@pytest.mark.parametrize(("scenario", "suffix"), [("primary-killed", ""), ("primary-cut-off", "-network")])
+def test_redis_loss_equals_an_independent_count(sandbox, scenario, suffix, _run):  # only repeats the test
+    """``redis-cli`` reads the set after the run, and the exported acknowledgements that it lacks are exactly the reported loss."""
+    pack = write_pack(sandbox, "redis-sentinel")
+    file = str(pack / f"redis-sentinel{suffix}.yaml")
+    up = json.loads(sandbox.command("env", "up", file, "--name", "redis", "--var", "min_replicas=1", "--format", "json")[1])
+    history = run(sandbox, pack / f"chaos-scenarios{suffix}.yaml", scenario, "--env", "redis")["consistent-numbers"]["history"]
+    acknowledged = [event for event in exported(sandbox) if (event["type"], event["f"]) == ("ok", "add")]
+
+    def ask(member, *words):
+        host, port = up["addresses"][member]["main"].split(":")
+        inside = ["nsenter", "--net", "--target", str(up["members"][member])] if suffix else []
+        return subprocess.run(
+            [*inside, "redis-cli", "-h", host, "-p", port, *words], capture_output=True, text=True, check=True
+        ).stdout
+
+    (primary,) = (name for name in ("redis-1", "redis-2", "redis-3") if ask(name, "ROLE").startswith("master"))
+    held = set(map(int, ask(primary, "SMEMBERS", acknowledged[0]["key"]).split()))
+    lost = sum(event["value"] not in held for event in acknowledged)
+    assert (history["anomalies"].get("lost", 0), history["acknowledged"]) == (lost, len(acknowledged))
+    assert lost > 100 or not suffix
+    assert sandbox.command("env", "down", "redis")[0] == 0
+
+
+@pytest.mark.parametrize("_run", RUNS)
+@pytest.mark.parametrize(("serializable", "verdict"), [("true", "fail"), ("false", "pass")])
+def test_only_serializable_reads_of_etcd_are_stale(sandbox, serializable, verdict, _run):  # only repeats the test
+    """A frozen follower answers a serializable read from its old data, and the report draws the proof."""
+    file = write_pack(sandbox, "etcd") / "chaos-scenarios-data.yaml"
+    finding = run(sandbox, file, "follower-frozen", "--var", f"serializable={serializable}")["consistent-register"]
+    assert finding["verdict"] == verdict
+    report = (sandbox.folder / "out/report.html").read_text()
+    assert all(operation["description"] in report for operation in finding["history"]["witness"])
+    assert (finding["sentence"] in (sandbox.folder / "out/junit.xml").read_text()) or verdict == "pass"
+
+
+@pytest.mark.parametrize("_run", RUNS)
+@pytest.mark.parametrize(
+    ("bug", "file", "scenario", "objective"),
+    [
+        ("no-step-down", "", "leader-frozen", "consistent-lease"),
+        ("repeated-token", "", "leader-stopped", "consistent-lease"),
+        ("late-writes", "-fencing", "deposed-leader-writes", "always-no-late-writes"),
+        ("", "-fencing", "deposed-leader-writes", "always-no-late-writes"),
+        ("", "", "leader-frozen", "consistent-lease"),
+    ],
+    ids=["two-leaders", "repeated-token", "late-writes", "healthy-fencing", "healthy"],
+)
+def test_stand_in_fails_only_with_a_bug(sandbox, bug, file, scenario, objective, _run):  # only repeats the test
+    """Each bug fails its invariant, and without one every finding passes."""
+    findings = run(sandbox, write_pack(sandbox, "meshkit") / f"chaos-scenarios{file}.yaml", scenario, "--var", f"faults={bug}")
+    not_passed = {name: one["sentence"] for name, one in findings.items() if one["verdict"] != "pass"}
+    assert findings[objective]["verdict"] == "fail" if bug else not_passed == {}
+
+
+@pytest.fixture
+def attached_redis(sandbox):
+    """A directory with one running Redis server, described as an attached system. A secret is among its variables."""
+    folder = sandbox.folder
+    server = {"version": 1, "name": "server", "kind": "process", "members": ["redis"], "ports": ["main"]}
+    ping = {"tcp": {"address": "${member.host}:${member.port.main}", "send": "PING\r\n", "expect": "PONG"}}
+    server |= {
+        "command": ["redis-server", "--port", "${member.port.main}", "--bind", "${member.host}", "--save", ""],
+        "ready": ping,
+    }
+    (folder / "server.yaml").write_text(yaml.safe_dump(server))
+    up = json.loads(sandbox.command("env", "up", str(folder / "server.yaml"), "--format", "json")[1])
+    host, port = up["addresses"]["redis"]["main"].split(":")
+    attached = {"version": 1, "name": "ours", "kind": "attached", "observe": {"up": ping}, "secrets": {"word": {"env": "WORD"}}}
+    (folder / "ours.yaml").write_text(
+        yaml.safe_dump(attached | {"members": [{"name": "redis", "host": host, "ports": {"main": int(port)}}]})
+    )
+    sandbox.extra["WORD"] = SECRET
+    yield folder
+    assert sandbox.command("env", "down", "server")[0] == 0
+    assert not sandbox.left()
+
+
+def write_quiet_scenario(folder, workload):
+    scenario = {"id": "quiet", "title": "Quiet", "steps": [{"wait": "3s"}], "objectives": [{"consistent": "data"}]}
+    file = {"version": 1, "environment": "ours.yaml", "workloads": {"data": workload}, "scenarios": [scenario]}
+    (folder / "quiet.yaml").write_text(yaml.safe_dump(file))
+    return folder / "quiet.yaml"
+
+
+def test_an_attached_system_is_written_only_with_the_flag_and_keeps_its_secrets(sandbox, attached_redis):
+    """A queue on a Redis list works, and a secret in an error or in a returned value does not reach the history."""
+
+    def request(send, expect, **more):
+        tcp = {"address": "${member.host}:${member.port.main}", "send": f"{send}\r\nPING\r\n", "until": "+PONG\r\n"}
+        return {"tcp": tcp | {"expect": expect}} | more
+
+    operations = {
+        "enqueue": request("RPUSH ${key} ${value}", ":"),
+        "dequeue": request("LPOP ${key}", "$", value={"pattern": r"\n([0-9]+)\r"}),
+    }
+    file = write_quiet_scenario(attached_redis, {"model": "queue", "keys": 2, "operations": operations})
+    code, _, stderr = sandbox.command("run", "--file", str(file), "--out", str(attached_redis / "refused"))
+    assert (code, "--allow-writes" in stderr) == (2, True)
+    assert run(sandbox, file, "--allow-writes")["consistent-data"]["verdict"] == "pass"
+    operations["enqueue"] = request("${secret.word} ${key} ${value}", "OK")
+    operations["dequeue"] = request("ECHO ${secret.word}\r\nLPOP ${key}", "$", value={"pattern": r"\n(h\S+)"})
+    write_quiet_scenario(attached_redis, {"model": "queue", "operations": operations})
+    file.write_text(file.read_text() + "defaults: {rollback: {within: 1s}}\n")
+    assert run(sandbox, file, "--allow-writes")["consistent-data"]["verdict"] == "fail"
+    assert SECRET not in json.dumps(exported(sandbox))
+
+
+@pytest.mark.parametrize("trouble", ["pass", "os._exit(1)", "time.sleep(60)", "print('debugging', flush=True)"])
+def test_a_program_that_misbehaves_is_restarted(sandbox, attached_redis, trouble):
+    """The operation during which it crashed, hung or printed something else is unknown, and no write counts as lost."""
+    source = CLIENT.read_text().replace("import sys", "import os, sys, time")
+    marker = "    operation = json.loads(line)\n"
+    source = source.replace(marker, f"{marker}    if operation['f'] == 'add' and operation['value'] % 10 == 0: {trouble}\n")
+    (attached_redis / "client.py").write_text(source)
+    program = {"command": [sys.executable, "client.py"], "operations": ["add", "read"]}
+    file = write_quiet_scenario(attached_redis, {"model": "set", "timeout": "500ms", "program": program})
+    assert sandbox.command("run", "--file", str(file), "--out", str(attached_redis / "refused"), "--allow-writes")[0] == 2
+    assert run(sandbox, file, "--allow-writes", "--allow-commands")["consistent-data"]["verdict"] == "pass"
+    outcomes = {event["value"]: event["type"] for event in exported(sandbox) if event["f"] == "add"}
+    assert (outcomes[10], outcomes[20]) == (("ok", "ok") if trouble == "pass" else ("info", "info"))
