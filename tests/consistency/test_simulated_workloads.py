@@ -135,6 +135,14 @@ def test_a_loss_can_be_allowed(lose, verdict, golden):
     assert finding.sentence == golden
 
 
+def test_a_workload_runs_without_a_fault():
+    """A scenario that only waits needs no steady state, and no indicator."""
+    write_scenarios(workload=make_workload("set"), steps=[{"wait": "2s"}], objectives=[{"consistent": "data"}])
+    file = yaml.safe_load(Path("chaos-scenarios.yaml").read_text())
+    Path("chaos-scenarios.yaml").write_text(yaml.safe_dump({key: file[key] for key in file.keys() - {"defaults", "indicators"}}))
+    assert command("run", "--out", "out").code == 0
+
+
 def test_no_final_read_is_no_pass():
     """A system that never recovers cannot be read, so its writes are neither kept nor lost."""
     write_scenarios({"consistent": "data"}, workload=make_workload("set"))

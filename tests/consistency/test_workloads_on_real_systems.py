@@ -52,7 +52,7 @@ def exported(sandbox):
 @pytest.mark.parametrize("_run", RUNS)
 @pytest.mark.parametrize(("scenario", "suffix"), [("primary-killed", ""), ("primary-cut-off", "-network")])
 def test_redis_loss_equals_an_independent_count(sandbox, scenario, suffix, _run):  # only repeats the test
-    """``redis-cli`` reads the set after the run, and the exported acknowledgements that it lacks are exactly the reported loss."""
+    """The reported loss is exactly the exported acknowledgements that ``redis-cli`` does not find after the run."""
     pack = write_pack(sandbox, "redis-sentinel")
     file = str(pack / f"redis-sentinel{suffix}.yaml")
     up = json.loads(sandbox.command("env", "up", file, "--name", "redis", "--var", "min_replicas=1", "--format", "json")[1])
@@ -119,10 +119,12 @@ def attached_redis(sandbox):
     up = json.loads(sandbox.command("env", "up", str(folder / "server.yaml"), "--format", "json")[1])
     host, port = up["addresses"]["redis"]["main"].split(":")
     attached = {"version": 1, "name": "ours", "kind": "attached", "observe": {"up": ping}, "secrets": {"word": {"env": "WORD"}}}
+    attached["levers"] = {"kill": {"do": ["false"], "undo_with": "start"}, "start": {"do": ["false"]}}
     (folder / "ours.yaml").write_text(
         yaml.safe_dump(attached | {"members": [{"name": "redis", "host": host, "ports": {"main": int(port)}}]})
     )
     sandbox.extra["WORD"] = SECRET
+    assert sandbox.command("env", "up", str(folder / "ours.yaml"), "--allow-commands")[0] == 0
     yield folder
     assert sandbox.command("env", "down", "server")[0] == 0
     assert not sandbox.left()

@@ -22,7 +22,7 @@ def startup_indicators(scenario: Scenario) -> tuple[str, ...]:
 
     These are the steady state's indicators or, if a scenario without faults has none, those of its objectives.
     """
-    from_objectives = dict.fromkeys(objective.indicator for objective in scenario.objectives) if scenario.quiet else ()
+    from_objectives = dict.fromkeys(one.indicator for one in scenario.objectives if scenario.quiet and not one.on_workload)
     return scenario.steady_state.indicators or tuple(from_objectives)
 
 
