@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from meshkit_chaos.consistency.jepsen_format import read_history
-from meshkit_chaos.consistency.models import check_history
+from meshkit_chaos.consistency.model_registry import check_history
 
 SET_OPERATIONS = 1_000_000
 

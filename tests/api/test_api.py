@@ -47,6 +47,14 @@ def test_a_what_if_is_marked_and_not_stored():
     assert json.loads(Path("out/verdict.json").read_text()) == passed.data
 
 
+def test_a_what_if_with_an_unrelated_file_is_rejected():
+    """A pass under the recorded thresholds would read as a pass under those of the file."""
+    api.run(out="out")
+    Path("renamed.yaml").write_text(Path("strict.yaml").read_text().replace("leader-killed", "leader-crashed"))
+    with pytest.raises(api.ChaosError, match="has none of the scenarios that were run"):
+        api.evaluate("out", file="renamed.yaml")
+
+
 @pytest.mark.parametrize(
     ("arguments", "options", "error"),
     [

@@ -3,7 +3,7 @@
 import json
 
 from meshkit_chaos.consistency.jepsen_format import read_history
-from meshkit_chaos.consistency.models import check_history
+from meshkit_chaos.consistency.model_registry import check_history
 
 
 def events_of(text):

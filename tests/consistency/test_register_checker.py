@@ -8,7 +8,7 @@ from history_builders import check, correct_register_events, parse, random_regis
 from msgspec import structs
 
 from meshkit_chaos.consistency.linearizability_search import SearchBudget, is_linearizable
-from meshkit_chaos.consistency.models import check_history
+from meshkit_chaos.consistency.model_registry import check_history
 from meshkit_chaos.consistency.operations import NEVER
 
 

@@ -139,7 +139,9 @@ def test_a_workload_runs_without_a_fault():
     """A scenario that only waits needs no steady state, and no indicator."""
     write_scenarios(workload=make_workload("set"), steps=[{"wait": "2s"}], objectives=[{"consistent": "data"}])
     file = yaml.safe_load(Path("chaos-scenarios.yaml").read_text())
-    Path("chaos-scenarios.yaml").write_text(yaml.safe_dump({key: file[key] for key in file.keys() - {"defaults", "indicators"}}))
+    Path("chaos-scenarios.yaml").write_text(
+        yaml.safe_dump({key: file[key] for key in file.keys() - {"defaults", "indicators"}})
+    )
     assert command("run", "--out", "out").code == 0
 
 

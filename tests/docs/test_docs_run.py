@@ -1,7 +1,7 @@
 """Runs the commands in the manual, and checks that they print what the manual shows.
 
 In a ``console`` block, commands start with ``$ `` and are followed by fragments that their output must contain in order. The
-tutorial shows whole outputs, with ``…`` for omissions. A YAML block with ``file=NAME`` is saved first. All blocks of a page
+tutorial shows whole outputs, with ``…`` for omissions. A data block with ``file=NAME`` is saved first. All blocks of a page
 share a directory. ``console lab`` blocks need a real etcd. ``console slow`` blocks take long, and are run by
 ``test_dashboard_walk.py``.
 """
@@ -58,7 +58,7 @@ def run_page_commands(page: Page, folder: Path, *, lab: bool, slow: bool = False
         shutil.copytree(page.path.parent, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target"))
     steps: list[ConsoleCommand] = []
     for block in page.blocks():
-        if block.language == "yaml" and block.file:
+        if block.language in ("yaml", "json") and block.file:
             (folder / block.file).write_text(block.text, encoding="utf-8")
         if block.language == "console" and block.lab is lab and block.slow is slow:
             steps += parse_console_block(block)

@@ -128,6 +128,7 @@ RELAXING_ENVIRONMENT_EDITS = {
     "fewer members": ("count: 3", "count: 1"),
     "another leader": ("/leader", "/follower"),
     "other numbers": ("/metrics", "/good-numbers"),
+    "fewer samples": ('/metrics"}', '/metrics", every: 30s}'),
     "less load": ('"100"', '"1"'),
     "no load": ('clients:\n  - {name: load, command: [load, --rate, "100"]}\n', ""),
     "another class": ("class: etcd-lab", "class: other"),
@@ -159,7 +160,8 @@ COMPARED_WHOLE = {
     "DrainSettings", "ExternalMetrics", "GrafanaSettings", "HttpCheck", "IndicatorPrerequisite", "JoinedTemplate",
     "LeaderLease", "LeverCommand", "MemberDescription", "MembersPrerequisite", "MembershipCall", "MembershipDescription",
     "MembershipList", "NamedLeverDescription", "NetworkSettings", "ObserveSettings", "Probe", "Ramp", "ReadinessCheck",
-    "Repeats", "SecretRef", "SecretSource", "ServerAccess", "SimulatedMesh", "StateCheck", "TcpCheck", "TlsFiles",
+    "Repeats", "RequestTemplate", "SecretRef", "SecretSource", "ServerAccess", "SimulatedMesh", "StateCheck", "TcpCheck",
+    "TlsFiles", "ValueSource", "WorkloadCheck",
 }  # fmt: skip
 """Types in which either every change or no change counts, so that a new key needs no strictness rule."""
 

@@ -85,6 +85,7 @@ def test_advice_after_a_class_rename_keeps_the_builds_settings(tmp_path, monkeyp
     commit_and_push()
     (item,) = gate_decision(build)["items"]
     assert (item["code"], "copy only `class`" in item["remedy"]) == ("other-class", later == SLOW)
+    assert ("`class: lab`" in item["remedy"]) == (later == SLOW)
     git("checkout", "-q", build)
     Path("mesh.yaml").write_text(MESH % FAST + "class: lab\n" * (later == SLOW))
     follow_advice(build, checkout=None)

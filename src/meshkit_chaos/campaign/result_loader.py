@@ -10,7 +10,7 @@ from msgspec import structs
 
 from meshkit_chaos.campaign.invocation_event_log import InvocationStarted, RunAnnounced, ScenarioRefused, read_invocation_log
 from meshkit_chaos.campaign.scenario_loop import RUNS, control_folder
-from meshkit_chaos.errors import JournalDamaged, PluginError
+from meshkit_chaos.errors import JournalDamaged, PluginError, UsageError
 from meshkit_chaos.faults.catalogue import CATALOGUE, plugin_error
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence, determine_environment_state
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
@@ -40,13 +40,17 @@ def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
     """Evaluate every run that the invocation log in the directory ``out`` lists, and return the results.
 
     ``what_if`` supplies other scenario definitions, for example with other limits, to evaluate the recorded runs with. Raises
-    JournalDamaged if the directory contains no invocation.
+    JournalDamaged if the directory contains no invocation, and UsageError if ``what_if`` has none of its scenarios.
     """
     lines = read_invocation_log(out)
     started = lines[0]
     assert isinstance(started, InvocationStarted)
     refusals = {line.scenario: line.reason for line in lines if isinstance(line, ScenarioRefused)}
     scenarios = {scenario.id: scenario for scenario in what_if.scenarios} if what_if else {}
+    if what_if is not None and scenarios.keys().isdisjoint(line.scenario for line in lines if isinstance(line, RunAnnounced)):
+        raise UsageError(
+            f"{what_if.path} has none of the scenarios that were run in {out}", hint="use a file with the same scenario ids"
+        )
     announced = [line for line in lines if isinstance(line, RunAnnounced)]
     folders = tuple(out / line.folder for line in announced)
     records = tuple(_try_read_record(folder, out) for folder in folders)

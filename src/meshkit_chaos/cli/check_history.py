@@ -11,7 +11,7 @@ import click
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.consistency.jepsen_format import read_history
 from meshkit_chaos.consistency.linearizability_search import DEFAULT_BUDGET
-from meshkit_chaos.consistency.models import MODELS, HistoryResult, check_history
+from meshkit_chaos.consistency.model_registry import MODELS, HistoryResult, check_history
 from meshkit_chaos.consistency.operations import NEVER, Operation, format_value
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.logs import logger

@@ -10,7 +10,7 @@ from typing import Any, Final, Literal
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.consistency.models import MODELS, Model, ValueShape
+from meshkit_chaos.consistency.model_registry import MODELS, Model, ValueShape
 from meshkit_chaos.consistency.operations import Operation, format_value, hashable
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.slo.workload import ModelName

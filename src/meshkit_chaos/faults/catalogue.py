@@ -70,6 +70,11 @@ def _plugin_fault(kind: str) -> Fault | PluginError | None:
             raise TypeError(f"expected a meshkit_chaos.faults.Fault, got {type(fault).__name__}")
         if fault.kind != kind:
             raise ValueError(f"the fault's kind is {fault.kind!r}; expected the name of its entry point")
+        for field in ("pulls", "undone_by"):
+            if isinstance(actions := getattr(fault, field), str):
+                raise TypeError(
+                    f"`{field}` is the string {actions!r}; expected a tuple of action names, such as ({actions!r},)"
+                )
         return guard_plugin_fault(fault)
 
     try:

@@ -10,6 +10,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.decision_data_model import Item
+from meshkit_chaos.gate.environment_file_diff import CLASS_KEY
 from meshkit_chaos.gate.override_validation import find_runs_to_accept
 from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
@@ -129,6 +130,8 @@ def _manual_steps(defined: DefinedScenario) -> Iterator[str]:
         yield f"copy {defined.copy_of} to {defined.own_environment}, adjusting any relative paths in it"
     if defined.lacks:
         yield f"copy only {', '.join(defined.lacks)} from {defined.environment} of {commit} into {defined.own_environment}"
+    if CLASS_KEY in defined.lacks and defined.environment_class:  # the file may have no such key, and use its name
+        yield f"check that it now has `class: {defined.environment_class}`"
     if defined.changed_scripts:
         yield (
             f"take over any changes that the scenario needs from {', '.join(defined.changed_scripts)} of {commit}, but none "

@@ -411,7 +411,8 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "url": _any_change,
         "external": _any_change,
         "job": _any_change,
-        **dict.fromkeys(("every", "timeout", "names", "exposition"), _ignore_change),  # fewer samples only widen an interval
+        "every": _if_increased,  # a short outage can fall between two samples
+        **dict.fromkeys(("timeout", "names", "exposition"), _ignore_change),
     },
     ClientDescription: {
         "name": _ignore_change,

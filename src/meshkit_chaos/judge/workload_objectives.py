@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
-from meshkit_chaos.consistency.models import HistoryResult, check_history
+from meshkit_chaos.consistency.model_registry import HistoryResult, check_history
 from meshkit_chaos.consistency.operations import Operation, format_value
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
 from meshkit_chaos.run_journal import events as ev

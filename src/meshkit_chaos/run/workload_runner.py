@@ -17,7 +17,7 @@ from typing import Any, Final, Literal
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.consistency.jepsen_format import Event, fits_shape
-from meshkit_chaos.consistency.models import MODELS
+from meshkit_chaos.consistency.model_registry import MODELS
 from meshkit_chaos.environments.http_tcp_command_checks import not_checked
 from meshkit_chaos.environments.protocol import Environment, RunsWorkloads, WorkloadClient
 from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable

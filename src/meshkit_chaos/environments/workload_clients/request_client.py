@@ -8,7 +8,7 @@ from typing import Final
 import httpx2
 from msgspec import structs
 
-from meshkit_chaos.consistency.models import MODELS
+from meshkit_chaos.consistency.model_registry import MODELS
 from meshkit_chaos.consistency.response_values import compile_pattern, extract_value
 from meshkit_chaos.environments.http_tcp_command_checks import check_json_body
 from meshkit_chaos.environments.template_substitution import map_check_strings, render

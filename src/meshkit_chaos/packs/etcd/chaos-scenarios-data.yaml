@@ -58,7 +58,7 @@ scenarios:
     description: >-
       Check whether clients ask for serializable reads. A member answers those from its own data, which can be out of date.
     steps:
-      - repeat: 15
+      - repeat: 30
         steps:
           - {fault: pause, id: freeze, target: {not_role: leader, count: 1}, hold: 1s}
           - {wait: 300ms}

@@ -170,6 +170,8 @@ def lint_undetectable_client_faults(draft: ScenarioDraft, environment: Environme
     """
     evaluated = {objective.indicator for objective in draft.scenario.objectives}
     indicators = [indicator for indicator in draft.scenario.indicators if indicator.name in evaluated]
+    if any(workload.asked_from for workload in draft.scenario.workloads):
+        return
     if not indicators or any(
         candidate.source == "scrape" or (candidate.probe is not None and candidate.probe.asked_from) for candidate in indicators
     ):

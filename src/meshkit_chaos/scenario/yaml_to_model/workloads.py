@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
-from meshkit_chaos.consistency.models import MODELS
+from meshkit_chaos.consistency.model_registry import MODELS
 from meshkit_chaos.consistency.response_values import pattern_problem
 from meshkit_chaos.scenario.health_check_lint import lint_check, lint_template, templated_strings
 from meshkit_chaos.scenario.placeholder_validation import template_references
