@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import re
 import shutil
 import signal
 import subprocess
@@ -160,6 +161,18 @@ def test_an_environment_that_lacks_a_method_is_not_run(installed):
     code, output = run_with_plugins("run", site=[site])
     assert (code, list_server_pids()) == (2, [])
     assert "observe_each" in output
+
+
+@pytest.mark.parametrize("field", ["pulls", "undone_by"])
+def test_a_missing_comma_is_blamed_on_the_plugin(field):
+    """A string would otherwise be read as one unsupported action per letter."""
+    source = "from dataclasses import replace\nfrom meshkit_chaos.faults import CATALOGUE\n"
+    source += f"IT = replace(CATALOGUE['pause'], kind='wedge', {field}=('pause'))"
+    scenarios = Path("chaos-scenarios.yaml")
+    scenarios.write_text(re.sub(r"fault: [\w-]+", "fault: wedge", scenarios.read_text()).replace("environment: web.yaml", ""))
+    code, output = run_with_plugins("lint", site=[install_fake_package(source, faults="wedge")])
+    assert code == 4
+    assert f"`{field}` is the string 'pause'" in output
 
 
 def test_two_packages_cannot_provide_one_name(installed):

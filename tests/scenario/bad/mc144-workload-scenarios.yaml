@@ -1,7 +1,7 @@
 version: 1
 indicators:
   leader: {promql: sum(etcd_server_is_leader), good: "== 1"}
-  writes: {workload: numbers}
+  writes: {workload: numbers, good: ">= 0.9"}
 defaults: {steady_state: {for: 2s, indicators: [leader]}}
 scenarios:
   - id: leader-killed
