@@ -212,7 +212,10 @@ def _build_workload_indicator(
 def find_workload(name: str, context: LintContext, *, at: Location) -> Workload | None:
     """Return the workload that a key at ``at`` names, or report that the file has none of that name."""
     if context.workloads is not None and name not in context.workloads:
-        hint = at.suggest(name, context.workloads) or f"workloads: {', '.join(context.workloads) or 'none'}"
+        known = f"known: {', '.join(context.workloads)}" if context.workloads else ""
+        hint = (
+            at.suggest(name, context.workloads) or known or f"define it: `workloads: {{{name}: {{model: …, operations: …}}}}`"
+        )
         at.report("MC144", f"unknown workload {name!r}", hint=hint)
     return (context.workloads or {}).get(name)
 
