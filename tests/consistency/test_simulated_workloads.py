@@ -219,3 +219,16 @@ def test_lint_rejects_a_workload_that_could_not_find_an_anomaly(change, golden):
     loaded = load_scenarios(Path("chaos-scenarios.yaml").read_bytes(), path="a")
     assert loaded.value is None
     assert [(problem.rule, problem.message) for problem in loaded.problems] == golden
+
+
+@pytest.mark.parametrize(("position", "rules"), [({}, ["MC138"]), ({"from": "load"}, [])])
+def test_a_workload_from_a_client_can_detect_that_clients_are_cut_off(position, rules):
+    """Lint warns about a fault on client links only if neither a probe nor the workload starts at a client."""
+    write_scenarios(
+        {"consistent": "data"},
+        workload=make_workload("set") | position,
+        indicators={"one-leader": {"probe": {"http": {"url": "http://${member.host}:1/"}}}},
+        steps=[{"fault": "partition", "target": {"role": "leader"}, "with": {"links": "clients"}, "hold": "4s"}],
+    )
+    loaded = load_scenarios(Path("chaos-scenarios.yaml").read_bytes(), path="a")
+    assert [problem.rule for problem in loaded.problems] == rules
