@@ -1,6 +1,7 @@
 """Tests of invariants and workloads in virtual time: verdicts, reports, the export, lint, the history and the gate."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.project_store_opener import read_history
 from meshkit_chaos.input_files import load_scenarios_and_environment
+from meshkit_chaos.report.html_view_models import _summarise_untimed_finding
 from meshkit_chaos.scenario.scenario_test_loader import load_tests
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
@@ -232,3 +234,18 @@ def test_a_workload_from_a_client_can_detect_that_clients_are_cut_off(position, 
     )
     loaded = load_scenarios(Path("chaos-scenarios.yaml").read_bytes(), path="a")
     assert [problem.rule for problem in loaded.problems] == rules
+
+
+@pytest.mark.parametrize(
+    ("world", "cell"),
+    [
+        ("", r"no anomaly in [\d,]+ operations"),
+        ("writes are lost: {from: 3s, for: 2s}", r"[\d,]+ lost"),
+        ("two leaders: {from: 2s, for: 1s}", r"bad for [\d.]+ m?s, tolerated"),
+    ],
+)
+def test_the_reports_table_summarises_each_invariant(world, cell):
+    """An invariant has no recovery time, so its cell shows what was found."""
+    write_scenarios({"always": "at-most-one", "tolerate": "3s"}, {"consistent": "data"}, workload=make_workload("set"))
+    cells = [_summarise_untimed_finding(finding) for finding in simulate(world).values()]
+    assert any(re.fullmatch(cell, one) for one in cells), cells

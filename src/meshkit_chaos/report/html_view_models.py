@@ -171,9 +171,21 @@ def _build_objective_row(name: str, *, repetition: Repetition, findings: list[Fi
         name=one_line(name),
         verdict=verdict,
         bar=draw_interval_bar(measured) if measured else None,
-        took=format_measurement(shown) if shown else _format_bad_share(worst),
+        took=format_measurement(shown) if shown else _summarise_untimed_finding(worst),
         limit=format_limit(shown) if shown else "",
     )
+
+
+def _summarise_untimed_finding(finding: Finding) -> str:
+    """Return the table cell of a finding without a recovery time: its anomalies, its tolerated outage or its bad share."""
+    history, share = finding.history, finding.share
+    if history and history.anomalies:
+        return ", ".join(f"{count:,} {kind.replace('-', ' ')}" for kind, count in history.anomalies.items())
+    if history and finding.verdict == "pass":
+        return f"no anomaly in {history.operations:,} operations"
+    if share and share.longest and not share.bad and finding.verdict == "pass":
+        return f"bad for {format_span(share.longest)}, tolerated"
+    return _format_bad_share(finding)
 
 
 def _format_bad_share(finding: Finding) -> str:

@@ -121,9 +121,9 @@ def _draw_fault_lane(window: FaultWindow, *, axis: TimeAxis, y: float, role: str
 
 
 def describe_operation(operation: WitnessOperation, zero: int) -> str:
-    """Describe a workload's operation with its times, relative to ``zero``."""
-    end = "" if operation.end is None else f" to {format_offset(operation.end, zero)}"
-    return one_line(f"{operation.description}, from {format_offset(operation.start, zero)}{end}")
+    """Describe a workload's operation with its times, relative to ``zero``. The order of a proof can depend on milliseconds."""
+    times = (f"{(time - zero) / 1e9:+.4f} s".replace("-", "−") for time in (operation.start, operation.end) if time is not None)
+    return one_line(f"{operation.description}, from {' to '.join(times)}")
 
 
 def _draw_operation(operation: WitnessOperation, *, axis: TimeAxis, y: float) -> list[Markup]:
