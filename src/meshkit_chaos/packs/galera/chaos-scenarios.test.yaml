@@ -53,3 +53,7 @@ tests:
     scenario: server-killed
     world: {leader back after: 1s, two leaders: {from: 2s, for: 8s}}
     expect: {verdict: fail, objective: always-one-at-most}
+  - name: the resumed server never gives up its view
+    scenario: server-frozen
+    world: {two leaders: {from: 2s, for: 18s}}
+    expect: {verdict: fail, objective: always-one-at-most}

@@ -10,7 +10,7 @@ defaults:
   steady_state: {for: 4s, within: 40s, indicators: [writes, all-synced]}
   rollback: {within: 90s, verify: [writes, all-synced]}
   invariants:
-    - {always: one-at-most, tolerate: 5s} # a server that resumes keeps its old view until it hears the others
+    - {always: one-at-most, tolerate: 1s} # the servers are not all sampled at the same instant
 
 indicators:
   writes:
@@ -71,6 +71,7 @@ scenarios:
     objectives:
       - {converge: writes, within: 15s}
       - {recover: all-synced, within: 30s}
+      - {always: one-at-most, tolerate: 15s} # a server that resumes keeps its old view until it suspects the others
 
   - id: server-stopped
     title: A server that is asked to end leaves, and nobody waits for it

@@ -213,6 +213,7 @@ scenarios:
       - {converge: one-leader, within: 5s, after: crash}
 
   - id: clock-behind
+    invariants: [{always: one-at-most}, {consistent: lease}] # the leader's metrics carry its own time, so they look a minute old
     title: A leader whose clock is set back by a minute leads on alone
     description: "Look at how a leader knows that its lease is over: by a clock that nobody sets, counted from when it asked."
     steps:

@@ -34,6 +34,10 @@ tests:
     world: {leader back after: 7s}
     expect: {verdict: fail, objective: converge-writes}
 
+  - scenario: primary-frozen
+    world: {leader back after: 2s, writes are lost: {after: revert, for: 2s}}
+    expect: {verdict: fail, objective: consistent-pinned}
+
   - {scenario: sentinel-and-primary-killed, world: {leader back after: 2s}, expect: pass}
   - scenario: sentinel-and-primary-killed
     world: {leader back after: 7s}
@@ -57,7 +61,7 @@ tests:
 
   - name: two leaders
     scenario: primary-killed
-    world: {leader back after: 1s, two leaders: {from: 2s, for: 2s}}
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 18s}}
     expect: {verdict: fail, objective: always-one-at-most}
   - name: acknowledged writes are lost
     scenario: primary-killed

@@ -73,7 +73,7 @@ workloads:
     model: set
     clients: 2
     timeout: 500ms
-    operations:
+    operations: &add-and-read
       add:
         tcp:
           address: ${member.host}:${member.port.main}
@@ -88,6 +88,11 @@ workloads:
           expect: "role:master\r\n"
           until: "+PONG\r\n"
         value: {pattern: '(?m)^([0-9]+)\r$'}
+  pinned:                             # the same, but each client stays with one server, as on an open connection
+    model: set
+    members: each
+    timeout: 500ms
+    operations: *add-and-read
 
 scenarios:
   - id: primary-killed
@@ -103,6 +108,8 @@ scenarios:
       - {fault: kill, id: crash, target: {role: primary}, hold: 8s}
     objectives:
       - {converge: writes, within: 6s}
+      # by design, the old primary restarts as a primary, and the Sentinels demote it about ten seconds later
+      - &until-demoted {always: one-at-most, tolerate: 15s}
 
   - id: primary-stopped
     title: When the primary is asked to end, writes are taken again within six seconds
@@ -114,6 +121,7 @@ scenarios:
       - {fault: stop, id: deployment, target: {role: primary}, hold: 8s}
     objectives:
       - {converge: writes, within: 6s}
+      - *until-demoted
 
   - id: primary-restarted
     title: A primary that is started again at once still has what was written
@@ -137,6 +145,7 @@ scenarios:
     objectives:
       - {converge: writes, within: 6s}
       - {recover: one-writer, within: 1s, disturbance: optional}
+      - {consistent: pinned, lose: 100ms}
 
   - id: sentinel-and-primary-killed
     title: Two Sentinels of three are enough to replace a crashed primary within six seconds
@@ -150,6 +159,7 @@ scenarios:
       - {revert: sentinel-dies}
     objectives:
       - {converge: writes, within: 6s, after: primary-dies}
+      - *until-demoted
 
   - id: replica-killed
     title: When a replica crashes, no write fails
