@@ -138,3 +138,49 @@ def test_a_retest_is_suggested_only_if_it_can_open_the_gate(tmp_path, monkeypatc
     imported_run(branch="feature")
     (item,) = gate_decision()["items"]
     assert any("meshkit-chaos run" in command for command in item["commands"]) == retest
+
+
+def start_release_branch(tmp_path, monkeypatch, key, label):
+    """Create a release branch on which only the scenario ``good`` has run. Return its build, with main checked out."""
+    start_repository(tmp_path, monkeypatch)
+    select_by(key, "old")
+    write_labelled(key, good="old", bad=label)
+    commit_and_push()
+    git("checkout", "-qb", "release/1")
+    build = commit_and_push()
+    imported_run("good", branch="release/1")
+    git("checkout", "-q", "main")
+    return build
+
+
+@pytest.mark.parametrize("key", ["tags", "modules"])
+@pytest.mark.parametrize(
+    ("first", "changes", "blocks"),
+    [
+        ("old", [("new", "new"), ("new", None)], True),
+        ("old", [("new", None)], True),
+        ("old", [("mid", "mid"), ("new", None)], True),
+        ("other", [("new", "other"), ("new", None)], False),
+    ],
+)
+def test_a_release_branch_must_run_a_scenario_that_main_relabelled_and_deleted(
+    tmp_path, monkeypatch, key, first, changes, blocks
+):
+    """The branch still has the scenario under the label that the policy used to select."""
+    build = start_release_branch(tmp_path, monkeypatch, key, first)
+    for good, bad in changes:
+        select_by(key, good)
+        write_labelled(key, good=good, bad=bad)
+        commit_and_push()
+    assert blocking_codes(build) == ({"bad": "missing"} if blocks else {})
+
+
+@pytest.mark.parametrize("mistake", ["    bogus: 1\n", "\t[", "<<<<<<< HEAD\n"])
+def test_a_broken_file_on_main_closes_the_gate_of_a_release_branch_until_it_is_fixed(tmp_path, monkeypatch, mistake):
+    """Main's labels decide what the branch must pass, so they must be known."""
+    build = start_release_branch(tmp_path, monkeypatch, "tags", "other")
+    valid = Path("chaos-scenarios.yaml").read_text()
+    for text, opens in ((valid + mistake, False), (valid, True)):
+        Path("chaos-scenarios.yaml").write_text(text)
+        commit_and_push()
+        assert gate_decision(build)["open"] == opens

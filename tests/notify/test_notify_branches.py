@@ -451,3 +451,16 @@ def test_known_failure_of_an_older_commit_is_not_news_in_another_cluster(commit,
         run_nightly(world, day + 0.01, PASSES, commit="fix", cluster="us")
     actions = run_nightly(world, 5, FAILS, commit=commit, cluster=cluster)
     assert [one for one in occasions(actions, "chat") if one != "summary"] == expected
+
+
+@pytest.mark.parametrize("reruns", [1, 3])
+@pytest.mark.parametrize("pull_request_first", [True, False])
+def test_a_pass_of_an_older_commit_of_main_does_not_resolve_a_merged_pull_request(reruns, pull_request_first):
+    """Main's newest commit still fails, so only a later commit is a recovery."""
+    world = NotifySimulator(make_routing("{close_after: 1}", more=NIGHTLY))
+    run_nightly(world, 0, PASSES, commit="good")
+    world.night(0.5 if pull_request_first else 1.01, FAILS, branch="change-1")
+    run_nightly(world, 1, FAILS, commit="bad")
+    for hour in range(1, reruns + 1):
+        assert "recovered" not in occasions(run_nightly(world, 1 + hour / 24, PASSES, commit="good"), "issues")
+    assert "recovered" in occasions(run_nightly(world, 2, PASSES, commit="fix"), "issues")

@@ -6,6 +6,7 @@ The result is a plain value, so the decision itself needs no access to the histo
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from itertools import product
 from typing import Final
 
@@ -19,7 +20,7 @@ from meshkit_chaos.gate.nightly_due_times import last_due_time, missing_clusters
 from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.policy_data_model import Policy, Requirement
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
-from meshkit_chaos.gate.scenario_label_changes import LaterLabels, no_later_labels, relabelled_failures
+from meshkit_chaos.gate.scenario_label_changes import LaterLabels, missing_on_trunk, no_later_labels, with_later_labels
 from meshkit_chaos.gate.scenario_selection import counts_as_exercise, explicit_scenarios, is_simulated_result, select_scenarios
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
@@ -137,10 +138,12 @@ def gather_evidence(
     defined = {one.scenario.id for one in files.defined} if files else set()
     labels = [one.labels for one in files.defined] if files else []
     renamed = related_ids((*labelled, *labels, *(one.labels for one in ((*files.renames, *files.on_trunk) if files else ()))))
+    relabel = partial(with_later_labels, policy=policy, files=files, later_labels=later_labels, other_ids=renamed)
+    labels += relabel(missing_on_trunk(files, renamed), results=tuple(labels))
     labels += (one for one in labelled if one.scenario not in defined)
     failures = [one for one in (*by_commit, *pruned) if one.verdict == "fail"]
     labels += failures  # removing a tag cancels no failure
-    labels += relabelled_failures(failures, policy, files, results=by_commit, later_labels=later_labels, other_ids=renamed)
+    labels += relabel(failures, results=by_commit)
     unknown = tuple(name for name in unknown if name not in defined)
     selections = tuple(
         SelectedScenarios(

@@ -17,7 +17,7 @@ from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario
 from meshkit_chaos.gate.retest_file_restore_plan import RestorePlanner
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles, UnknownLimits, closest_definition
-from meshkit_chaos.gate.scenario_selection import explicit_scenarios
+from meshkit_chaos.gate.scenario_selection import depends_on_names, explicit_scenarios
 from meshkit_chaos.gate.trusted_scenario_commit import LimitSource, find_limit_source
 from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
@@ -35,7 +35,7 @@ _WAS_PATTERN: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
 _MAX_RENAMES: Final = 20
 """The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
 _MAX_RELABELS: Final = 50
-"""The number of newest commits to scenario files that are searched for the labels of a scenario that failed."""
+"""The number of newest commits to scenario files that are searched for a scenario's later labels."""
 _MAX_MOVES: Final = 500
 _MAX_VERSIONS: Final = 20
 """The number of an environment file's newest versions that a run is compared with."""
@@ -119,11 +119,11 @@ class GitScenarios:
             return structs.replace(named, path=used.path)
         return self._environment(used.path, definition.commit)
 
-    def later_labels(self, failed: Sequence[PastScenario]) -> Iterator[PastScenario]:
-        """Yield the tags, modules and severities that the policy's branch has given to the scenarios since they failed."""
+    def later_labels(self, results: Sequence[PastScenario]) -> Iterator[PastScenario]:
+        """Yield the tags, modules and severities that the policy's branch has given to scenarios since the build."""
         current = self._scenarios_at(self._source("").commit)
         paths = dict.fromkeys((*(f":(literal){one.file}" for one in current), *_deleted_files([self._ref])))
-        since = f"^{self._commit}" if self._commit else f"--since=@{min(result.at for result in failed) // 10**9}"
+        since = f"^{self._commit}" if self._commit else f"--since=@{min(result.at for result in results) // 10**9}"
         search = ("log", "--format=%H", f"--max-count={_MAX_RELABELS}", self._ref, since, "--", *paths)
         for commit in git_output(Path(), *search).split() if paths else ():
             yield from (definition.labels for definition in self._scenarios_at(commit))
@@ -146,17 +146,21 @@ class GitScenarios:
         if lacking := {name for one in self._policy.requirements for name in explicit_scenarios(one)} - _scenario_ids(defined):
             trunk = (one for one in self._scenarios_at(self._source("").commit) if one.scenario.id in lacking)
             defined += _exclude_known(trunk, _scenario_ids(defined))
-        commits = filter(None, (source.commit, source.additions))
-        invalid = dict.fromkeys(path for commit in commits for path, file in self._loaded(commit).items() if file is None)
         where = f"{source.ref} at {source.commit[:12]}"
         tip = self._source("").commit
+        places = [(source.commit, where), (source.additions, "the build")]
+        if any(map(depends_on_names, self._policy.requirements)):  # the policy uses the ids and labels of its own branch
+            places.append((tip, f"{self._ref} at {tip[:12]}"))
+        invalid_in, invalid = next(
+            ((place, paths) for commit, place in places if (paths := self._invalid_files(commit))), ("", ())
+        )
         on_trunk = self._scenarios_at(tip) if tip != source.commit else []
         return ScenarioFiles(
             where=where,
             why=source.why,
             defined=self._restores().plan_restores(defined),
-            invalid=tuple(invalid),
-            invalid_in=where if None in self._loaded(source.commit).values() else "the build",
+            invalid=invalid,
+            invalid_in=invalid_in,
             unlisted=source.unlisted,
             unknown=source.unknown or (self._unfetched if defined else None),
             renames=self._find_past_renames(source, (*defined, *on_trunk)),
@@ -165,6 +169,10 @@ class GitScenarios:
             of_build=tuple(self._loaded(self._commit)) if self._commit else (),
             moved=self._files_gone_from_trunk() if self._policy.nightly else {},
         )
+
+    def _invalid_files(self, commit: str) -> tuple[str, ...]:
+        """Return the paths of a commit's scenario files that do not load."""
+        return tuple(path for path, file in self._loaded(commit).items() if file is None) if commit else ()
 
     def _with_trunk_versions(self, added: Sequence[DefinedScenario]) -> list[DefinedScenario]:
         """Replace scenarios that were backported to a release branch with their versions on the policy's own branch.

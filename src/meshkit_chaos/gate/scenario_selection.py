@@ -22,6 +22,12 @@ def selects_by_filter(requirement: Requirement) -> bool:
     return not requirement.scenarios or any(map(is_glob, requirement.scenarios))
 
 
+def depends_on_names(requirement: Requirement) -> bool:
+    """Return whether renaming or relabelling a scenario can change whether a requirement's filters select it."""
+    globs = {name for name in requirement.scenarios if is_glob(name)}
+    return bool(requirement.tags or requirement.modules or requirement.severity or globs - {"*"})
+
+
 def select_scenarios(
     requirement: Requirement, known: Iterable[PastScenario], *, unknown: Iterable[str] = ()
 ) -> tuple[str, ...]:

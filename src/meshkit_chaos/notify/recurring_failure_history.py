@@ -353,10 +353,10 @@ def count_clean_streak(past: CauseHistory, causes: Sequence[Cause], branch: str)
 def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int:
     """Count the consecutive results on a branch that are free of one recurring failure since it last occurred."""
     results = past.evidence(cause, branch)
-    if branch == OTHER_BRANCHES and (
-        _fails_only_on_tag_or_pr(past, results, cause) or _fails_on_tracked_branch(past, results, cause)
-    ):
-        return 0
+    if branch == OTHER_BRANCHES:
+        results = _without_older_builds_by_branch(results, cause)
+        if _fails_only_on_tag_or_pr(past, results, cause) or _fails_on_tracked_branch(past, results, cause):
+            return 0
     if branch == OTHER_BRANCHES and not past.nightly:
         results = _filter_affected_branches(past, results, cause)
     last = next((one for one in results if has_cause(one, cause)), None)
@@ -435,6 +435,19 @@ def _without_older_builds(
     first = min(one.at for one in all_results if one.subject.get("commit") == commit)
     older = {one.subject.get("commit") for one in all_results if one.at < first} - {None}
     return [one for one in results if one.subject.get("commit") not in older or not _is_newer(one, failure)]
+
+
+def _without_older_builds_by_branch(results: Sequence[PastScenario], cause: Cause) -> tuple[PastScenario, ...]:
+    """Remove each branch's later results of commits that were tested before its last commit with this failure."""
+    by_branch: dict[str, list[PastScenario]] = {}
+    for result in results:
+        by_branch.setdefault(branch_of(result), []).append(result)
+    kept = {
+        one.invocation
+        for own in by_branch.values()
+        for one in _without_older_builds(own, next((one for one in own if has_cause(one, cause)), None), own)
+    }
+    return tuple(one for one in results if one.invocation in kept)
 
 
 def count_passes_before(past: CauseHistory, occurrence: Occurrence) -> int:
