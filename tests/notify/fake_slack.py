@@ -30,7 +30,6 @@ _POST_ARGUMENTS = {
 }
 _UPDATE_ARGUMENTS = {"channel", "ts", "text", "blocks", "parse", "link_names", "metadata"}
 _HISTORY_ARGUMENTS = {"channel", "include_all_metadata", "limit", "oldest", "latest", "cursor", "ts"}
-_PAGE_SIZE = 2
 
 
 @dataclass(slots=True, kw_only=True)
@@ -50,6 +49,7 @@ class FakeSlack:
     hidden: int = 0
     scopes: frozenset[str] = frozenset({"chat:write", "channels:history"})
     clock_s: int = 1_767_225_600
+    page_size: int = 2  # small, so that a few messages need paging
 
     async def __call__(self, request: Request) -> HttpResponse:
         if request.path == self.path:
@@ -129,8 +129,8 @@ class FakeSlack:
         found = [one for one in found if float(one["ts"]) > float(query.get("oldest", "0"))]
         start = int(query.get("cursor", "0"))
         with_metadata = query.get("include_all_metadata") == "true"
-        page = [_message_json(one, metadata=with_metadata) for one in found[start : start + _PAGE_SIZE]]
-        cursor = str(start + _PAGE_SIZE) if start + _PAGE_SIZE < len(found) else ""
+        page = [_message_json(one, metadata=with_metadata) for one in found[start : start + self.page_size]]
+        cursor = str(start + self.page_size) if start + self.page_size < len(found) else ""
         return HttpResponse.from_json({"ok": True, "messages": page, "response_metadata": {"next_cursor": cursor}})
 
     def _webhook(self, request: Request) -> HttpResponse:

@@ -134,7 +134,7 @@ def test_chat_delivery_guarantees_hold_when_senders_are_killed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, channel: str, times: int
 ) -> None:
     """A bot can look up messages, so each arrives exactly once. A webhook cannot, so each arrives at least once."""
-    fake = FakeSlack(clock_s=SystemClock().wall_ns() // 10**9)
+    fake = FakeSlack(clock_s=SystemClock().wall_ns() // 10**9, page_size=15)  # a lookup reads ten pages at most
     with serve_in_thread(reaper := KillingHandler(fake)) as url:
         monkeypatch.setenv("CHAT_TOKEN", fake.token)
         monkeypatch.setenv("CHAT_HOOK", f"{url}{fake.path}")
