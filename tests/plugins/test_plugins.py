@@ -189,6 +189,10 @@ def test_two_packages_cannot_provide_one_name(installed):
         ("revert", "()", "not-run"),
         ("revert", "('resume',)", "not-run"),
         ("inject", "__import__('sys').exit(0)", "not-run"),
+        ("inject", "(Kill(_[0].targets[0]),)", "not-run"),
+        ("inject", "tuple(map(Pause, _[0].members))", "not-run"),
+        ("revert", "(Kill(_[0].targets[0]),)", "not-run"),
+        ("revert", "tuple(map(Resume, set(_[0].members) - set(_[0].targets)))", "not-run"),
         ("effect", "__import__('sys').exit(0)", "invalid"),
         ("effect", "''", "invalid"),
         ("effect", "True", "invalid"),
@@ -197,7 +201,7 @@ def test_two_packages_cannot_provide_one_name(installed):
 )
 def test_a_bug_in_a_plugin_fault_is_named_and_leaves_nothing(function, body, verdict):
     """A fault that cannot be reverted is never injected, and a broken effect check is no pass."""
-    source = "from dataclasses import replace\nfrom meshkit_chaos.faults import CATALOGUE\n"
+    source = "from dataclasses import replace\nfrom meshkit_chaos.faults import CATALOGUE, Kill, Pause, Resume\n"
     source += f"IT = replace(CATALOGUE['pause'], kind='wedge', {function}=lambda *_: {body})"
     site = [install_fake_package(source, faults="wedge")]
     for file in Path().glob("*.yaml"):
@@ -217,7 +221,10 @@ def test_a_bug_in_a_plugin_fault_is_named_and_leaves_nothing(function, body, ver
         ("send", "1 / 0", 5),
         ("send", "return None", 5),
         ("send", "raise SystemExit(0)", 5),
+        ("send", "return channels.Delivered(receipt='ok')", 5),
+        ("send", "return channels.Delivered(receipt=channels.Receipt(did='sent', reference=7))", 5),
         ("open", "1 / 0", 2),
+        ("open", "return None", 2),
         ("settings", "raise SystemExit(0)", 2),
     ],
 )
@@ -233,3 +240,28 @@ def test_a_bug_in_a_channel_fails_the_command_and_leaves_no_message_claimed(meth
     found, output = run_with_plugins("notify", "send", "out", "--history", "h", "--wait", "0s", site=site)
     assert found == code, output
     assert " sending " not in run_with_plugins("notify", "status", "--history", "h", site=site)[1]
+
+
+@pytest.mark.parametrize("field", ["did=TOKEN", "did='sent', note=TOKEN", "did='sent', details={'a': TOKEN}"])
+def test_a_secret_that_a_channel_reads_as_documented_is_not_stored(monkeypatch, field):
+    """No part of a receipt reaches the history unredacted."""
+    source = (EXAMPLE / "chaos_example/channel.py").read_text().replace('did="written"', field)
+    source = source.replace("    path: str\n", "    path: str\n    token: channels.SecretRef\n")
+    source = source.replace("path=self.path)", "path=self.path, token=channels.to_secret_ref(self.token))")
+    source = source.replace("    path: Line =", '    token: channels.Secret = required_key("A token.")\n    path: Line =')
+    reading = "globals()['TOKEN'] = context.secrets.read(self.token, purpose='a token')"
+    source = source.replace("        return LogFileSender(", f"        {reading}\n        return LogFileSender(")
+    site = [install_fake_package(f"{source}\nIT = LogFileKeys\n", channels="secretive")]
+    for file in Path().glob("*.yaml"):
+        file.unlink()
+    assert run_with_plugins("init", "--simulated")[0] == 0
+    mesh = Path("simulated-mesh.yaml")
+    mesh.write_text(re.sub(r"election: \w+", "election: 9s", mesh.read_text()))
+    assert run_with_plugins("run", "leader-killed", "--out", "out")[0] == 1
+    Path("chaos-notify.yaml").write_text(
+        "{version: 1, project: a, routes: [{id: all, to: [own]}], channels: [{id: own, secretive: {path: a, token: {env: T}}}]}"
+    )
+    monkeypatch.setenv("T", "zebra-9911-secret")
+    code, output = run_with_plugins("notify", "send", "out", "--history", "h", "--wait", "0s", site=site)
+    assert (code, Path("a").exists()) == (0, True), output
+    assert not [path for path in Path("h").rglob("*") if path.is_file() and b"zebra" in path.read_bytes()]

@@ -21,9 +21,7 @@ class LogFileSender(channels.SendOnlySender):
 
     def render(self, action: NotifyAction, _thread: Sequence[Delivery]) -> channels.RequestPreview:
         line = json.dumps({"key": action.key, "title": action.message.title, "text": action.message.lead})
-        return channels.RequestPreview(
-            method="APPEND", target=str(self.path), body=line, size=len(line), budget=len(line), dropped=0
-        )
+        return channels.RequestPreview(method="APPEND", target=str(self.path), body=line, size=len(line), budget=len(line))
 
     def send(self, action: NotifyAction, thread: Sequence[Delivery]) -> channels.SendOutcome:
         try:

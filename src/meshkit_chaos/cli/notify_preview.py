@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import tempfile
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -24,6 +25,7 @@ from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
+from meshkit_chaos.notify.sender_result_checks import call_channel
 from meshkit_chaos.notify.trigger_event_builders import build_gate_triggers, build_results_trigger, resolve_invocation
 from meshkit_chaos.text_formatting import format_count
 
@@ -163,7 +165,8 @@ def _render_messages(
                 messages.append((action, None, error.message))
                 continue
             thread = threads.get((action.channel, action.thread), ())
-            messages.append((action, senders[action.channel].render(action, thread), ""))
+            render = partial(senders[action.channel].render, action, thread)
+            messages.append((action, call_channel(action.channel, "render", render), ""))
     finally:
         for sender in senders.values():
             sender.close()

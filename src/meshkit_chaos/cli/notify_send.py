@@ -177,6 +177,7 @@ def test_command(channel: str, routes: Path, form: str) -> int:
     """
     from meshkit_chaos.json_codec import to_plain_data  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.delivery_types import Delivered  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.sender_result_checks import call_channel  # noqa: PLC0415  # start-up time
 
     routes_file = read_routes(routes)
     names = [one.id for one in routes_file.routing.channels]
@@ -184,7 +185,7 @@ def test_command(channel: str, routes: Path, form: str) -> int:
         raise UsageError(f"{routes} has no channel {channel!r}", hint=f"available: {', '.join(names)}")
     sender = open_channel(routes_file, channel)
     try:
-        outcome = sender.send(build_test_action(routes_file, channel), ())
+        outcome = call_channel(channel, "send", lambda: sender.send(build_test_action(routes_file, channel), ()))
     finally:
         sender.close()
     answer = {"channel": channel, "outcome": _OUTCOMES[type(outcome)], **to_plain_data(outcome)}

@@ -8,8 +8,8 @@ from __future__ import annotations
 from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import Aim, Effect, LeverCall, States, lever_name
-from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
+from meshkit_chaos.faults import Aim, Effect, LeverCall, States
+from meshkit_chaos.faults.target_safety_check import require_calls_on_targets, require_complete_revert
 from meshkit_chaos.json_codec import decode, encode
 
 
@@ -30,12 +30,9 @@ async def it_does_what_it_declares(case: Case) -> None:
         calls, undo = _inject_and_revert_calls(case, aim)
         try:
             require_calls_on_targets(case.fault, aim, calls)
+            require_complete_revert(case.fault, calls, undo)
         except EnvironmentProblem as error:
             raise Broken(error.message) from None
-        if undeclared := sorted({lever_name(call) for call in undo} - set(case.fault.undone_by)):
-            raise Broken(f"a revert must run only the actions that it declares: {', '.join(undeclared)} is not declared")
-        if untouched := sorted({call.member for call in calls} - {call.member for call in undo}):
-            raise Broken(f"a revert must undo everything that the injection changes, but it misses {', '.join(untouched)}")
         if missing := sorted(case.fault.levers - environment.capabilities().all_levers):
             raise Broken(f"the environment must support the actions of {case.fault.kind}, but it lacks {', '.join(missing)}")
         if (calls, undo) != _inject_and_revert_calls(case, aim):

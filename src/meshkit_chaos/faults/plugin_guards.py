@@ -6,8 +6,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault
 from meshkit_chaos.faults.member_action_types import LeverCall
+from meshkit_chaos.faults.target_safety_check import require_calls_on_targets, require_complete_revert
 
 
 def guard_plugin_fault(fault: Fault) -> Fault:
@@ -18,7 +20,14 @@ def guard_plugin_fault(fault: Fault) -> Fault:
 
     def inject(aim: Aim) -> tuple[LeverCall, ...]:
         calls = _checked_calls(fault, "inject", aim)
-        revert(aim)  # what cannot be reverted must not be injected
+        try:
+            require_calls_on_targets(fault, aim, calls)
+        except EnvironmentProblem as error:
+            raise ValueError(_describe_bug(fault, "inject", f"is unsafe: {error.message}")) from error
+        try:  # what cannot be reverted must not be injected
+            require_complete_revert(fault, calls, revert(aim))
+        except EnvironmentProblem as error:
+            raise ValueError(_describe_bug(fault, "revert", f"is unsafe: {error.message}")) from error
         return calls
 
     toll = None if fault.toll is None else _guard_check(fault, "toll")

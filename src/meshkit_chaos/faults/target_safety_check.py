@@ -1,4 +1,4 @@
-"""The safety check that a fault's actions affect only its targets."""
+"""The safety checks that a fault's actions affect only its targets, and that its revert covers them."""
 
 from __future__ import annotations
 
@@ -21,3 +21,11 @@ def require_calls_on_targets(fault: Fault, aim: Aim, calls: tuple[LeverCall, ...
             raise EnvironmentProblem(
                 f"the fault {fault.kind} would run {lever_name(call)} on {call.member}, which is not one of its targets"
             )
+
+
+def require_complete_revert(fault: Fault, calls: tuple[LeverCall, ...], undo: tuple[LeverCall, ...]) -> None:
+    """Raise EnvironmentProblem if a fault's revert (``undo``) uses an undeclared action, or misses a member of ``calls``."""
+    if undeclared := ", ".join(sorted({lever_name(call) for call in undo} - set(fault.undone_by))):
+        raise EnvironmentProblem(f"a revert must run only the actions that it declares: {undeclared} is not declared")
+    if untouched := ", ".join(sorted({call.member for call in calls} - {call.member for call in undo})):
+        raise EnvironmentProblem(f"a revert must undo everything that the injection changes, but it misses {untouched}")

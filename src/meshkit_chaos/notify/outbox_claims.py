@@ -263,7 +263,7 @@ class ClaimQueue:
     def _redact_receipt(self, receipt: Receipt) -> Receipt:
         """Return the receipt without any secrets that the server may have repeated."""
         details = {name: self._redact(value) for name, value in receipt.details.items()}
-        texts = {name: self._redact(getattr(receipt, name)) for name in ("reference", "url", "note")}
+        texts = {name: self._redact(getattr(receipt, name)) for name in ("did", "reference", "url", "note")}
         return structs.replace(receipt, **texts, details=details)
 
     @staticmethod

@@ -27,6 +27,7 @@ from meshkit_chaos.notify.outbox import Outbox
 from meshkit_chaos.notify.outbox_claims import Claim, ClaimQueue, RedactFunction, SenderTraits, Wait
 from meshkit_chaos.notify.retry_policy import SECOND, RandomSource, RetryPolicy
 from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.notify.sender_result_checks import require_valid_result
 from meshkit_chaos.slo import Duration
 
 DEFAULT_RETRY_POLICY: Final = RetryPolicy()
@@ -106,20 +107,13 @@ class ChannelWorker:
         """Send or look up a claimed notification. A sender's exception is reported, and gives an unknown outcome."""
         try:
             if claim.do == "look":
-                return self._sender.look_up(claim.delivery.action, claim.thread)
-            return _require_outcome(self._sender.send(claim.delivery.action, claim.thread))
+                return require_valid_result("look_up", self._sender.look_up(claim.delivery.action, claim.thread))
+            return require_valid_result("send", self._sender.send(claim.delivery.action, claim.thread))
         except (Exception, SystemExit) as error:  # noqa: BLE001  # the message may have arrived anyway
             error.add_note(f"in the channel {claim.delivery.action.channel}")
             self._observer.on_bug(claim.delivery, error if isinstance(error, Exception) else RuntimeError(repr(error)))
             why = f"internal error: {type(error).__name__}"
             return LookupFailed(why=why, retry=True) if claim.do == "look" else MaybeDelivered(why=why)
-
-
-def _require_outcome(outcome: object) -> SendOutcome:
-    """Return what a sender's ``send`` returned. Raises TypeError if a plug-in returned something else."""
-    if not isinstance(outcome, SendOutcome):
-        raise TypeError(f"`send` returned {outcome!r}; expected Delivered, RetryLater, MaybeDelivered or Rejected")
-    return outcome
 
 
 def worker_name() -> str:

@@ -10,12 +10,13 @@ from pathlib import Path
 from types import MappingProxyType
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.errors import CannotRun, ChaosError, PluginError, UsageError
+from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
 from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.notify.sender_result_checks import call_channel
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,12 +63,7 @@ def open_channel(routes: RoutesFile, channel: str, *, assumed_variables: Mapping
         variables={**assumed_variables, **os.environ},
     )
     settings = routes.routing.channel(channel)
-    try:
-        return settings.open(context)
-    except ChaosError:
-        raise
-    except (Exception, SystemExit) as error:  # a plug-in's bug must not keep the other channels from sending
-        raise PluginError(f"the channel {channel} has a bug: its `open` raised {error!r}", hint="fix its plug-in") from error
+    return call_channel(channel, "open", lambda: settings.open(context))
 
 
 @contextlib.contextmanager

@@ -15,6 +15,7 @@ from meshkit_chaos.notify.delivery_types import (
     SendOutcome,
 )
 from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.yaml_loading.field_types import Line, optional_key, required_key
 
 __all__ = [
@@ -31,6 +32,7 @@ __all__ = [
     "RequestPreview",
     "RetryLater",
     "Secret",
+    "SecretRef",
     "SendOnlySender",
     "SendOutcome",
     "Sender",
