@@ -80,6 +80,8 @@ def test_queue(text, expected):
         ("0 acquire 7; 0 release; 1 acquire 7", {"token-not-increased": 1}),
         ("0 acquire 7; 0 release; 0 acquire 5; 0 release; 1 acquire 6", {"token-not-increased": 2}),
         ("0 acquire!", "inconclusive"),
+        ("0 acquire 7; 0 release; 1 acquire", "inconclusive"),
+        ("0 claim; 0 claim!; 1 claim 7", "inconclusive"),
         ("0 claim 1; 1 claim!; 0 claim 1; 0 claim!; 1 claim 2; 1 claim 2", "pass"),
         ("0 claim 1; 0 claim!; 1 claim 2; 0 claim 1", {"two-holders": 1}),
         ("0 claim; 1 claim; 0 claim", {"two-holders": 1}),

@@ -2,20 +2,25 @@
 
 import json
 import re
+from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import yaml
 from in_process_cli import command
 
 from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
+from meshkit_chaos.environments.kinds.simulated.workload_store import WorkloadStore
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.project_store_opener import read_history
 from meshkit_chaos.input_files import load_scenarios_and_environment
+from meshkit_chaos.report.console import _other_failures
 from meshkit_chaos.report.html_view_models import _summarise_untimed_finding
 from meshkit_chaos.scenario.scenario_test_loader import load_tests
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.slo.workload import Reply
 
 OPERATIONS = {
     "set": ["add", "read"],
@@ -187,6 +192,7 @@ def test_the_history_stores_the_amount_lost_and_verifies():
     assert command("run", "--out", "out").code == command("history", "import", "out", "--history", "h").code == 0
     assert command("history", "verify", "--history", "h").code == 0
     assert command("dashboard", "export", "site", "--history", "h").code == 0
+    assert any("loss period of each run" in page.read_text() for page in Path("site").rglob("*.html"))
     with read_history("h", artifacts=None) as history:
         (result,) = history.results(ResultQuery())
     stored = next(one for one in result.runs[0].objectives if one.name == "consistent-data")
@@ -249,3 +255,26 @@ def test_the_reports_table_summarises_each_invariant(world, cell):
     write_scenarios({"always": "at-most-one", "tolerate": "3s"}, {"consistent": "data"}, workload=make_workload("set"))
     cells = [_summarise_untimed_finding(finding) for finding in simulate(world).values()]
     assert any(re.fullmatch(cell, one) for one in cells), cells
+
+
+@pytest.mark.parametrize(("empty_answers", "verdict"), [(1, "pass"), (20, "pass"), (10**6, "fail")])
+def test_the_final_read_waits_for_a_queue_that_answers_too_early(monkeypatch, empty_answers, verdict):
+    """A message is lost only if it does not arrive within seconds."""
+    apply, finals = WorkloadStore.apply, count()
+
+    def apply_late(store, model, member, request, behaviour):
+        early = request.f == "dequeue" and (not request.client.endswith("final") or next(finals) < empty_answers)
+        return Reply("ok") if early else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", apply_late)
+    write_scenarios({"consistent": "data"}, workload=make_workload("queue"))
+    assert simulate("")["consistent-data"].verdict == verdict
+
+
+def test_the_console_reports_a_loss_beside_a_slow_recovery():
+    """Every failed objective is shown, not only the first."""
+    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    findings = simulate("leader back after: 25s, writes are lost: {after: start, for: 60s}")
+    assert {name for name, one in findings.items() if one.verdict == "fail"} == {"converge-one-leader", "consistent-data"}
+    runs = [SimpleNamespace(findings=tuple(findings.values()))]
+    assert _other_failures(runs, shown=findings["converge-one-leader"].sentence) == [findings["consistent-data"].sentence]

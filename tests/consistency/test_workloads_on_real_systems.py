@@ -173,3 +173,32 @@ def test_a_program_that_misbehaves_is_restarted(sandbox, attached_redis, trouble
     assert run(sandbox, file, "--allow-writes", "--allow-commands")["consistent-data"]["verdict"] == "pass"
     outcomes = {event["value"]: event["type"] for event in exported(sandbox) if event["f"] == "add"}
     assert (outcomes[10], outcomes[20]) == (("ok", "ok") if trouble == "pass" else ("info", "info"))
+
+
+def test_a_second_answer_of_a_program_is_not_taken_for_the_next_outcome(sandbox, attached_redis):
+    """Otherwise a write that the program never sent would count as acknowledged, and then as lost."""
+    marker = "    operation = json.loads(line)\n"
+    trouble = """\
+    if operation['f'] == 'add' and operation['value'] % 5 == 0:
+        print('{"type": "fail"}\\n{"type": "ok"}', flush=True)
+        continue
+    if operation['f'] == 'add' and operation['value'] % 5 == 1:
+        print('{"type": "fail"}', flush=True)
+        continue
+"""
+    (attached_redis / "client.py").write_text(CLIENT.read_text().replace(marker, marker + trouble))
+    program = {"command": [sys.executable, "client.py"], "operations": ["add", "read"]}
+    file = write_quiet_scenario(attached_redis, {"model": "set", "clients": 1, "program": program})
+    assert run(sandbox, file, "--allow-writes", "--allow-commands")["consistent-data"]["verdict"] == "pass"
+    assert any("more than one line" in event.get("error", "") for event in exported(sandbox))
+
+
+@pytest.mark.parametrize(("pattern", "verdict"), [(":([0-9]+)", "pass"), ("token=([0-9]+)", "inconclusive")])
+def test_a_token_that_cannot_be_extracted_is_no_pass(sandbox, attached_redis, pattern, verdict):
+    """A pattern that never matches must not switch off the check of the fencing tokens."""
+    tcp = {"address": "${member.host}:${member.port.main}", "until": "+PONG\r\n"}
+    acquire = tcp | {"send": "SET ${key} 1 NX\r\nINCR ${key}-token\r\nPING\r\n", "expect": "+OK"}
+    release = tcp | {"send": "DEL ${key}\r\nPING\r\n", "expect": ":"}
+    operations = {"acquire": {"tcp": acquire, "value": {"pattern": pattern}}, "release": {"tcp": release}}
+    file = write_quiet_scenario(attached_redis, {"model": "lock", "clients": 1, "operations": operations})
+    assert run(sandbox, file, "--allow-writes")["consistent-data"]["verdict"] == verdict

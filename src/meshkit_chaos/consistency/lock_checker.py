@@ -31,7 +31,9 @@ class _Hold:
 def check_lock(operations: Sequence[Operation]) -> KeyResult:
     """Find overlapping holders of one lock, and fencing tokens that did not increase."""
     holds = sorted((*_find_acquired(operations), *_find_claimed(operations)), key=lambda hold: hold.first.end)
-    return KeyResult((*_find_overlaps(holds), *_find_stale_tokens([hold.first for hold in holds])))
+    mixed = len({hold.first.value is None for hold in holds}) > 1
+    doubt = "only some holders of the lock have a fencing token, so the tokens cannot be compared" if mixed else ""
+    return KeyResult((*_find_overlaps(holds), *_find_stale_tokens([hold.first for hold in holds])), doubt)
 
 
 def _find_acquired(operations: Sequence[Operation]) -> list[_Hold]:

@@ -75,7 +75,7 @@ MODELS: Final[Mapping[ModelName, Model]] = {
 class HistoryResult(Struct, frozen=True, kw_only=True):
     """The result of checking a history. ``acknowledged`` counts the model's successful writes.
 
-    ``doubt`` says why a history without anomalies does not pass.
+    ``doubt`` says why a history without anomalies does not pass. ``values_read``: whether any ``read`` returned a value.
     """
 
     model: ModelName
@@ -83,6 +83,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     acknowledged: int
     anomalies: tuple[Anomaly, ...]
     doubt: str
+    values_read: bool
 
     @property
     def verdict(self) -> Literal["pass", "fail", "inconclusive"]:
@@ -122,7 +123,14 @@ def check_history(
     elif model == "register" and not _was_read_after_writing(operations):
         doubt = "there is no final read: nothing was read after a write was acknowledged"
     anomalies = tuple(_merge_by_kind(anomaly for result in results for anomaly in result.anomalies))
-    return HistoryResult(model=model, operations=len(operations), acknowledged=acknowledged, anomalies=anomalies, doubt=doubt)
+    return HistoryResult(
+        model=model,
+        operations=len(operations),
+        acknowledged=acknowledged,
+        anomalies=anomalies,
+        doubt=doubt,
+        values_read=any(one.f == "read" and one.value is not None for one in operations),
+    )
 
 
 def _check_key(operations: Sequence[Operation], model: ModelName, *, budget: int, witness: bool) -> KeyResult:

@@ -6,7 +6,16 @@ from collections.abc import Hashable, Sequence
 
 from msgspec import structs
 
-from meshkit_chaos.consistency.operations import NEVER, Anomaly, KeyResult, Operation, first_and_last, hashable, in_order
+from meshkit_chaos.consistency.operations import (
+    MAX_WITNESS,
+    NEVER,
+    Anomaly,
+    KeyResult,
+    Operation,
+    first_and_last,
+    hashable,
+    in_order,
+)
 
 
 def check_set(operations: Sequence[Operation]) -> KeyResult:
@@ -54,5 +63,5 @@ def _find_unexpected(adds: Sequence[Operation], reads: Sequence[Operation]) -> t
 
 
 def read_of(read: Operation, value: object) -> Operation:
-    """Return a copy of an operation that returned many values, with only the one that matters."""
-    return structs.replace(read, value=[value]) if read.f in ("read", "drain") else read
+    """Return an operation for a proof. If it returned more values than can be shown, only the one that matters is kept."""
+    return structs.replace(read, value=[value, "…"]) if read.f in ("read", "drain") and len(read.value) > MAX_WITNESS else read

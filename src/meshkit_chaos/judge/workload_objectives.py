@@ -6,8 +6,10 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
+from msgspec import structs
+
 from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
-from meshkit_chaos.consistency.model_registry import HistoryResult, check_history
+from meshkit_chaos.consistency.model_registry import MODELS, HistoryResult, check_history
 from meshkit_chaos.consistency.operations import Operation, format_value
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
 from meshkit_chaos.run_journal import events as ev
@@ -54,12 +56,19 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
 
 def _check_workload(record: Record, workload: Workload) -> HistoryResult:
     operations = read_history(record.histories[workload.name].splitlines(), workload.model, name=workload.name)
-    return check_history(operations, workload.model)
+    result = check_history(operations, workload.model)
+    reads = MODELS[workload.model].reads
+    extracting = {f for f, request in workload.requests.items() if request.value is not None and reads.get(f) == "token"}
+    if bare := next((one for one in operations if one.f in extracting and (one.outcome, one.value) == ("ok", None)), None):
+        doubt = f"a successful {bare.f} returned no fencing token; check that its `value` matches the response"
+        return structs.replace(result, doubt=doubt)
+    return result
 
 
 def _time_span(operations: Sequence[Operation]) -> int:
-    """Return the time from the first start to the last end of the operations in ns, or 0 if there are none."""
-    return max(one.end_ns or 0 for one in operations) - min(one.start_ns or 0 for one in operations) if operations else 0
+    """Return the time in ns within which the operations were sent, or 0 if there are none."""
+    starts = [one.start_ns or 0 for one in operations]
+    return max(starts, default=0) - min(starts, default=0)
 
 
 def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
@@ -93,4 +102,7 @@ def _build_hint(record: Record, workload: Workload, result: HistoryResult, verdi
         return "the most frequent errors: " + "; ".join(f"{error} ({count}×)" for error, count in errors) if errors else ""
     if any(one.kind == "lost" and len(one.affected) == result.acknowledged for one in result.anomalies):
         return "the final read returned none of the values; check that the workload extracts them correctly"
-    return "`meshkit-chaos export-history` prints every operation of the run" if verdict == "fail" else ""
+    if workload.model == "register" and result.anomalies and not result.values_read:
+        return "no read returned a value; check that the workload extracts it correctly"
+    command = f"meshkit-chaos export-history RUN --workload {workload.name}"
+    return f"`{command}` prints every operation, where RUN is the run's directory" if verdict == "fail" else ""

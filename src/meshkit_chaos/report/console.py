@@ -13,7 +13,7 @@ from itertools import chain
 from typing import Final
 
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
-from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition, Verdict, VerdictName
 from meshkit_chaos.report.event_descriptions import describe_event, describe_targets
 from meshkit_chaos.report.scenario_row_key_facts import explain_scenario_verdict, find_key_measurement, find_scenario_hint
 from meshkit_chaos.report.shared_labels_and_formats import (
@@ -132,7 +132,17 @@ def _build_row(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row
     measured = f"{format_measurement(chosen.measured)} (limit {format_limit(chosen.measured)})" if chosen else ""
     label = VERDICT_LABELS[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
     reason, hint = one_line(explain_scenario_verdict(repetition, runs)), one_line(find_scenario_hint(repetition, runs))
+    reason += "".join(f"; also {one_line(sentence)}" for sentence in _other_failures(runs, shown=reason))
     return repetition.verdict, label, one_line(repetition.scenario), measured, reason, hint
+
+
+def _other_failures(runs: Sequence[Verdict], *, shown: str) -> list[str]:
+    """Return a sentence for each failed objective that the text ``shown`` leaves out, so a slow recovery hides no data loss."""
+    sentences: dict[str, list[str]] = {}
+    for finding in (finding for run in runs for finding in run.findings):
+        if (finding.about, finding.verdict) == ("objective", "fail") and not finding.informational:
+            sentences.setdefault(finding.id, []).append(finding.sentence)
+    return [alike[0] for alike in sentences.values() if not any(one_line(sentence) in shown for sentence in alike)]
 
 
 def _format_table(rows: Iterable[_Row], *, width: int, colour: bool) -> list[str]:

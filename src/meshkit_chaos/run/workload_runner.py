@@ -18,6 +18,7 @@ from typing import Any, Final, Literal
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.consistency.jepsen_format import Event, fits_shape
 from meshkit_chaos.consistency.model_registry import MODELS
+from meshkit_chaos.consistency.operations import hashable
 from meshkit_chaos.environments.http_tcp_command_checks import not_checked
 from meshkit_chaos.environments.protocol import Environment, RunsWorkloads, WorkloadClient
 from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
@@ -37,6 +38,8 @@ _RECENT_OPERATIONS: Final = 20_000
 _FINAL_READ_PAUSE_S: Final = 0.05
 _FINAL_READ_TIMEOUT: Final = Duration(5 * 10**9)
 """The least time that one attempt at the final read gets, because it may return every value of the run."""
+_EMPTY_QUEUE_PATIENCE: Final = Duration(5 * 10**9)
+"""How long a queue that owes messages must stay empty at the end, because one empty ``dequeue`` may only be too early."""
 
 
 @dataclass(slots=True)
@@ -62,6 +65,8 @@ class _RunningWorkload:
         self._numbers = count(1)
         self.client_count = len(self._members) if workload.members == "each" else workload.clients
         self._new_processes = count(self.client_count)
+        self._undelivered: dict[str, set[object]] = {key: set() for key in self._keys}
+        """For each queue, the messages that were acknowledged or are being sent, and have not been received."""
         self._recent: deque[_Timing] = deque(maxlen=_RECENT_OPERATIONS)
 
     def _open_client(self) -> WorkloadClient:
@@ -97,20 +102,27 @@ class _RunningWorkload:
             return True
         client, members = self._open_client(), cycle(self._members)
         member, process, timeout = next(members), next(self._new_processes), max(self.workload.timeout, _FINAL_READ_TIMEOUT)
+        patience = min(_EMPTY_QUEUE_PATIENCE.ns, within.ns // 2)
         try:
             for key in self._keys:
-                deadline, done = self._clock.monotonic_ns() + within.ns, False
-                while not done:
+                delivered_at = self._clock.monotonic_ns()
+                deadline = delivered_at + within.ns
+                while True:
                     if aborted() or self._clock.monotonic_ns() > deadline:
                         return False
                     await client.prepare()
                     reply = await self._perform(
                         client, process, member, Request(f, key, None, f"{self._prefix}-final"), timeout
                     )
-                    done = reply.outcome == "ok" and (f != "dequeue" or reply.value is None)
+                    now = self._clock.monotonic_ns()
                     if reply.outcome != "ok":
                         member, process = next(members), next(self._new_processes)
-                        await asyncio.sleep(_FINAL_READ_PAUSE_S)
+                    elif f == "dequeue" and reply.value is not None:
+                        delivered_at = now
+                        continue
+                    elif f != "dequeue" or not self._undelivered[key] or now - delivered_at >= patience:
+                        break
+                    await asyncio.sleep(_FINAL_READ_PAUSE_S)
         finally:
             await client.close()
         return True
@@ -121,6 +133,8 @@ class _RunningWorkload:
         """Send one operation, and record its invocation and completion."""
         limit, timing = limit or self.workload.timeout, _Timing(self._clock.monotonic_ns(), asyncio.Future())
         self._recent.append(timing)
+        if request.f == "enqueue" and final_operation(self.workload) == "dequeue":
+            self._undelivered[request.key].add(request.value)
         self._record(Event(process, "invoke", request.f, request.value, request.key, timing.start, member))
         try:
             async with asyncio.timeout(limit.seconds):
@@ -131,6 +145,10 @@ class _RunningWorkload:
         value = self._redact_value(reply.value) if request.f in MODELS[self.workload.model].reads else request.value
         error = None if reply.declined else " ".join(self.redact(reply.error).split())[:_MAX_ERROR_LENGTH] or None
         self._record(Event(process, _EVENT_TYPES[reply.outcome], request.f, value, request.key, now, member, error))
+        if request.f == "enqueue" and reply.outcome != "ok":
+            self._undelivered[request.key].discard(request.value)
+        elif request.f == "dequeue":
+            self._undelivered[request.key].discard(hashable(reply.value))
         timing.took.set_result((now - timing.start) / 1e9 if reply.outcome == "ok" or reply.declined else None)
         return reply
 

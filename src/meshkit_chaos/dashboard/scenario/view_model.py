@@ -124,6 +124,11 @@ class ObjectiveSection(Struct, frozen=True, kw_only=True):
     by_moment: Markup | None
     injection_summary: str
 
+    @property
+    def quantity(self) -> str:
+        """What the section plots. The history stores a workload's loss in the place of a recovery time."""
+        return "loss period" if self.objective.startswith("consistent-") else "recovery time"
+
 
 class ScenarioPage(Struct, frozen=True, kw_only=True):
     """The template values for the page of one scenario.

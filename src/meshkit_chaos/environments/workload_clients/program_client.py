@@ -17,6 +17,7 @@ from meshkit_chaos.slo.workload import Reply, Request, Workload
 
 _START_TIMEOUT_S: Final = 10.0
 _MAX_LINE_BYTES: Final = 32 * 1024 * 1024
+_QUOTED_BYTES: Final = 4096
 _PORT_PREFIX: Final = "member.port."
 
 
@@ -63,6 +64,8 @@ class ProgramClient:
 
     async def send(self, member: str, request: Request) -> Reply:
         """Pass an operation to the program, and return the outcome that it reports."""
+        if self._in_step and (extra := await self._read_unrequested_output()):
+            self._in_step, self._problem = False, f"the program wrote more than one line for an operation: {extra}"
         if not self._in_step:
             return Reply("fail", error=self._problem)
         line = {"f": request.f, "key": request.key, "value": request.value, "client": request.client}
@@ -76,6 +79,17 @@ class ProgramClient:
         if answer["type"] == "fail":
             return Reply("fail", error=error_text, declined=not error_text and request.f in ("cas", "acquire", "claim"))
         return Reply("unknown", error=error_text)
+
+    async def _read_unrequested_output(self) -> str:
+        """Return output that has arrived since the last answer. It would be taken for the outcome of the next operation."""
+        assert self._running is not None
+        stdout = self._running[0].stdout
+        assert stdout is not None
+        try:
+            async with asyncio.timeout(0):
+                return (await stdout.read(_QUOTED_BYTES)).decode(errors="replace")
+        except TimeoutError:
+            return ""
 
     async def _exchange(self, operation: Mapping[str, Any]) -> dict[str, Any]:
         """Write one line to the program, and read its answer. Raises _BrokenProgram."""
@@ -96,7 +110,7 @@ class ProgramClient:
             raise _BrokenProgram(f"the program exited; {describe_last_output(errors)}")
         if not isinstance(answer, dict) or answer.get("type") not in ("ok", "fail", "info", "unknown"):
             raise _BrokenProgram(
-                f"expected a JSON object with a `type`, but the program wrote: {line[:4096].decode(errors='replace')}"
+                f"expected a JSON object with a `type`, but the program wrote: {line[:_QUOTED_BYTES].decode(errors='replace')}"
             )
         self._in_step = True
         return answer
