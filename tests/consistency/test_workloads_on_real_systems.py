@@ -5,6 +5,8 @@ import os
 import shutil
 import subprocess
 import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
@@ -202,3 +204,37 @@ def test_a_token_that_cannot_be_extracted_is_no_pass(sandbox, attached_redis, pa
     operations = {"acquire": {"tcp": acquire, "value": {"pattern": pattern}}, "release": {"tcp": release}}
     file = write_quiet_scenario(attached_redis, {"model": "lock", "clients": 1, "operations": operations})
     assert run(sandbox, file, "--allow-writes")["consistent-data"]["verdict"] == verdict
+
+
+class DroppingQueue(BaseHTTPRequestHandler):
+    """A correct queue that closes the connection instead of answering every fifth message."""
+
+    protocol_version = "HTTP/1.1"
+
+    def answer(self):
+        value = self.path.rpartition("/")[2]
+        self.server.received += [int(value)] if value.isdecimal() else []
+        self.close_connection = value.endswith(("0", "5"))
+        if not self.close_connection:
+            body = json.dumps({"all": self.server.received if value == "all" else []}).encode()
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+    do_GET = do_POST = answer  # noqa: N815  # the names that the base class calls
+
+
+@pytest.mark.parametrize("method", ["GET", "POST"])
+def test_an_http_operation_is_never_sent_twice(sandbox, attached_redis, method):
+    """A resent enqueue would look like a message that the system delivered twice."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), DroppingQueue) as server:
+        server.received = []
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}/${{key}}"
+        operations = {
+            "enqueue": {"http": {"url": url + "/${value}", "method": method}},
+            "drain": {"http": {"url": url + "/all"}, "value": {"path": "all"}},
+        }
+        file = write_quiet_scenario(attached_redis, {"model": "queue", "operations": operations})
+        finding = run(sandbox, file, "--allow-writes")["consistent-data"]
+        server.shutdown()
+    assert (finding["verdict"], len(server.received)) == ("pass", len(set(server.received)))
+    assert {event["type"] for event in exported(sandbox) if event["value"] == 10} == {"invoke", "info"}

@@ -65,7 +65,7 @@ MODELS: Final[Mapping[ModelName, Model]] = {
         writes={"release": "any"},
         reads={"acquire": "token", "claim": "token"},
         evidence=("acquire", "claim"),
-        noun="lock operation",
+        noun="lock request",
         summary="the lock never had two holders",
         workloads=(("acquire", "release"), ("claim",)),
     ),
@@ -181,7 +181,7 @@ def _describe_anomaly(kind: AnomalyKind, count: int, total: str) -> str:
         case "reordered":
             return f"{count:,} message{s} {were} delivered before an earlier one"
         case "not-linearizable":
-            return f"{count:,} register{s} returned a stale or impossible value (not linearizable)"
+            return f"{count:,} register{s} returned at least one stale or impossible value (not linearizable)"
         case "two-holders":
             return f"the lock had two holders at once, {count:,} time{s}"
         case "token-not-increased":

@@ -61,7 +61,9 @@ def _find_lost(operations: Sequence[Operation], sent: _Sent, received: _Received
     if len(gone) < len(missing):
         doubt = "there is no final read: the queue was not drained after the last write"
     elif len(lost) < len(gone):
-        doubt = "some messages are missing, but reads with an unknown outcome may have taken them"
+        doubt = (
+            f"reads with an unknown outcome ({len(takers):,}) may have taken the missing messages ({len(gone) - len(lost):,})"
+        )
     if not lost:
         return KeyResult(doubt=doubt)
     return KeyResult((Anomaly(kind="lost", affected=tuple(lost), witness=in_order((*first_and_last(lost), empty[-1]))),), doubt)

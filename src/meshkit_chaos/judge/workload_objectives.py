@@ -82,10 +82,11 @@ def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
         (format_duration(abs(time - window.intended)), "before" if time < window.intended else "after")
         for time in (first, last)
     )
+    fault = f"the {window.fault}" + (f" ({window.node})" if sum(one.fault == window.fault for one in windows) > 1 else "")
     if len(operations) == 1:
-        return f", {end} {end_side} the {window.fault}"
+        return f", {end} {end_side} {fault}"
     begin += "" if begin_side == end_side else f" {begin_side}"
-    return f", all between {begin} and {end} {end_side} the {window.fault}"
+    return f", all between {begin} and {end} {end_side} {fault}"
 
 
 def _to_witness(operation: Operation) -> WitnessOperation:

@@ -25,6 +25,8 @@ _SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 _READ_ONLY_KEY: Final = "only_looks"
 READ_ONLY_REQUEST: Final = {_READ_ONLY_KEY: True}
 """Request extensions that mark a request as free of side effects, whatever its method, so it may be retried."""
+SEND_ONCE_REQUEST: Final = {_READ_ONLY_KEY: False}
+"""Request extensions that mark a request as having side effects, even if it is a GET, so it is never sent again."""
 _CONNECTION_CLOSED_ERRORS: Final = (httpx2.RemoteProtocolError, httpx2.ReadError, httpx2.WriteError)
 _TRUST_VARIABLES: Final = frozenset({"SSL_CERT_FILE", "SSL_CERT_DIR"})
 TrustCacheKey = tuple[str, str, tuple[int, ...]]
@@ -54,7 +56,7 @@ class MemberTransport(httpx2.AsyncHTTPTransport):
             try:
                 return await super().handle_async_request(request)
             except _CONNECTION_CLOSED_ERRORS:
-                if connected or not (request.method in _SAFE_METHODS or request.extensions.get(_READ_ONLY_KEY)):
+                if connected or not request.extensions.get(_READ_ONLY_KEY, request.method in _SAFE_METHODS):
                     raise
 
 

@@ -13,6 +13,7 @@ from meshkit_chaos.consistency.response_values import compile_pattern, extract_v
 from meshkit_chaos.environments.http_tcp_command_checks import check_json_body
 from meshkit_chaos.environments.template_substitution import map_check_strings, render
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
+from meshkit_chaos.network.member_http_clients import SEND_ONCE_REQUEST
 from meshkit_chaos.network.namespace_control_client import Streams
 from meshkit_chaos.slo import HttpCheck, TcpCheck
 from meshkit_chaos.slo.workload import Reply, Request, RequestTemplate, Workload
@@ -72,7 +73,9 @@ class RequestClient:
     async def _send_http(self, check: HttpCheck) -> tuple[bool, bool, bytes]:
         """Return whether the status was as expected, whether the whole check succeeded, and the body."""
         body = bytearray()
-        async with self._access.http.stream(check.method, check.url, content=check.body, headers=check.headers) as response:
+        async with self._access.http.stream(
+            check.method, check.url, content=check.body, headers=check.headers, extensions=SEND_ONCE_REQUEST
+        ) as response:
             async for chunk in response.aiter_bytes():
                 _append_limited(body, chunk)
         if response.status_code not in check.status:
