@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import logging
 import traceback
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, Final
 
 logger: Final = logging.getLogger("meshkit_chaos")
 """The only logger of the package. A filter does not apply to child loggers, so their messages would not be redacted."""
@@ -41,6 +42,27 @@ def _redact_record(record: logging.LogRecord) -> bool:
         text += "\n" + "".join(traceback.format_exception(record.exc_info[1]))
     record.msg, record.args, record.exc_info = redact(text), None, None
     return True
+
+
+@contextmanager
+def redacting_all_loggers() -> Iterator[None]:
+    """Inside the block, also redact the messages of plug-ins and libraries. This changes ``logging`` for the whole process."""
+    create = logging.getLogRecordFactory()
+
+    def create_redacted(*arguments: Any, **keywords: Any) -> logging.LogRecord:
+        record = create(*arguments, **keywords)
+        if _redactors and record.name != logger.name:
+            try:
+                _redact_record(record)
+            except (TypeError, ValueError, KeyError):  # the arguments do not fit the format, and logging would print them
+                record.msg, record.args = redact(f"{record.msg} {record.args}"), None
+        return record
+
+    logging.setLogRecordFactory(create_redacted)
+    try:
+        yield
+    finally:
+        logging.setLogRecordFactory(create)
 
 
 logger.addFilter(_redact_record)

@@ -8,9 +8,15 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+
+from meshkit_chaos.faults import CATALOGUE, Kill, Pause, Resume, Start, Stop
+from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "plugin"
 GROUPS = {"faults": "hung-restart", "environments": "web-servers", "channels": "logfile"}
@@ -242,9 +248,18 @@ def test_a_bug_in_a_channel_fails_the_command_and_leaves_no_message_claimed(meth
     assert " sending " not in run_with_plugins("notify", "status", "--history", "h", site=site)[1]
 
 
-@pytest.mark.parametrize("field", ["did=TOKEN", "did='sent', note=TOKEN", "did='sent', details={'a': TOKEN}"])
+@pytest.mark.parametrize(
+    "field",
+    [
+        "did=TOKEN",
+        "did='sent', details={'a': TOKEN}",
+        "did='sent', note=__import__('urllib.parse').parse.quote_plus(TOKEN)",
+        "did='sent', note=str(__import__('logging').getLogger('mine').warning('token %s', TOKEN))",
+        "did='sent', note=str(__import__('logging').warning('token %d', TOKEN))",
+    ],
+)
 def test_a_secret_that_a_channel_reads_as_documented_is_not_stored(monkeypatch, field):
-    """No part of a receipt reaches the history unredacted."""
+    """No part of a receipt and no log message has the secret, plain or encoded."""
     source = (EXAMPLE / "chaos_example/channel.py").read_text().replace('did="written"', field)
     source = source.replace("    path: str\n", "    path: str\n    token: channels.SecretRef\n")
     source = source.replace("path=self.path)", "path=self.path, token=channels.to_secret_ref(self.token))")
@@ -261,7 +276,31 @@ def test_a_secret_that_a_channel_reads_as_documented_is_not_stored(monkeypatch, 
     Path("chaos-notify.yaml").write_text(
         "{version: 1, project: a, routes: [{id: all, to: [own]}], channels: [{id: own, secretive: {path: a, token: {env: T}}}]}"
     )
-    monkeypatch.setenv("T", "zebra-9911-secret")
+    monkeypatch.setenv("T", "zebra/9911+secret==")
     code, output = run_with_plugins("notify", "send", "out", "--history", "h", "--wait", "0s", site=site)
-    assert (code, Path("a").exists()) == (0, True), output
+    assert (code, Path("a").exists(), "zebra" in output) == (0, True, False), output
     assert not [path for path in Path("h").rglob("*") if path.is_file() and b"zebra" in path.read_bytes()]
+
+
+@pytest.mark.parametrize(
+    ("inject", "revert", "accepted"),
+    [
+        ([Kill], [Resume], False),
+        ([Pause], [Start], False),
+        ([Stop], [Resume], False),
+        ([Kill, Start, Pause], [Start], False),
+        ([Kill, Start, Pause], [Resume, Start], True),
+        ([Pause, Kill], [Start], True),
+    ],
+)
+def test_a_revert_must_undo_each_action(inject, revert, accepted):
+    """Otherwise the system would be blamed for a member that the plug-in left down or frozen."""
+    fault = replace(
+        CATALOGUE["pause"],
+        inject=lambda aim: [action(aim.targets[0]) for action in inject],
+        revert=lambda aim: [action(aim.targets[0]) for action in revert],
+        pulls=("kill", "stop", "start", "pause"),
+        undone_by=("start", "resume"),
+    )
+    with nullcontext() if accepted else pytest.raises(ValueError, match="must be undone with"):
+        assert guard_plugin_fault(fault).inject(SimpleNamespace(targets=("a",)))

@@ -13,7 +13,17 @@ from meshkit_chaos.api.results import (
     ScenarioInfo,
     ScenarioResult,
 )
-from meshkit_chaos.errors import CannotRun, ChaosError, DocumentError, EnvironmentBusy, EnvironmentDirty, UsageError
+from meshkit_chaos.errors import (
+    CannotRun,
+    ChaosError,
+    DocumentError,
+    EnvironmentBusy,
+    EnvironmentDirty,
+    HistoryProblem,
+    JournalDamaged,
+    PluginError,
+    UsageError,
+)
 
 __all__ = [
     "CannotRun",
@@ -25,6 +35,9 @@ __all__ = [
     "Finding",
     "GateCheck",
     "GateDecision",
+    "HistoryProblem",
+    "JournalDamaged",
+    "PluginError",
     "Result",
     "ScenarioInfo",
     "ScenarioResult",

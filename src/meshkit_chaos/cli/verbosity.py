@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 import click
 
-from meshkit_chaos.logs import clear_redactors, logger
+from meshkit_chaos.logs import clear_redactors, logger, redacting_all_loggers
 
 
 class _StderrHandler(logging.Handler):
@@ -32,7 +32,8 @@ def logging_to_stderr() -> Iterator[None]:
     logger.setLevel(logging.INFO)
     logger.propagate = False
     try:
-        yield
+        with redacting_all_loggers():
+            yield
     finally:
         logger.removeHandler(handler)
         logger.setLevel(level)

@@ -12,7 +12,7 @@ from functools import cache
 from types import MappingProxyType
 from typing import Final
 
-from meshkit_chaos.entry_points import is_installed, load_plugin
+from meshkit_chaos.entry_points import installed_plugins, is_installed, load_plugin
 from meshkit_chaos.errors import PluginError
 from meshkit_chaos.faults.certificates import CERTIFICATE_FAULTS
 from meshkit_chaos.faults.clocks import CLOCK_FAULTS
@@ -98,6 +98,6 @@ def nearest(kind: str) -> str | None:
         common = words & {*known.split("-")}
         return len(common), difflib.SequenceMatcher(None, kind, known).ratio()
 
-    best = max(CATALOGUE, key=similarity)
+    best = max((*CATALOGUE, *installed_plugins("faults", built_in=BUILT_IN_FAULTS)), key=similarity)
     shared_words, ratio = similarity(best)
     return best if shared_words or ratio >= _MIN_SIMILARITY else None

@@ -2,14 +2,37 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault
-from meshkit_chaos.faults.member_action_types import LeverCall
+from meshkit_chaos.faults.member_action_types import (
+    Impose,
+    Join,
+    Kill,
+    Leave,
+    LeverCall,
+    Lift,
+    Pause,
+    Resume,
+    Shape,
+    Start,
+    Stop,
+    Unshape,
+)
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets, require_complete_revert
+
+_OPPOSITES: Final[Mapping[type[LeverCall], tuple[type[LeverCall], ...]]] = {
+    Kill: (Start, Join),
+    Stop: (Start, Join),
+    Pause: (Resume, Kill, Stop),
+    Leave: (Join,),
+    Shape: (Unshape,),
+    Impose: (Lift,),
+}
+"""The actions that end the effect of an action, with the usual one first."""
 
 
 def guard_plugin_fault(fault: Fault) -> Fault:
@@ -25,13 +48,24 @@ def guard_plugin_fault(fault: Fault) -> Fault:
         except EnvironmentProblem as error:
             raise ValueError(_describe_bug(fault, "inject", f"is unsafe: {error.message}")) from error
         try:  # what cannot be reverted must not be injected
-            require_complete_revert(fault, calls, revert(aim))
+            undo = revert(aim)
+            require_complete_revert(fault, calls, undo)
+            _require_opposite_actions(calls, undo)
         except EnvironmentProblem as error:
             raise ValueError(_describe_bug(fault, "revert", f"is unsafe: {error.message}")) from error
         return calls
 
     toll = None if fault.toll is None else _guard_check(fault, "toll")
     return replace(fault, inject=inject, revert=revert, effect=_guard_check(fault, "effect"), toll=toll)
+
+
+def _require_opposite_actions(calls: tuple[LeverCall, ...], undo: tuple[LeverCall, ...]) -> None:
+    """Raise EnvironmentProblem unless each action of an injection is followed by one that undoes it on the same member."""
+    for position, call in enumerate(calls):
+        opposites = _OPPOSITES.get(type(call), ())
+        later = (*calls[position + 1 :], *undo)
+        if opposites and not any(isinstance(one, opposites) and one.member == call.member for one in later):
+            raise EnvironmentProblem(f"{type(call).__name__} on {call.member} must be undone with {opposites[0].__name__}")
 
 
 def _checked_calls(fault: Fault, function: str, aim: Aim) -> tuple[LeverCall, ...]:

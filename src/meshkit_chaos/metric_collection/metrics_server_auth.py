@@ -20,6 +20,7 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.metric_collection.proxy_aware_http_client import create_outgoing_client
 from meshkit_chaos.network.member_http_clients import tls_context
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef, ServerAccess
+from meshkit_chaos.secret_encodings import secret_forms
 from meshkit_chaos.text_files import single_value
 
 _MAX_CONNECTIONS: Final = 10
@@ -50,9 +51,9 @@ class SourceSecrets:
         return value
 
     def keep(self, value: str) -> None:
-        """Add a value to the secrets that ``redact`` removes."""
+        """Add a value, in all its usual encodings, to the secrets that ``redact`` removes."""
         if len(value) >= _MIN_SECRET_LENGTH:
-            self._known.add(value)
+            self._known |= {value, *secret_forms(value)}
 
     def _load(self, reference: SecretRef, purpose: str) -> str:
         """Read a secret from its environment variable or file. Raises CannotRun if that fails."""
