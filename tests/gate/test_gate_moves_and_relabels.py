@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from gate_repository import git
+from in_process_cli import command
 from life_model import FAST, LAX, MESH, POLICY, SLOW
 from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
 
@@ -184,3 +185,16 @@ def test_a_broken_file_on_main_closes_the_gate_of_a_release_branch_until_it_is_f
         Path("chaos-scenarios.yaml").write_text(text)
         commit_and_push()
         assert gate_decision(build)["open"] == opens
+
+
+def test_the_advice_for_a_pruned_failure_starts_with_a_run(tmp_path, monkeypatch):
+    """An override alone would leave the build without a result."""
+    start_repository(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    build = commit_and_push()
+    imported_run()
+    commit_and_push()
+    imported_run()
+    command("history", "prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", 1, "--yes")
+    (item,) = gate_decision(build)["items"]
+    assert (item["code"], ["meshkit-chaos run" in one for one in item["commands"]]) == ("failed", [True])

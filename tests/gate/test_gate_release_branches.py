@@ -364,3 +364,45 @@ def test_merged_hotfix_keeps_its_scenarios_without_its_branch(tmp_path, monkeypa
     assert command(*shlex.split(advice)[1:], "--out", "results/advised").code == 0
     assert command("history", "import", "results/advised").code == 0
     assert gate_decision(build)["open"]
+
+
+def fork_off_the_first_parent_line(how, change):
+    """Apply a change that reaches main, and create release/1.0 at a commit that is not on main's first-parent line."""
+    git("checkout", "-qb", "side")
+    if how == "pull":
+        commit_and_push()
+        git("checkout", "-q", "main")
+    change()
+    git("branch", "release/1.0", commit_and_push())
+    if how == "pull":
+        git("checkout", "-q", "side")
+        git("merge", "-q", "--no-ff", "-m", "merge", "main")
+    git("checkout", "-q", "main")
+    git("merge", "-q", "--ff-only" if how == "pull" else "--no-ff", "-m", "merge", "side")
+    commit_and_push()
+    git("checkout", "-q", "release/1.0")
+
+
+CHANGES_ON_MAIN = {
+    "tightened": (lambda: write_scenarios("a"), {"a": "no-objective"}),
+    "tightened and renamed": (lambda: write_scenarios("b", more="    was: a\n"), {"b": "missing"}),
+    "added": (lambda: write_scenarios("new", file="more.yaml"), {"new": "missing"}),
+    "unchanged": (lambda: None, {}),
+}
+
+
+@pytest.mark.parametrize("how", ["pull", "develop"])
+@pytest.mark.parametrize("change", CHANGES_ON_MAIN)
+def test_release_branch_cannot_undo_a_change_that_reached_main_through_a_merge(tmp_path, monkeypatch, how, change):
+    """The fork point may be off main's first-parent line, after a `git pull` or in a team with a develop branch."""
+    start_repository(tmp_path, monkeypatch)
+    write_scenarios("a", limit=LAX)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    commit_and_push()
+    apply, expected = CHANGES_ON_MAIN[change]
+    fork_off_the_first_parent_line(how, apply)
+    write_scenarios("a", limit=LAX)
+    Path("more.yaml").unlink(missing_ok=True)
+    commit_and_push()
+    imported_run(branch="release/1.0")
+    assert blocking_codes() == expected

@@ -18,6 +18,7 @@ from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario
 from meshkit_chaos.gate.retest_file_restore_plan import RestorePlanner
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles, UnknownLimits, closest_definition
 from meshkit_chaos.gate.scenario_selection import depends_on_names, explicit_scenarios
+from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
 from meshkit_chaos.gate.trusted_scenario_commit import LimitSource, find_limit_source
 from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
@@ -99,7 +100,8 @@ class GitScenarios:
             found = closest_definition(self.files(branch).variants(scenario), recorded.scenarios[scenario], used)
         environment = self._required_environment(recorded, used, found) if used is not None else None
         source = self._source(branch)
-        refs = {self._source("").commit: self._ref, source.base: source.unlisted, source.commit: source.ref}
+        refs = {self._source("").commit: self._ref, source.base: source.unlisted}
+        refs |= dict.fromkeys((source.commit, *source.shared), source.ref)
         own = found.commit == self._commit and found.commit not in refs  # a scenario that the build added
         where = f"at {'the build' if own else refs.get(found.commit, source.ref)}, {found.commit[:12]}"
         return CommittedScenario(where=where, scenario=found.scenario, environment=environment)
@@ -139,6 +141,8 @@ class GitScenarios:
         """
         source = self._source(branch)
         defined = self._scenarios_at(source.commit)
+        for commit in source.shared:
+            defined = self._with_stricter_versions(defined, self._scenarios_at(commit))
         added = _exclude_known(self._scenarios_at(source.base), _scenario_ids(defined))
         inherited = _scenario_ids(self._scenarios_at(source.fork)) if source.additions else set()
         added += _exclude_known(self._scenarios_at(source.additions), _scenario_ids((*defined, *added)) | inherited)
@@ -169,6 +173,34 @@ class GitScenarios:
             of_build=tuple(self._loaded(self._commit)) if self._commit else (),
             moved=self._files_gone_from_trunk() if self._policy.nightly else {},
         )
+
+    def _with_stricter_versions(
+        self, earlier: Sequence[DefinedScenario], later: Sequence[DefinedScenario]
+    ) -> list[DefinedScenario]:
+        """Combine the scenarios of two commits of the policy's branch, so that the later one can only tighten the earlier.
+
+        If each version is stricter in some respect, the later one applies unless it is less strict than today's.
+        """
+        newer, today = (
+            ScenarioFiles(where="", defined=tuple(one)) for one in (later, self._scenarios_at(self._source("").commit))
+        )
+
+        def choose(old: DefinedScenario) -> DefinedScenario:
+            """Return the stricter version of a scenario of the earlier commit."""
+            new = newer.find(old.scenario.id, file=old.file) or next((one for one in later if one.was == old.scenario.id), None)
+            if new is None or not self._is_less_strict(old, than=new):
+                return old
+            current = today.find(new.scenario.id, file=new.file) or old
+            return old if self._is_less_strict(new, than=old) and self._is_less_strict(new, than=current) else new
+
+        chosen = {(one.file, one.scenario.id): one for one in map(choose, earlier)}
+        return [*chosen.values(), *_exclude_known(later, _scenario_ids(earlier))]
+
+    def _is_less_strict(self, definition: DefinedScenario, *, than: DefinedScenario) -> bool:
+        """Return whether a scenario, or the environment that its file names, is less strict than another in any respect."""
+        required, actual = (self._environment(one.environment, one.commit) for one in (than, definition))
+        in_environment = required is not None and actual is not None and find_environment_relaxations(required, actual)
+        return bool(in_environment or find_relaxations(than.scenario, definition.scenario))
 
     def _invalid_files(self, commit: str) -> tuple[str, ...]:
         """Return the paths of a commit's scenario files that do not load."""

@@ -277,6 +277,9 @@ def _check_failures(case: RequiredScenario) -> Item | None:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs {needs}, first {_RERUN_REMEDY}"
                 command = rerun_command(replace(case, own=(undecided,)))
                 return make_item(case, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
+            if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
+                remedy = f"{_FIX_REMEDY}; or, because an override needs a result for this build, first {_RERUN_REMEDY}"
+                return make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
             commands = _override_commands_for_failures(case) if bad else []
             remedy = (
                 f"{_FIX_REMEDY}, or {_OVERRIDE_REMEDY.format(case.merge_into and f' into {case.merge_into}')}"
@@ -545,7 +548,8 @@ def _check_strictness(case: RequiredScenario) -> Item | None:
     if missed:
         again = f"{_FIX_REMEDY}; or, because an override needs such a run, first {again}" if rerun else _FIX_REMEDY
     # A release branch keeps the limits of its fork point, whatever is merged later.
-    merge = "" if case.keeps_fork_limits else "; or, if the less strict version is intended, merge it there first"
+    cannot_merge = case.keeps_fork_limits or case.subject.merged_into
+    merge = "" if cannot_merge else "; or, if the less strict version is intended, merge it there first"
     remedy = f"{again}{merge}{accept}"
     item = make_item(case, "no-objective", sentence, remedy=remedy, verdict="pass")
     return _replace_item(item, eased=tuple(one.sentence for one in relaxations), commands=(*rerun, *commands))

@@ -33,7 +33,8 @@ class LimitSource(Struct, frozen=True, kw_only=True):
     ``ref`` names ``commit``, and ``why`` explains the choice. The commit ``additions`` may add scenarios, except those that it
     inherited from the commit ``fork``. ``base``: the commit on which an unmerged build was made, on a release branch that the
     policy does not list. Its additions come first. ``unlisted`` names that branch. ``unknown``: the commit is only a stand-in,
-    because the right one cannot be read.
+    because the right one cannot be read. ``shared``: later commits of the default branch that the build contains. Git cannot
+    tell whether the release branch forked there or was merged back, so the stricter version of each scenario applies.
     """
 
     ref: str
@@ -44,6 +45,7 @@ class LimitSource(Struct, frozen=True, kw_only=True):
     base: str = ""
     unlisted: str = ""
     unknown: UnknownLimits | None = None
+    shared: tuple[str, ...] = ()
 
 
 def find_limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: str, folder: Path) -> LimitSource:
@@ -76,8 +78,15 @@ def find_limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: s
         "`branches`"
     )
     base = git_output(folder, "merge-base", commit, tip) if commit else ""
+    shared = git_output(folder, "merge-base", "--all", trunk.commit, commit or tip).split()
     return LimitSource(
-        ref=trunk.ref, commit=fork, why=why, additions=commit or tip, base="" if base == commit else base, unlisted=branch
+        ref=trunk.ref,
+        commit=fork,
+        why=why,
+        additions=commit or tip,
+        base="" if base == commit else base,
+        unlisted=branch,
+        shared=tuple(one for one in shared if one != fork),
     )
 
 
