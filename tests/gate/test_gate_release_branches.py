@@ -385,7 +385,7 @@ def fork_off_the_first_parent_line(how, change):
 
 CHANGES_ON_MAIN = {
     "tightened": (lambda: write_scenarios("a"), {"a": "no-objective"}),
-    "tightened and renamed": (lambda: write_scenarios("b", more="    was: a\n"), {"b": "missing"}),
+    "tightened and renamed": (lambda: write_scenarios("b", more="    was: a\n"), {"a": "no-objective"}),
     "added": (lambda: write_scenarios("new", file="more.yaml"), {"new": "missing"}),
     "unchanged": (lambda: None, {}),
 }
@@ -406,3 +406,24 @@ def test_release_branch_cannot_undo_a_change_that_reached_main_through_a_merge(t
     commit_and_push()
     imported_run(branch="release/1.0")
     assert blocking_codes() == expected
+
+
+@pytest.mark.parametrize("renames", [[("b2", "b")], [("b2", "b"), ("b3", "b2")], [("b2", "b"), ("b2", "")]], ids=str)
+@pytest.mark.parametrize("backported", [{"limit": LAX}, {}], ids=["relaxed", "exact"])
+def test_a_backport_keeps_the_limit_of_main_after_main_renames_it(tmp_path, monkeypatch, renames, backported):
+    """The rename neither frees a relaxed backport nor blocks an exact one."""
+    start_repository(tmp_path, monkeypatch)
+    git("branch", "release/1")
+    write_scenarios("b", file="more.yaml")
+    commit_and_push()
+    git("checkout", "-q", "release/1")
+    write_scenarios("b", file="more.yaml", **backported)
+    Path("slow.yaml").write_text(MESH % SLOW)
+    build = commit_and_push()
+    imported_run(branch="release/1")
+    imported_run("--file", "more.yaml", *(["--env", "slow.yaml"] if backported else []), branch="release/1")
+    git("checkout", "-q", "main")
+    for name, was in renames:
+        write_scenarios(name, file="more.yaml", more=f"    was: {was}\n" if was else "")
+        commit_and_push()
+    assert list(blocking_codes(build).values()) == (["no-objective"] if backported else [])

@@ -424,14 +424,19 @@ def test_release_branch_recovery_does_not_resolve_a_pull_request(main_has_nightl
     ("runs", "expected"),
     [
         ((("bad", FAILS), ("fix", PASSES), ("fix", PASSES), ("fix", PASSES), ("bad", FAILS)), []),
-        ((("bad", FAILS), ("a", PASSES), ("b", PASSES), ("c", PASSES), ("bad", FAILS), ("bad", FAILS)), []),
+        ((("bad", FAILS), ("a", PASSES), ("b", PASSES), ("c", PASSES), ("bad", FAILS)), []),
+        ((("bad", FAILS), ("a", PASSES), ("b", PASSES), ("c", PASSES), ("bad", FAILS), ("bad", FAILS)), ["first-failure"]),
+        ((("bad", FAILS), ("a", PASSES), ("a", PASSES), ("a", PASSES), ("bad", FAILS), ("a", PASSES), ("bad", FAILS)), []),
         ((("bad", FAILS), ("fix", PASSES), ("fix", PASSES), ("fix", PASSES), ("fix", FAILS)), ["first-failure"]),
         ((("bad", FAILS), ("bad", PASSES), ("bad", PASSES), ("bad", PASSES), ("bad", FAILS)), ["first-failure"]),
         ((("old", PASSES), ("new", PASSES), ("old", FAILS)), ["first-failure"]),
     ],
 )
 def test_known_failure_of_an_older_commit_is_not_reported_again(runs, expected):
-    """Rerunning a commit that is known to fail, for example to release it, sends nothing. Any other failure is reported."""
+    """Rerunning a commit that is known to fail, for example to release it, sends nothing. Any other failure is reported.
+
+    A commit that fails night after night is the tip, whatever was tested in between.
+    """
     world = NotifySimulator(make_routing(more=NIGHTLY))
     for day, (commit, shown) in enumerate(runs):
         actions = run_nightly(world, day, shown, commit=commit)
@@ -464,3 +469,13 @@ def test_a_pass_of_an_older_commit_of_main_does_not_resolve_a_merged_pull_reques
     for hour in range(1, reruns + 1):
         assert "recovered" not in occasions(run_nightly(world, 1 + hour / 24, PASSES, commit="good"), "issues")
     assert "recovered" in occasions(run_nightly(world, 2, PASSES, commit="fix"), "issues")
+
+
+@pytest.mark.parametrize(("nightly", "manual", "word"), [(PASSES, FAILS, "pass"), (FAILS, PASSES, "fail")])
+def test_the_previous_nightly_run_is_not_a_manual_run(nightly, manual, word):
+    """The summary compares a night with the night before, whatever ran in between."""
+    world = NotifySimulator(make_routing(more=NIGHTLY))
+    run_nightly(world, 0, nightly)
+    world.night(1, manual)
+    summary = next(one for one in run_nightly(world, 2, FAILS) if one.occasion == "summary")
+    assert f"(previous nightly run: {word})" in str(summary.message)

@@ -22,6 +22,7 @@ from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations,
 from meshkit_chaos.gate.trusted_scenario_commit import LimitSource, find_limit_source
 from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
+from meshkit_chaos.history.scenario_renames import related_ids
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import ScenarioFile
 
@@ -55,6 +56,7 @@ class GitScenarios:
         self._loaded = cache(self._load_scenario_files)
         self._environment = cache(_load_environment_at)
         self._restores = cache(lambda: RestorePlanner(commit, self._scenarios_at(commit), self._environment))
+        self._trunk_renames = cache(self._find_trunk_renames)
         self.files = cache(self._collect_scenario_files)
 
     def branch_has_scenario(self, file: str, scenario: str, branch: str) -> bool | None:
@@ -181,20 +183,32 @@ class GitScenarios:
 
         If each version is stricter in some respect, the later one applies unless it is less strict than today's.
         """
-        newer, today = (
-            ScenarioFiles(where="", defined=tuple(one)) for one in (later, self._scenarios_at(self._source("").commit))
-        )
+        today = self._scenarios_at(self._source("").commit)
 
         def choose(old: DefinedScenario) -> DefinedScenario:
             """Return the stricter version of a scenario of the earlier commit."""
-            new = newer.find(old.scenario.id, file=old.file) or next((one for one in later if one.was == old.scenario.id), None)
+            new = self._find_version(old, among=later)
             if new is None or not self._is_less_strict(old, than=new):
                 return old
-            current = today.find(new.scenario.id, file=new.file) or old
+            current = self._find_version(new, among=today) or old
             return old if self._is_less_strict(new, than=old) and self._is_less_strict(new, than=current) else new
 
         chosen = {(one.file, one.scenario.id): one for one in map(choose, earlier)}
-        return [*chosen.values(), *_exclude_known(later, _scenario_ids(earlier))]
+        return [*chosen.values(), *_exclude_known(later, _scenario_ids((*earlier, *chosen.values())))]
+
+    def _find_version(self, definition: DefinedScenario, *, among: Sequence[DefinedScenario]) -> DefinedScenario | None:
+        """Return a scenario's version among those of a commit of the policy's branch, even if it was renamed there."""
+        files, name = ScenarioFiles(where="", defined=tuple(among)), definition.scenario.id
+        found = (files.find(one, file=definition.file) for one in (name, *self._trunk_renames().get(name, ())))
+        return next(filter(None, found), None)
+
+    def _find_trunk_renames(self) -> dict[str, tuple[str, ...]]:
+        """Map each id that was ever renamed on the policy's branch to the scenario's other ids."""
+        tip = self._source("")
+        current = self._scenarios_at(tip.commit)
+        return related_ids(
+            one.labels for one in (*current, *self._find_past_renames(structs.replace(tip, additions=""), current))
+        )
 
     def _is_less_strict(self, definition: DefinedScenario, *, than: DefinedScenario) -> bool:
         """Return whether a scenario, or the environment that its file names, is less strict than another in any respect."""
@@ -211,8 +225,8 @@ class GitScenarios:
 
         This is for release branches that the policy does not list, which may not set limits of their own.
         """
-        trunk = ScenarioFiles(where="", defined=tuple(self._scenarios_at(self._source("").commit)))
-        found = (trunk.find(one.scenario.id, file=one.file) or one for one in added)
+        trunk = self._scenarios_at(self._source("").commit)
+        found = (self._find_version(one, among=trunk) or one for one in added)
         return list({(one.file, one.scenario.id): one for one in found}.values())
 
     def _unmatched_file_patterns(self) -> tuple[str, ...]:

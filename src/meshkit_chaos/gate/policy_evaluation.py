@@ -232,7 +232,9 @@ def _evaluate_requirement(
         sentence = f"{format_count(found, 'scenario')} found; at least {requirement.at_least} required"
         remedy = "import the missing results, or correct the policy"
         if evidence.files is not None and evidence.files.defined:
-            remedy = f"add the scenarios to {evidence.files.unlisted or evidence.files.where}, or correct the policy"
+            unlisted = evidence.files.unlisted
+            remedy = f"add the scenarios to {f'{unlisted} and release that commit' if unlisted else evidence.files.where}"
+            remedy += ", or correct the policy"
             remedy += evidence.files.unlisted_branch_advice(policy.own_branch or "main")
         yield _requirement_item(requirement, "too-few-scenarios", sentence, remedy=remedy)
     for scenario in selection.scenarios:

@@ -122,8 +122,7 @@ def build_summary_message(
     elif lacking:
         title = f"{total} passed"
     else:
-        every = "all " if len(night.verdicts) > 1 else ""
-        title = f"{every}{total} passed" if night.verdict == "pass" else f"{total} passed, but the run is incomplete"
+        title = f"all {total} passed" if night.verdict == "pass" else f"{total} passed, but the run is incomplete"
     tone = VERDICT_TONES[night.verdict]
     if lacking:
         title = f"{title}; no result from {' or '.join(lacking)} so far"

@@ -27,6 +27,7 @@ TOTAL_RESULT_LIMIT: Final = 60
 """The number of newest results to read for a scenario across all branches."""
 INACTIVE_AFTER: Final = Duration.parse("7d")
 """The time without a run after which a pull request counts as merged or abandoned, and a cluster as retired."""
+_HALF_A_DAY_NS: Final = 12 * 3600 * 10**9
 
 
 @dataclass(frozen=True, slots=True)
@@ -290,14 +291,20 @@ def find_occurrences(past: CauseHistory) -> tuple[Occurrence, ...]:
 
 
 def _is_already_fixed(series: Sequence[PastScenario], result: PastScenario, cause: Cause) -> bool:
-    """Return whether a result only repeats a known failure of an older commit, which the newest commit has fixed."""
+    """Return whether a result only repeats a known failure of an older commit, which the newest commit has fixed.
+
+    The order of the tests is only a guess at the order of the commits. A commit that keeps failing on later days is probably
+    the branch's tip, so it is reported again.
+    """
     if cause.kind in UNPROVEN_KINDS or not (commit := result.subject.get("commit")):
         return False
     earlier = [one for one in series if _is_newer(result, one)]
     commits = list(dict.fromkeys(one.subject.get("commit") for one in reversed(earlier)))  # ordered by first test
     if not any(one.subject.get("commit") == commit and has_cause(one, cause) for one in earlier) or commits[-1] == commit:
         return False
-    return clears_cause(next(one for one in earlier if one.subject.get("commit") == commits[-1]), cause)
+    fix = next(one for one in earlier if one.subject.get("commit") == commits[-1])
+    repeated = (one for one in earlier if one.subject.get("commit") == commit and has_cause(one, cause))
+    return clears_cause(fix, cause) and not any(fix.at < one.at < result.at - _HALF_A_DAY_NS for one in repeated)
 
 
 def _is_newer(result: PastScenario, other: PastScenario) -> bool:

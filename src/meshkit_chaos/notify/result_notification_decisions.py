@@ -60,7 +60,7 @@ def decide_notifications(
     past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly)
     occurrences = find_occurrences(past)
     night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
-    previous_night = _load_previous_night(night, history, past.renames) if night is not None else {}
+    previous_night = _load_previous_night(night, history, past.renames, nightly=routing.nightly) if night is not None else {}
     known = {one.action.key for one in deliveries}
     found: list[NotifyAction] = []
     for channel in routing.channels:
@@ -137,7 +137,7 @@ def _collect_night(
 
 
 def _load_previous_night(
-    night: NightResults, history: HistoryReader, renames: dict[str, str]
+    night: NightResults, history: HistoryReader, renames: dict[str, str], *, nightly: dict[str, str]
 ) -> dict[str, tuple[PastScenario, ...]]:
     """Return each scenario's results from the most recent earlier nightly run that ran it on the same git branch."""
     first = night.invocations[0]
@@ -146,7 +146,7 @@ def _load_previous_night(
         return {}
     renames = find_renames(night.results, history) | renames  # other shards may have renamed scenarios too
     names = tuple(sorted({result.scenario for result in night.results} | renames.keys()))
-    query = ResultQuery(scenarios=names, subject={"branch": branch} if branch else {}, before=first.at, newest=4)
+    query = ResultQuery(scenarios=names, subject=nightly | ({"branch": branch} if branch else {}), before=first.at, newest=4)
     earlier: dict[str, list[PastScenario]] = {}
     found = history.results(query)
     # With many clusters, the newest few results may miss a failure.
