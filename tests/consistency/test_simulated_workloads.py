@@ -246,7 +246,7 @@ def test_a_workload_from_a_client_can_detect_that_clients_are_cut_off(position, 
     ("world", "cell"),
     [
         ("", r"no anomaly in [\d,]+ operations"),
-        ("writes are lost: {from: 3s, for: 2s}", r"[\d,]+ lost"),
+        ("writes are lost: {from: 3s, for: 2s}", r"lost: [\d,]+"),
         ("two leaders: {from: 2s, for: 1s}", r"bad for [\d.]+ m?s, tolerated"),
     ],
 )
@@ -278,3 +278,17 @@ def test_the_console_reports_a_loss_beside_a_slow_recovery():
     assert {name for name, one in findings.items() if one.verdict == "fail"} == {"converge-one-leader", "consistent-data"}
     runs = [SimpleNamespace(findings=tuple(findings.values()))]
     assert _other_failures(runs, shown=findings["converge-one-leader"].sentence) == [findings["consistent-data"].sentence]
+
+
+@pytest.mark.parametrize("other_objectives", [[], [{"always": "any"}], [{"converge": "one-leader", "within": "5s"}]])
+def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives):
+    """The scenario fails, and JUnit says why without blaming an objective that passed."""
+    indicators = {"never": {"promql": "sum(etcd_server_is_leader)", "good": "== 7"}}
+    indicators |= {"any": {"promql": "sum(etcd_server_is_leader)", "good": "<= 3"}}
+    objectives, rollback = [{"consistent": "data"}, *other_objectives], {"within": "2s", "verify": ["never"]}
+    write_scenarios(workload=make_workload("set"), indicators=indicators, objectives=objectives, rollback=rollback)
+    assert command("run", "--out", "out").code == 1
+    (scenario,) = json.loads(Path("out/verdict.json").read_text())["scenarios"]
+    assert scenario["objectives"]["consistent-data"] == ("pass" if other_objectives else "fail")
+    (failure,) = re.findall(r"<failure [^>]*>", Path("out/junit.xml").read_text())
+    assert "never had not recovered" in failure

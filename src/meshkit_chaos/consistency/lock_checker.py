@@ -40,18 +40,20 @@ def _find_acquired(operations: Sequence[Operation]) -> list[_Hold]:
     """Pair each successful ``acquire`` with the client's next ``release``. A holder that acquires again renews its hold.
 
     A client that crashed continues under a new process id, so a release by a process that has not tried to acquire the lock
-    ends the oldest open hold.
+    ends the oldest open hold of a process that never acts again.
     """
     holds: list[_Hold] = []
     held: dict[int | str, _Hold] = {}
     tried = set()
+    last_start = {one.process: one.start for one in operations}
     for one in operations:
         if one.f == "acquire":
             tried.add(one.process)
             if one.outcome == "ok" and one.process not in held:
                 holds.append(held.setdefault(one.process, _Hold(one)))
         elif one.f == "release" and one.outcome != "fail":
-            holder = one.process if one.process in tried else next(iter(held), one.process)
+            crashed = (process for process in held if last_start[process] < one.start)
+            holder = one.process if one.process in tried else next(crashed, one.process)
             if holder in held:
                 held.pop(holder).last = one
     return holds

@@ -116,13 +116,15 @@ def _open_decision(
 def objective_verdicts(verdict: Verdict) -> dict[str, VerdictName]:
     """Return each non-informational objective's verdict in a run, worsened by the run's other findings.
 
-    Those are the findings on assumptions, outcome and environment.
+    Those are the findings on assumptions, outcome and environment. If one of them fails, such as a missing recovery after the
+    rollback, that says nothing against a workload's history, unless no other objective can carry the failure.
     """
     context = [finding.verdict for finding in verdict.findings if finding.about != "objective" and not finding.informational]
+    objectives = [finding for finding in verdict.findings if finding.about == "objective" and not finding.informational]
+    carried = any(not finding.history for finding in objectives)
+    of_histories = [one for one in context if one != "fail" or not carried]
     return {
-        finding.id: worst_verdict([finding.verdict, *context])
-        for finding in verdict.findings
-        if finding.about == "objective" and not finding.informational
+        finding.id: worst_verdict([finding.verdict, *(of_histories if finding.history else context)]) for finding in objectives
     }
 
 

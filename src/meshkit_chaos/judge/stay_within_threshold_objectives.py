@@ -505,6 +505,10 @@ def _build_stay_finding(
         sentence = f"{name} has no samples during {during}"
     else:
         bad, allowed = _describe_share(share, tolerated, during=f"{format_duration(share.observed)} during {during}")
+        if verdict != "pass" and objective.tolerate is not None and objective.tolerate.ns:
+            allowed = (
+                f"({format_share(share.allowed)} allowed, apart from outages of up to {format_duration(objective.tolerate.ns)})"
+            )
         unknown = f", unknown for {format_duration(share.unknown)}" if share.unknown else ""
         longest = f", longest outage {format_duration(share.longest)}" if indicator.kind == "state" else ""
         if longest and objective.tolerate is not None and 0 < share.longest <= objective.tolerate.ns:

@@ -180,7 +180,7 @@ def _summarise_untimed_finding(finding: Finding) -> str:
     """Return the table cell of a finding without a recovery time: its anomalies, its tolerated outage or its bad share."""
     history, share = finding.history, finding.share
     if history and history.anomalies:
-        return ", ".join(f"{count:,} {kind.replace('-', ' ')}" for kind, count in history.anomalies.items())
+        return ", ".join(f"{kind.replace('-', ' ')}: {count:,}" for kind, count in history.anomalies.items())
     if history and finding.verdict == "pass":
         return f"no anomaly in {history.operations:,} operations"
     if share and share.longest and not share.bad and finding.verdict == "pass":

@@ -213,12 +213,12 @@ def _informational_lines(runs: Iterable[Verdict]) -> list[str]:
 def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
     """Return one JUnit case for each objective and each validity check (assumption) of a scenario, across all its runs.
 
-    An objective that has no result in any run also gets a case.
+    Any other check that failed, such as the recovery after the rollback, and an objective without a result get a case too.
     """
     grouped: dict[str, list[tuple[Verdict, Finding]]] = {}
     for run in runs:
         for finding in run.findings:
-            if not finding.informational and finding.about in ("objective", "assumption"):
+            if not finding.informational and (finding.about in ("objective", "assumption") or finding.verdict == "fail"):
                 grouped.setdefault(_case_name(finding), []).append((run, finding))
     cases = [_finding_case(name, repetition=repetition, findings=found) for name, found in grouped.items()]
     for objective, verdict in repetition.objectives.items():
@@ -241,6 +241,8 @@ def _finding_case(name: str, *, repetition: Repetition, findings: list[tuple[Ver
     combined = repetition.objectives.get(identity, worst) if about == "objective" else worst
     if repetition.verdict == "pass" and about != "objective":
         combined = "pass"  # the repeat rules allow these; the details still list them
+    if (combined, worst) == ("fail", "pass") and any(run.verdict == "fail" for run, _ in findings):
+        combined = "pass"  # another check of the run failed, and has a case of its own
     sentence = next((f.sentence for _, f in findings if f.verdict == combined), "")
     if not sentence:  # the verdict came from an assumption, not from this objective
         deciding = next((explain_run_verdict(run) for run, _ in findings if run.verdict == combined), repetition.sentence)
