@@ -213,12 +213,13 @@ def _informational_lines(runs: Iterable[Verdict]) -> list[str]:
 def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
     """Return one JUnit case for each objective and each validity check (assumption) of a scenario, across all its runs.
 
-    Any other check that failed, such as the recovery after the rollback, and an objective without a result get a case too.
+    An indicator that had not recovered after the rollback, and an objective without a result, get a case too.
     """
     grouped: dict[str, list[tuple[Verdict, Finding]]] = {}
     for run in runs:
         for finding in run.findings:
-            if not finding.informational and (finding.about in ("objective", "assumption") or finding.verdict == "fail"):
+            unrecovered = finding.verdict == "fail" and finding.id.startswith("verify-")
+            if not finding.informational and (finding.about in ("objective", "assumption") or unrecovered):
                 grouped.setdefault(_case_name(finding), []).append((run, finding))
     cases = [_finding_case(name, repetition=repetition, findings=found) for name, found in grouped.items()]
     for objective, verdict in repetition.objectives.items():
