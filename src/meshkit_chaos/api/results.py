@@ -48,7 +48,7 @@ class Finding:
     """The result of one objective or check in one run.
 
     ``seconds`` is the interval that contains the recovery time, if one was measured. Its upper bound is None if the system did
-    not recover. An ``informational`` finding does not count towards the verdict. The object is truthy only if it passed.
+    not recover. An ``informational`` finding does not count towards the verdict.
     """
 
     run: str
@@ -57,9 +57,6 @@ class Finding:
     message: str
     informational: bool
     seconds: tuple[float, float | None] | None
-
-    def __bool__(self) -> bool:
-        return self.verdict == "pass"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,10 +98,7 @@ class Result:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateCheck:
-    """One check of a gate decision. ``code`` identifies its outcome, and ``remedy`` explains how to satisfy it.
-
-    The object is truthy unless it ``blocks``.
-    """
+    """One check of a gate decision. ``code`` identifies its outcome, and ``remedy`` explains how to satisfy it."""
 
     requirement: str
     scenario: str
@@ -112,9 +106,6 @@ class GateCheck:
     blocks: bool
     message: str
     remedy: str
-
-    def __bool__(self) -> bool:
-        return not self.blocks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

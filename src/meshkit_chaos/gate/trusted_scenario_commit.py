@@ -33,8 +33,8 @@ class LimitSource(Struct, frozen=True, kw_only=True):
     ``ref`` names ``commit``, and ``why`` explains the choice. The commit ``additions`` may add scenarios, except those that it
     inherited from the commit ``fork``. ``base``: the commit on which an unmerged build was made, on a release branch that the
     policy does not list. Its additions come first. ``unlisted`` names that branch. ``unknown``: the commit is only a stand-in,
-    because the right one cannot be read. ``shared``: later commits of the default branch that the build contains. Git cannot
-    tell whether the release branch forked there or was merged back, so the stricter version of each scenario applies.
+    because the right one cannot be read. ``shared``: later commits of the default branch that the build contains. Git does not
+    record whether the release branch forked there or was merged back, so the stricter version of each scenario applies.
     """
 
     ref: str
