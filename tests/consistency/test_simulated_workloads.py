@@ -1,5 +1,6 @@
 """Tests of invariants and workloads in virtual time: verdicts, reports, the export, lint, the history and the gate."""
 
+import asyncio
 import json
 import re
 from itertools import count
@@ -11,11 +12,11 @@ import yaml
 from in_process_cli import command
 
 from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
-from meshkit_chaos.environments.kinds.simulated.workload_store import WorkloadStore
+from meshkit_chaos.environments.kinds.simulated.workload_store import SimulatedClient, WorkloadStore
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.project_store_opener import read_history
 from meshkit_chaos.input_files import load_scenarios_and_environment
-from meshkit_chaos.report.console import _other_failures
+from meshkit_chaos.report.console import _describe_other_objectives
 from meshkit_chaos.report.html_view_models import _summarise_untimed_finding
 from meshkit_chaos.scenario.scenario_test_loader import load_tests
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
@@ -271,13 +272,93 @@ def test_the_final_read_waits_for_a_queue_that_answers_too_early(monkeypatch, em
     assert simulate("")["consistent-data"].verdict == verdict
 
 
-def test_the_console_reports_a_loss_beside_a_slow_recovery():
-    """Every failed objective is shown, not only the first."""
+@pytest.mark.parametrize(
+    ("world", "label"),
+    [
+        ("leader back after: 25s, writes are lost: {after: start, for: 60s}", "also failed"),
+        ("leader back after: never, out of order: {from: 0s}", "inconclusive"),
+    ],
+)
+def test_the_console_reports_the_data_beside_a_slow_recovery(world, label):
+    """Every objective that did not pass is shown, not only the first."""
     write_scenarios({"consistent": "data"}, workload=make_workload("set"))
-    findings = simulate("leader back after: 25s, writes are lost: {after: start, for: 60s}")
-    assert {name for name, one in findings.items() if one.verdict == "fail"} == {"converge-one-leader", "consistent-data"}
+    findings = simulate(world)
     runs = [SimpleNamespace(findings=tuple(findings.values()))]
-    assert _other_failures(runs, shown=findings["converge-one-leader"].sentence) == [findings["consistent-data"].sentence]
+    lines = _describe_other_objectives(runs, shown=findings["converge-one-leader"].sentence)
+    assert lines == [f"{label}: {findings['consistent-data'].sentence}"]
+
+
+@pytest.mark.parametrize("kind", OPERATIONS)
+@pytest.mark.parametrize(("start_s", "verdict"), [(8, "pass"), (14, "inconclusive"), (20, "inconclusive")])
+def test_the_first_fault_waits_for_slow_clients(monkeypatch, kind, start_s, verdict):
+    """The run waits 10 s for its clients. If they start only during or after the fault, the history is no evidence."""
+    started = []
+
+    async def start_slowly(client):
+        if not any(one is client for one in started):
+            started.append(client)
+            await asyncio.sleep(start_s if len(started) <= 3 else 0)
+
+    monkeypatch.setattr(SimulatedClient, "prepare", start_slowly)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "before the first fault" in finding.sentence) == (verdict, verdict != "pass")
+
+
+def test_a_workload_that_is_idle_during_the_fault_is_no_pass(monkeypatch):
+    """The clients write a few values, and are then busy with themselves until the fault is over."""
+    stalls = count()
+
+    async def stall_once(client):
+        await asyncio.sleep(12 if any(len(one) > 5 for one in client.store.values.values()) and next(stalls) < 3 else 0)
+
+    monkeypatch.setattr(SimulatedClient, "prepare", stall_once)
+    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "during the faults" in finding.sentence) == ("inconclusive", True)
+
+
+@pytest.mark.parametrize(
+    ("taken", "dropped", "verdict"),
+    [
+        (5, (60, 61), "inconclusive"),
+        (90, (5, 6), "inconclusive"),
+        (50, (5, 6, 7), "inconclusive"),
+        (50, (5, 90), "fail"),
+        (5, (60, 120), "fail"),
+    ],
+)
+def test_an_unknown_dequeue_may_have_taken_any_missing_message(monkeypatch, taken, dropped, verdict):
+    """An allowed loss fails only if it is too long whichever message the dequeue took."""
+    apply, enqueues, dequeues = WorkloadStore.apply, count(), count()
+
+    def apply_badly(store, model, member, request, behaviour):
+        if request.f == "enqueue" and next(enqueues) in dropped:
+            return Reply("ok")
+        reply = apply(store, model, member, request, behaviour)
+        return Reply("unknown") if reply.value is not None and next(dequeues) == taken else reply
+
+    monkeypatch.setattr(WorkloadStore, "apply", apply_badly)
+    write_scenarios({"consistent": "data", "lose": "1s"}, workload=make_workload("queue"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, finding.history.anomalies) == (verdict, {"lost": len(dropped)})
+    assert "at least" in finding.sentence
+
+
+def test_each_hold_of_a_lock_has_its_own_owner(monkeypatch):
+    """A delayed release therefore cannot free a later hold of the same client."""
+    apply, requests = WorkloadStore.apply, []
+
+    def record(store, model, member, request, behaviour):
+        requests.append(request)
+        return apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", record)
+    write_scenarios({"consistent": "data"}, workload=make_workload("lock"))
+    assert simulate("")["consistent-data"].verdict == "pass"
+    acquired, released = ([one.client for one in requests if one.f == f] for f in ("acquire", "release"))
+    assert len(acquired) == len(set(acquired))
+    assert set() < set(released) <= set(acquired)
 
 
 @pytest.mark.parametrize("other_objectives", [[], [{"always": "any"}], [{"converge": "one-leader", "within": "5s"}]])

@@ -96,7 +96,10 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
         total = f"{self.acknowledged:,} acknowledged {model.noun}{'s' * (self.acknowledged != 1)}"
         if self.anomalies:
             return "; ".join(
-                _describe_anomaly(one.kind, len(one.affected), total) + when(one.affected) for one in self.anomalies
+                ("at least " if one.suspects else "")
+                + _describe_anomaly(one.kind, len(one.affected), total)
+                + when(one.suspects or one.affected)
+                for one in self.anomalies
             )
         return self.doubt or f"{total}; {model.summary}"
 
@@ -165,7 +168,9 @@ def _merge_by_kind(anomalies: Iterable[Anomaly]) -> Iterator[Anomaly]:
         by_kind.setdefault(anomaly.kind, []).append(anomaly)
     for kind, alike in by_kind.items():
         affected = sorted((one for anomaly in alike for one in anomaly.affected), key=lambda one: one.start)
-        yield Anomaly(kind=kind, affected=tuple(affected), witness=alike[0].witness)
+        suspects = tuple(one for anomaly in alike for one in anomaly.suspects or anomaly.affected)
+        uncertain = len(suspects) > len(affected)
+        yield Anomaly(kind=kind, affected=tuple(affected), witness=alike[0].witness, suspects=suspects if uncertain else ())
 
 
 def _describe_anomaly(kind: AnomalyKind, count: int, total: str) -> str:

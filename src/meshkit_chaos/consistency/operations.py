@@ -39,11 +39,15 @@ class Operation(Struct, gc=False):
 
 
 class Anomaly(Struct, frozen=True, kw_only=True):
-    """All violations of one kind. ``witness`` has a few operations that prove one, and ``affected`` one for each violation."""
+    """All violations of one kind. ``witness`` has a few operations that prove one, and ``affected`` one for each violation.
+
+    If only the number of violations is certain, ``suspects`` has the larger set of operations from which they come.
+    """
 
     kind: AnomalyKind
     affected: tuple[Operation, ...]
     witness: tuple[Operation, ...]
+    suspects: tuple[Operation, ...] = ()
 
 
 class KeyResult(Struct, frozen=True):

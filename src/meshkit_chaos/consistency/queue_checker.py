@@ -9,6 +9,7 @@ from msgspec import structs
 
 from meshkit_chaos.consistency.operations import Anomaly, AnomalyKind, KeyResult, Operation, first_and_last, hashable, in_order
 from meshkit_chaos.consistency.set_checker import read_of
+from meshkit_chaos.text_formatting import format_count
 
 
 class _Delivery(NamedTuple):
@@ -44,7 +45,7 @@ def check_queue(operations: Sequence[Operation]) -> KeyResult:
 def _find_lost(operations: Sequence[Operation], sent: _Sent, received: _Received) -> KeyResult:
     """Find the acknowledged messages that were never delivered, although the queue was later found empty.
 
-    Each ``dequeue`` with an unknown outcome may have taken one message, so that many are not counted.
+    Each ``dequeue`` with an unknown outcome may have taken one message, so that many are not counted. Which ones is unknown.
     """
     missing = [
         one for value, sends in sent.items() for one in [s for s in sends if s.outcome == "ok"][len(received.get(value, ())) :]
@@ -61,12 +62,14 @@ def _find_lost(operations: Sequence[Operation], sent: _Sent, received: _Received
     if len(gone) < len(missing):
         doubt = "there is no final read: the queue was not drained after the last write"
     elif len(lost) < len(gone):
-        doubt = (
-            f"reads with an unknown outcome ({len(takers):,}) may have taken the missing messages ({len(gone) - len(lost):,})"
-        )
+        taken = format_count(len(gone) - len(lost), "more missing message" if lost else "missing message")
+        doubt = f"{format_count(len(takers), 'read')} with an unknown outcome may have taken {taken}"
     if not lost:
         return KeyResult(doubt=doubt)
-    return KeyResult((Anomaly(kind="lost", affected=tuple(lost), witness=in_order((*first_and_last(lost), empty[-1]))),), doubt)
+    witness = in_order((*first_and_last(gone), *takers[:1], empty[-1]))
+    return KeyResult(
+        (Anomaly(kind="lost", affected=tuple(lost), witness=witness, suspects=tuple(gone if takers else ())),), doubt
+    )
 
 
 def _find_surplus(sent: _Sent, received: _Received) -> Iterator[Anomaly]:

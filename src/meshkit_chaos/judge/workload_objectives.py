@@ -5,18 +5,22 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial
+from typing import Final
 
 from msgspec import structs
 
 from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
 from meshkit_chaos.consistency.model_registry import MODELS, HistoryResult, check_history
-from meshkit_chaos.consistency.operations import Operation, format_value
+from meshkit_chaos.consistency.operations import Anomaly, Operation, format_value
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
 from meshkit_chaos.slo import Objective
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.text_formatting import format_duration, format_upper_bound
+from meshkit_chaos.text_formatting import format_duration, format_lower_bound, format_upper_bound
+
+_SHORTEST_FAULT_NS: Final = 10**9
+"""How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""
 
 
 def judge_consistent(record: Record, objective: Objective) -> Finding:
@@ -29,15 +33,16 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     result = record.cached(f"history of {name}", lambda: _check_workload(record, workload))
     ends = [(entry.seq, event.final_read) for entry, event in record.of(ev.WorkloadFinished) if event.workload == name]
     doubt = result.doubt or ("" if any(read for _, read in ends) else "there is no final read")
-    lost = next((one.affected for one in result.anomalies if one.kind == "lost"), ())
+    lost = next((one for one in result.anomalies if one.kind == "lost"), None)
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
-    lost_for, may_lose = _time_span(lost), objective.within.ns if objective.within else 0
+    lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0
     verdict: VerdictName = "inconclusive" if doubt else "pass"
     if result.anomalies and not (only_loss and may_lose and lost_for <= may_lose):
         verdict = "fail"
     sentence = result.describe(partial(_describe_when, record)) if result.anomalies or not doubt else ""
     if lost and may_lose:
-        sentence += f" ({format_upper_bound(lost_for)} of writes; {format_duration(may_lose)} allowed)"
+        period = f"at least {format_lower_bound(lost_for)}" if lost.suspects else format_upper_bound(lost_for)
+        sentence += f" ({period} of writes; {format_duration(may_lose)} allowed)"
     if verdict == "inconclusive":
         sentence = f"{sentence}; but {doubt}" if sentence else doubt
     facts = HistoryFacts(
@@ -62,13 +67,27 @@ def _check_workload(record: Record, workload: Workload) -> HistoryResult:
     if bare := next((one for one in operations if one.f in extracting and (one.outcome, one.value) == ("ok", None)), None):
         doubt = f"a successful {bare.f} returned no fencing token; check that its `value` matches the response"
         return structs.replace(result, doubt=doubt)
-    return result
+    return structs.replace(result, doubt=result.doubt or _find_missed_faults(record, workload, operations))
 
 
-def _time_span(operations: Sequence[Operation]) -> int:
-    """Return the time in ns within which the operations were sent, or 0 if there are none."""
-    starts = [one.start_ns or 0 for one in operations]
-    return max(starts, default=0) - min(starts, default=0)
+def _find_missed_faults(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:
+    """Return why the operations did not test the run's faults, or an empty string if they did or there was no fault."""
+    windows, model = fault_windows(record), MODELS[workload.model]
+    if not windows:
+        return ""
+    began = min(one.intended for one in windows)
+    ended = max(began + _SHORTEST_FAULT_NS, *(one.reverted or one.injected or one.intended for one in windows))
+    if not any(one.outcome == "ok" and one.f in model.evidence and (one.end_ns or 0) < began for one in operations):
+        return f"no {model.noun} was acknowledged before the first fault"
+    if not any((one.start_ns or 0) <= ended and (one.end_ns is None or one.end_ns >= began) for one in operations):
+        return "no operation was sent during the faults; lower the workload's `every`, or hold the faults longer"
+    return ""
+
+
+def _shortest_loss(lost: Anomaly) -> int:
+    """Return the shortest time in ns within which the lost writes can have been sent. Without suspects, it is exact."""
+    starts = sorted(one.start_ns or 0 for one in lost.suspects or lost.affected)
+    return min(last - first for first, last in zip(starts, starts[len(lost.affected) - 1 :], strict=False))
 
 
 def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
@@ -83,7 +102,7 @@ def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
         for time in (first, last)
     )
     fault = f"the {window.fault}" + (f" ({window.node})" if sum(one.fault == window.fault for one in windows) > 1 else "")
-    if len(operations) == 1:
+    if len(operations) == 1 or (begin, begin_side) == (end, end_side):
         return f", {end} {end_side} {fault}"
     begin += "" if begin_side == end_side else f" {begin_side}"
     return f", all between {begin} and {end} {end_side} {fault}"

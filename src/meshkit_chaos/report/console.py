@@ -45,7 +45,7 @@ _COLOUR: Final[dict[VerdictName, str]] = {
 _MIN_WIDTH: Final = 40
 _MIN_NAME_WIDTH: Final = 12
 _QUOTED_OR_WORD: Final = re.compile(r"(?:`[^`]*`|\S)+")
-_Row = tuple[VerdictName, str, str, str, str, str]  # verdict, label, scenario, time and limit, reason, hint
+_Row = tuple[VerdictName, str, str, str, str, str]  # verdict, label, scenario, time and limit, reasons (one on each line), hint
 
 
 class ProgressFormatter:
@@ -132,17 +132,23 @@ def _build_row(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row
     measured = f"{format_measurement(chosen.measured)} (limit {format_limit(chosen.measured)})" if chosen else ""
     label = VERDICT_LABELS[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
     reason, hint = one_line(explain_scenario_verdict(repetition, runs)), one_line(find_scenario_hint(repetition, runs))
-    reason += "".join(f"; also {one_line(sentence)}" for sentence in _other_failures(runs, shown=reason))
+    if repetition.verdict == "fail":
+        reason = "\n".join([reason, *_describe_other_objectives(runs, shown=reason)])
     return repetition.verdict, label, one_line(repetition.scenario), measured, reason, hint
 
 
-def _other_failures(runs: Sequence[Verdict], *, shown: str) -> list[str]:
-    """Return a sentence for each failed objective that the text ``shown`` leaves out, so a slow recovery hides no data loss."""
-    sentences: dict[str, list[str]] = {}
-    for finding in (finding for run in runs for finding in run.findings):
-        if (finding.about, finding.verdict) == ("objective", "fail") and not finding.informational:
-            sentences.setdefault(finding.id, []).append(finding.sentence)
-    return [alike[0] for alike in sentences.values() if not any(one_line(sentence) in shown for sentence in alike)]
+def _describe_other_objectives(runs: Sequence[Verdict], *, shown: str) -> list[str]:
+    """Return a line for each failed or inconclusive objective that the text ``shown`` leaves out.
+
+    Otherwise a slow recovery would hide a data loss, or that the data could not be checked.
+    """
+    lines: dict[str, str] = {}
+    findings = [one for run in runs for one in run.findings if one.about == "objective" and not one.informational]
+    for verdict, label in (("fail", "also failed"), ("inconclusive", "inconclusive")):
+        for finding in (one for one in findings if one.verdict == verdict):
+            lines.setdefault(finding.id, f"{label}: {one_line(finding.sentence)}")
+    already = {one.id for one in findings if one.verdict == "fail" and one_line(one.sentence) in shown}
+    return [line for name, line in lines.items() if name not in already]
 
 
 def _format_table(rows: Iterable[_Row], *, width: int, colour: bool) -> list[str]:
@@ -166,14 +172,16 @@ def _format_table(rows: Iterable[_Row], *, width: int, colour: bool) -> list[str
 
 def _format_row(row: _Row, *, widths: tuple[int, int, int], width: int, colour: bool) -> list[str]:
     """Format one row of the verdict table, with extra lines for a long reason and for the hint."""
-    verdict, word, name, took, reason, hint = row
+    verdict, word, name, took, reasons, hint = row
+    reason, *others = reasons.split("\n")
     head = f"{VERDICT_SYMBOLS[verdict]} {_pad(word, widths[0])}"
     rest = f"{_pad(_truncate(name, widths[1]), widths[1])}  {_pad(took, widths[2])}".rstrip()
     beside = f"{_pad(rest, widths[1] + 2 + widths[2])}  {reason}".rstrip()
     fits = _display_width(head) + 2 + _display_width(beside) <= width
     line = f"{_colourise(head, verdict if colour else None)}  {beside if fits else rest}"
     below = [] if fits else _wrap(reason, width=width, indent=" " * 4)
-    return [line, *below, *(_wrap(f"hint: {hint}", width=width, indent=" " * 4) if hint else [])]
+    paragraphs = [f"hint: {hint}", *others] if hint else others
+    return [line, *below, *(wrapped for text in paragraphs for wrapped in _wrap(text, width=width, indent=" " * 4))]
 
 
 def _colourise(text: str, verdict: VerdictName | None) -> str:

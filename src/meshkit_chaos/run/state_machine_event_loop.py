@@ -322,7 +322,9 @@ class Engine:
             self._plan, self._environment, self._collector.live_indicators, self._clock, emit=self.emit
         )
         if all_met:  # a system that has just started needs time to reach its steady state, which the baseline then checks
+            deadline = self._clock.monotonic_ns() + STEADY_STATE_TIMEOUT.ns
             await self._steady_state.wait_until_good(STEADY_STATE_TIMEOUT)
+            await self._workloads.wait_until_under_way(deadline)
         if not self._plan.quiet:  # guard rails exist to end faults, so a run without faults is observed to its end
             self._collector.live_indicators.enable_guard_rails()
         self._notify(do.PrerequisitesResult(all_met))

@@ -37,8 +37,10 @@ class OperationChooser:
                 f = self.rng.choice(["read", "read", "write", "cas" if "cas" in operations and key in self._seen else "write"])
             case "queue":
                 f = self.rng.choice(["enqueue", "dequeue"]) if "dequeue" in operations else "enqueue"
-            case "lock":
-                return Request("claim" if "claim" in operations else "acquire", key, None, self.client)
+            case "lock" if "claim" in operations:
+                return Request("claim", key, None, self.client)
+            case "lock":  # with one owner name for all holds, a delayed release would free the client's next hold
+                return Request("acquire", key, None, f"{self.client}-{next(self.numbers)}")
         value = None if f in _READS else next(self.numbers)
         return Request(f, key, (self._seen[key], value) if f == "cas" and value is not None else value, self.client)
 
@@ -46,7 +48,7 @@ class OperationChooser:
         """Take note of an operation's outcome. A lock that the client may hold is released next, until that succeeds."""
         value = request.value if request.f == "write" else reply.value
         if request.f == "acquire" and reply.outcome != "fail":
-            self._release = Request("release", request.key, value if isinstance(value, int) else None, self.client)
+            self._release = Request("release", request.key, value if isinstance(value, int) else None, request.client)
         elif request.f == "release" and (reply.outcome == "ok" or self.rng.random() < 0.1):  # its lease may have expired
             self._release = None
         elif reply.outcome == "ok" and isinstance(value, int):

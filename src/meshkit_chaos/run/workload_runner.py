@@ -10,6 +10,7 @@ import asyncio
 import zlib
 from collections import deque
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count, cycle
 from random import Random
@@ -68,6 +69,9 @@ class _RunningWorkload:
         self._undelivered: dict[str, set[object]] = {key: set() for key in self._keys}
         """For each queue, the messages that were acknowledged or are being sent, and have not been received."""
         self._recent: deque[_Timing] = deque(maxlen=_RECENT_OPERATIONS)
+        self._starting = set(range(self.client_count))
+        self.under_way = asyncio.Event()
+        """Set when a write or a lock request is acknowledged after every client has completed an operation."""
 
     def _open_client(self) -> WorkloadClient:
         if not isinstance(self._environment, RunsWorkloads):
@@ -89,6 +93,9 @@ class _RunningWorkload:
                 request = chooser.next_request()
                 reply = await self._perform(client, process, self._members[position % len(self._members)], request)
                 chooser.observe(request, reply)
+                self._starting.discard(number)
+                if not self._starting and reply.outcome == "ok" and request.f in MODELS[workload.model].evidence:
+                    self.under_way.set()
                 position += workload.members == "sticky" and reply.outcome != "ok" and not reply.declined
                 if reply.outcome == "unknown" and workload.model != "lock":  # in Jepsen's shape, that process never returns
                     process = next(self._new_processes)
@@ -195,7 +202,7 @@ class WorkloadRunner:
     """Runs all workloads of one run in the background, until ``finish``. The run's id makes their keys unique."""
 
     def __init__(self, plan: Plan, environment: Environment, clock: Clock, *, run: str) -> None:
-        self._within = plan.scenario.rollback.within
+        self._within, self._clock = plan.scenario.rollback.within, clock
         self._workloads = {
             one.name: _RunningWorkload(one, plan, environment, clock, run=run) for one in plan.scenario.workloads
         }
@@ -217,6 +224,13 @@ class WorkloadRunner:
         while self._workloads:
             await asyncio.sleep(flush_every_s)
             await asyncio.shield(self._flush(sink))
+
+    async def wait_until_under_way(self, deadline: int) -> None:
+        """Wait for the clients until the monotonic time ``deadline``, so that the first fault does not hit an idle system."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout((deadline - self._clock.monotonic_ns()) / 1e9):
+                for running in self._workloads.values():
+                    await running.under_way.wait()
 
     async def measure(self, probe: Probe) -> CheckResult:
         """Take one sample for the probe of an indicator on a workload."""
