@@ -114,6 +114,39 @@ def test_a_project_keeps_its_history_when_its_name_or_its_repository_changes(ent
     assert listed_commits() == ["c0", "c1", "c2", "c3"]
 
 
+@pytest.mark.usefixtures("shared")
+@pytest.mark.parametrize("other_project_first", [False, True])
+@pytest.mark.parametrize(("answer", "expected"), [("fork", ["f2"]), ("alpha", ["a", "f1", "f2"])])
+def test_a_fork_that_joined_a_project_can_leave_it(enter, monkeypatch, other_project_first, answer, expected):
+    """After a rename, the fork neither reads nor writes until it says which project it is."""
+    for project in ["other", "alpha"] if other_project_first else ["alpha"]:
+        enter(project, name=project, origin=f"https://forge.invalid/team/{project}")
+        command("history", "import", run_for_commit("a"))
+    enter("fork", name="Alpha", origin="https://forge.invalid/fork/alpha")
+    assert "shares the results" in command("history", "list").err
+    assert "shares the results" in command("history", "import", run_for_commit("f1")).err
+    enter("fork", name="fork")
+    assert (command("history", "import", run_for_commit("f2")).code, command("history", "list").code) == (2, 2)
+    monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", answer)
+    assert (command("history", "import", "f2").code, listed_commits()) == (0, expected)
+    monkeypatch.delenv("MESHKIT_CHAOS_PROJECT")
+    enter("alpha", name="renamed")
+    assert ("f2" in listed_commits()) == (answer == "alpha")
+
+
+def test_a_fork_that_pushed_to_a_remote_can_leave_the_project(enter, tmp_path, monkeypatch):
+    """A remote gives the same warning and asks the same question as a database."""
+    place = str(tmp_path / "far")
+    for folder in ("team", "fork"):
+        enter(folder, name="alpha", origin=f"https://forge.invalid/{folder}/alpha")
+        command("history", "import", run_for_commit(folder))
+        assert ("shares the results" in command("history", "push", place).err) == (folder == "fork")
+    enter("fork", name="fork")
+    assert command("history", "pull", place, "--history", "fresh").code == 2
+    monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", "fork")
+    assert (command("history", "pull", place, "--history", "fresh").code, listed_commits("--history", "fresh")) == (0, [])
+
+
 @pytest.mark.parametrize("remote", ["folder", "git"])
 def test_projects_share_a_remote(enter, tmp_path, remote):
     """Projects that push to one remote pull only their own results into an empty history."""

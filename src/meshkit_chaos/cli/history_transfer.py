@@ -28,6 +28,7 @@ from meshkit_chaos.history.project_registry import (
     register_in_index,
     register_in_remote,
     require_identity,
+    warn_about_namesake,
 )
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.remote_sync import TransferReport, pull, push
@@ -101,6 +102,7 @@ def _open_project_area(remote: str, history: History, *, register: bool) -> Iter
         )
         registered = projects_in_remote(store)
         require_identity(project, registered, where=store.where, writes=register)
+        warn_about_namesake(project, registered)
         registered = register_in_remote(store, project) if register else registered
         if (area := area_of(project, registered)) == MAIN_AREA:
             yield store

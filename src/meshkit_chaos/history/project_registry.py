@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from posixpath import normpath
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 import msgspec
@@ -21,6 +22,7 @@ from meshkit_chaos.history.project_identity_and_namespaces import (
     find_project_entry,
 )
 from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
     from meshkit_chaos.history.database import Database
@@ -98,6 +100,7 @@ def require_identity(project: Project, registered: Sequence[Project], *, where: 
     ``where`` names the history in the message. ``writes``: the caller is about to write to it.
     """
     entries = active_entries(registered)
+    _reject_renamed_fork(project, entries, where=where)
     owners = [one for one in entries if one.area == MAIN_AREA]
     if not owners or find_project_entry(project, entries) or area_of(project, registered) != MAIN_AREA:
         return
@@ -118,6 +121,36 @@ def require_identity(project: Project, registered: Sequence[Project], *, where: 
             f"the history in {where} belongs to the project {owners[0]}, and it is not clear whether {project} is the same "
             "project",
             hint=f"if they are the same, set {PROJECT_VARIABLE} to {owners[0]}; if not, {name_one}",
+        )
+
+
+def _reject_renamed_fork(project: Project, entries: Sequence[Project], *, where: str) -> None:
+    """Raise HistoryProblem if a repository that joined another one's project has a new name.
+
+    It is either a fork that wants to leave the project, or a project that has moved and is now renamed.
+    """
+    known = find_project_entry(project, entries)
+    if not project.name or known is None or not known.name or find_project_entry(Project(name=project.name), entries):
+        return
+    first = next((one.repository for one in reversed(entries) if one.area == known.area and one.repository), "")
+    if normpath(first) != normpath(known.repository) == normpath(project.repository):
+        raise HistoryProblem(
+            f"in the history in {where}, {project.repository} joined the project {known} of {first}, and it is not clear "
+            f"whether {project} is still that project",
+            hint=f"set {PROJECT_VARIABLE} in all jobs: to {project} if it is a separate project, such as a fork, or to {known} "
+            "if it is the same one",
+        )
+
+
+def warn_about_namesake(project: Project, registered: Sequence[Project]) -> None:
+    """Log a warning if a new repository uses the project of another one, because a fork inherits the project's name."""
+    entries = active_entries(registered)
+    namesakes = {one.repository for one in entries if project.name and one.name.casefold() == project.name.casefold()} - {""}
+    if namesakes and project.repository and normpath(project.repository) not in map(normpath, namesakes):
+        logger.warning(
+            f"warning: {project.repository} shares the results of the project {project} of {min(namesakes)}; if it is a "
+            "separate project, such as a fork, change `project` in chaos-notify.yaml, and use `history invalidate` in "
+            f"{min(namesakes)} on any results that it has already stored there"
         )
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import re
 import tempfile
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -25,7 +25,6 @@ from meshkit_chaos.history.project_identity_and_namespaces import (
     MAIN_AREA,
     NO_PROJECT,
     Project,
-    active_entries,
     entry_to_register,
     remote_area_of,
 )
@@ -36,6 +35,7 @@ from meshkit_chaos.history.project_registry import (
     projects_in_index,
     register_in_index,
     require_identity,
+    warn_about_namesake,
 )
 from meshkit_chaos.history.s3_store import BucketStore
 from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory, open_read_only
@@ -66,9 +66,7 @@ def open_history_at(
     """
     main = _open_area(location, MAIN_AREA, clock, artifacts=artifacts, create=create, retry=retry)
     try:
-        registered = (
-            [] if project is NO_PROJECT else retry(_load_or_register_project, main, project, create=create, warn=retry.warn)
-        )
+        registered = [] if project is NO_PROJECT else retry(_load_or_register_project, main, project, create=create)
         area = existing_area(project, registered, where=main.database.name)
     except BaseException:
         main.close()
@@ -80,22 +78,17 @@ def open_history_at(
     return _open_area(location, area, clock, artifacts=artifacts, create=create, retry=retry)
 
 
-def _load_or_register_project(main: History, project: Project, *, create: bool, warn: Callable[[str], object]) -> list[Project]:
+def _load_or_register_project(main: History, project: Project, *, create: bool) -> list[Project]:
     """Return the history's registered projects, after registering this one if ``create`` is set and it is new."""
     with main.database.reading(snapshot=False) as connection:
         registered = projects_in_index(connection)
     require_identity(project, registered, where=main.database.name, writes=create)
+    warn_about_namesake(project, registered)
     if create and entry_to_register(project, registered) is not None:
         if not registered and isinstance(main.store, FolderStore | BucketStore) and main.store.names(AREAS_DIRECTORY):
             raise HistoryProblem(
                 f"the history in {main.database.name} has the files of several projects, but its database lists no project",
                 hint="run `meshkit-chaos history project NAME` for the first project, then `history rebuild` in each project",
-            )
-        namesakes = {one.repository for one in active_entries(registered) if project.name and one.name == project.name} - {""}
-        if namesakes and project.repository not in {*namesakes, ""}:
-            warn(
-                f"warning: {project.repository} joins the project {project} of {min(namesakes)}; if it is a different "
-                "project, rename it"
             )
         registered = register_in_index(main.database, project)
     return registered
@@ -132,6 +125,7 @@ def open_history_for_reading(
         index, store = _resolve_sqlite_location(location, artifacts, retry)
         with open_read_only(index, store) as plain:
             if plain is not None and existing_area(project, plain.projects(), where=str(index)) == MAIN_AREA:
+                warn_about_namesake(project, plain.projects())
                 yield plain
                 return
     with open_history_at(location, clock, artifacts=artifacts, retry=retry, project=project) as history:
