@@ -157,6 +157,15 @@ def test_first_bad_and_last_good_ignore_later_builds() -> None:
     assert not re.search("m[34]", text)
 
 
+@pytest.mark.parametrize("rerun", [("pass", "m1"), ("pass", "m0"), ("fail", "m2")])
+def test_a_rerun_of_an_old_commit_does_not_move_first_bad(rerun) -> None:
+    """The streak still begins with the first failure of m2."""
+    nights = (("fail", "m3"), rerun, ("fail", "m2"), ("pass", "m1"), ("pass", "m0"))
+    results = [make_result(verdict, hours=2 + age, commit=commit) for age, (verdict, commit) in enumerate(nights)]
+    (item,) = make_decision(make_history(*results), subject=Subject(pairs={"commit": "m3"})).items
+    assert (item.first_bad.at, item.last_good.subject["commit"]) == (results[2].at, "m1")
+
+
 @pytest.mark.parametrize(
     ("between", "shallow", "expected"),
     [

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from meshkit_chaos.gate.decision_data_model import ItemCode, Sighting
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, passed_without_override
@@ -23,9 +23,15 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
     branch = case.newest.subject.get("branch") if case.newest is not None else None
     failed = next((one for one in (*case.own, *case.trail) if one.verdict == "fail"), None)
     series = cluster_series(failed, case.trail) if failed is not None and code == "failed" else case.trail
-    trail = [one for one in series if one in case.own or case.subject.may_descend_from(one)]
+    trail = _order_by_first_test([one for one in series if one in case.own or case.subject.may_descend_from(one)])
     own = _scan_streak(case, code, [one for one in trail if one.subject.get("branch") == branch])
     return own if own[1] is not None else _scan_streak(case, code, trail)
+
+
+def _order_by_first_test(results: Sequence[PastScenario]) -> list[PastScenario]:
+    """Move each rerun of a commit beside that commit's first result, where it cannot interrupt a later streak. Newest first."""
+    first_test = {one.subject.get("commit") or one.invocation: one.at for one in results}
+    return sorted(results, key=lambda one: first_test[one.subject.get("commit") or one.invocation], reverse=True)
 
 
 def _scan_streak(
