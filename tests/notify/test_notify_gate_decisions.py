@@ -95,6 +95,24 @@ def test_open_gate_is_reported_only_after_a_closed_one() -> None:
     assert notify_gate(world, OPEN) == ()
 
 
+@pytest.mark.parametrize(
+    ("blocked_on", "opened_on", "committed", "ends"),
+    [
+        ({"default_branch": "main"}, {"default_branch": "main"}, 3, True),
+        ({"branch": "release/1"}, {"branch": "release/1"}, 3, True),
+        ({"branch": "release/1"}, {"default_branch": "main"}, 3, False),
+        ({"default_branch": "main"}, {"default_branch": "main"}, 1, False),
+        ({"default_branch": ""}, {"default_branch": ""}, 3, False),
+    ],
+)
+def test_a_newer_version_of_a_branch_ends_its_blocked_threads(blocked_on, opened_on, committed, ends) -> None:
+    """A fix often has a new version label. An older build, or one of another or an unknown branch, is no fix."""
+    world = NotifySimulator()
+    (blocked,) = notify_gate(world, structs.replace(BLOCKED, subject={"version": "1.0-rc1"}, committed=2, **blocked_on))
+    actions = notify_gate(world, structs.replace(OPEN, subject={"version": "1.0-rc2"}, committed=committed, **opened_on))
+    assert [(one.occasion, one.thread) for one in actions] == [("gate-opened", blocked.thread)] * ends
+
+
 def test_undelivered_closed_gate_message_is_sent_again() -> None:
     """The same decision is reported again if the channel rejected the message, but not if a person dropped it."""
     world = NotifySimulator()

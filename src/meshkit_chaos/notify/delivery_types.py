@@ -80,6 +80,7 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     created it. ``build``: for a gate decision, the commit date and the test time, which order builds. ``area``: the project's
     namespace in a history that several projects share; empty for the first project, and for notifications from earlier
     versions. ``project``: the project's name in the routes file; empty for notifications from earlier versions.
+    ``gate_branch``: for a gate decision, a hash of its policy and branch; empty if the branch is unknown.
     """
 
     key: str
@@ -103,6 +104,7 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     build: tuple[int, int] = (0, 0)
     area: str = ""
     project: str = ""
+    gate_branch: str = ""
 
     def qualify_key(self, key: str) -> str:
         """Append the project's namespace (``area``) to a notification or thread key, for use in an external service.

@@ -87,7 +87,8 @@ def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thr
     """Return the notification threads in which to report a release gate decision.
 
     This is normally the one thread of its policy and release line (version and branch). A decision that opens the gate also
-    goes to blocked threads that name the same line differently, such as without a branch, so that they end.
+    goes to blocked threads that name the same line differently, such as without a branch, and to those of the
+    branch's earlier versions, so that they end.
     """
     version, branch = (({"branch": decision.branch} | decision.subject).get(key, "") for key in RELEASE_LINE_KEYS)
     branches = dict.fromkeys((branch, *(("", decision.default_branch) if decision.default_branch else ())))
@@ -99,6 +100,8 @@ def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thr
     build_thread = get_thread(f"{own.key}:{short_hash(decision.subject, decision.digests)}", existing)
     if decision.unmerged and not branch:
         return [build_thread]
+    if decision.open and (on_branch := _gate_branch_key(decision)):
+        others += (one for one in existing.values() if one.last is not None and one.last.gate_branch == on_branch)
     closed = [one for one in (own, *others) if _is_gate_closed(one) and not _is_of_older_build(decision, one)]
     default_thread = build_thread if _is_of_older_build(decision, own) else own
     return (
@@ -106,6 +109,12 @@ def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thr
         if decision.open
         else [next(iter(closed), default_thread)]
     )
+
+
+def _gate_branch_key(decision: Decision) -> str:
+    """Return a hash of a gate decision's policy and git branch, or "" if the branch is unknown."""
+    branch = decision.subject.get("branch") or decision.branch or decision.default_branch
+    return short_hash(decision.policy.partition(" at ")[0], branch) if branch else ""
 
 
 def _is_gate_closed(thread: Thread) -> bool:
@@ -174,6 +183,7 @@ def _decide_gate_change(context: _GateContext, thread: Thread, decision: Decisio
         turn=thread.turn,
         as_of=decision.at,
         build=_build_times(decision),
+        gate_branch=_gate_branch_key(decision),
     )
 
 
