@@ -14,8 +14,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import yaml
 
-from meshkit_chaos.faults import CATALOGUE, Kill, Pause, Resume, Start, Stop
+from meshkit_chaos.faults import CATALOGUE, Join, Kill, Lift, Pause, Resume, Start, Stop, Unshape
 from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "plugin"
@@ -304,3 +305,25 @@ def test_a_revert_must_undo_each_action(inject, revert, accepted):
     )
     with nullcontext() if accepted else pytest.raises(ValueError, match="must be undone with"):
         assert guard_plugin_fault(fault).inject(SimpleNamespace(targets=("a",)))
+
+
+@pytest.mark.parametrize("waits", [Start("a"), Join("a")])
+@pytest.mark.parametrize(
+    "frees", [Resume("a"), Unshape(member="a", layer="x"), Lift(member="a", condition="limit-cpu", layer="x")]
+)
+def test_a_revert_frees_a_member_before_it_waits_for_it(waits, frees):
+    """A frozen or impaired member may never become ready, and the rest of the revert would then never run."""
+    fault = guard_plugin_fault(replace(CATALOGUE["pause"], revert=lambda _: [waits, frees]))
+    assert fault.revert(SimpleNamespace(targets=("a",))) == (frees, waits)
+
+
+@pytest.mark.slow
+@pytest.mark.lab
+def test_recovery_from_a_restart_with_a_hold_counts_from_the_revert(installed):
+    """The hold is longer than the limit, so a time that included it would fail."""
+    file = yaml.safe_load(Path("chaos-scenarios.yaml").read_text())
+    scenario = file["scenarios"][0]
+    scenario["steps"][0]["hold"], scenario["objectives"][0]["within"] = "5s", "3s"
+    Path("chaos-scenarios.yaml").write_text(yaml.safe_dump(file))
+    code, output = run_with_plugins("run", "--out", "out", site=[installed])
+    assert code == 0, output

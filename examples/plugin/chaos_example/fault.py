@@ -9,7 +9,6 @@ def inject(aim: Aim) -> tuple[LeverCall, ...]:
 
 def revert(aim: Aim) -> tuple[LeverCall, ...]:
     """Undo any part of the injection. These calls are journaled first, so the watchdog can run them without this module."""
-    # Start waits until the member is ready, so a frozen member must be resumed first.
     return tuple(call for member in aim.targets for call in (Resume(member), Start(member)))
 
 

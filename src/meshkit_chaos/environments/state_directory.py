@@ -199,7 +199,7 @@ def _lock_lease_file(folder: Path) -> int:
         os.close(descriptor)
         raise EnvironmentBusy(
             f"environment {folder.name} is in use by {holder or 'another run'}",
-            hint="wait until it has finished, for example with `run --wait 10m`",
+            hint="try again when it has finished; `run` can wait for that with `--wait 10m`",
         ) from None
     return descriptor
 

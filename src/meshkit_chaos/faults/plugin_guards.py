@@ -24,6 +24,8 @@ from meshkit_chaos.faults.member_action_types import (
 )
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets, require_complete_revert
 
+PLUGIN_BUG: Final = "has a bug"
+"""The words by which a message about a broken plug-in is recognised."""
 _OPPOSITES: Final[Mapping[type[LeverCall], tuple[type[LeverCall], ...]]] = {
     Kill: (Start, Join),
     Stop: (Start, Join),
@@ -39,7 +41,9 @@ def guard_plugin_fault(fault: Fault) -> Fault:
     """Return the fault with checked functions. The planner rejects it if its injection or its revert is broken."""
 
     def revert(aim: Aim) -> tuple[LeverCall, ...]:
-        return _checked_calls(fault, "revert", aim)
+        # Start and Join wait until the member is ready, which a frozen or impaired member may never be.
+        calls = _checked_calls(fault, "revert", aim)
+        return tuple(sorted(calls, key=lambda call: not isinstance(call, Resume | Unshape | Lift)))
 
     def inject(aim: Aim) -> tuple[LeverCall, ...]:
         calls = _checked_calls(fault, "inject", aim)
@@ -97,4 +101,4 @@ def _guard_check(fault: Fault, function: str) -> Callable[..., str | None]:
 
 
 def _describe_bug(fault: Fault, function: str, what: str) -> str:
-    return f"the plug-in {fault.kind!r} has a bug: its `{function}` {what}"
+    return f"the plug-in {fault.kind!r} {PLUGIN_BUG}: its `{function}` {what}"

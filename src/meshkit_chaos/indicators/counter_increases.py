@@ -172,7 +172,7 @@ class CounterTracker:
         last, end = self._last[labels], later.round.end
         ended = (one for one in facts.windows if one.reverted is not None and last.read.earliest < one.reverted <= end)
         unnoticed = tuple(
-            one for one in ended if last.unbroken_since < one.intended and (one.restarts or _always_stops_members(one))
+            one for one in ended if last.unbroken_since < one.intended and (one.starts or _always_stops_members(one))
         )
         return not last.value or label(labels, "member") not in restarted_during(unnoticed, last.since, end)
 
@@ -220,7 +220,7 @@ def _counting_periods(member: str, since: int, until: int, windows: tuple[FaultW
     for window in windows:
         if member not in window.members or not window.silences or not since <= window.intended <= until:
             continue
-        if window.restarts:
+        if window.starts:
             return ((since if counter_kept else window.intended, until),)
         back = window.revert_intended
         if _always_stops_members(window) and back is not None and back <= until:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, assert_never
 
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.faults.plugin_guards import PLUGIN_BUG
 from meshkit_chaos.plan.feasibility import find_plan_rejections, sample_lag
 from meshkit_chaos.plan.graph_node_types import (
     AdjustNode,
@@ -60,7 +61,9 @@ def make_plan(
     if reasons:
         raise CannotRun(
             f"scenario {scenario.id} cannot run in environment {environment.name}: " + "; ".join(map(str, reasons)),
-            hint="choose another environment with --env, or change the scenario",
+            hint="fix or upgrade the plug-in"
+            if any(PLUGIN_BUG in str(one) for one in reasons)
+            else "choose another environment with --env, or change the scenario",
         )
     steps = compile_steps(scenario.steps, members=capabilities.members, seed=seed)
     nodes = with_deadlines(steps, scenario, environment)

@@ -9,7 +9,7 @@ from typing import TypeVar, cast
 from msgspec import Struct
 from msgspec.structs import replace
 
-from meshkit_chaos.faults import CATALOGUE, LeverCall, Start
+from meshkit_chaos.faults import CATALOGUE, Impose, LeverCall, Shape, Start
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.sample_data_types import Samples
 from meshkit_chaos.slo import PhaseName
@@ -111,9 +111,9 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
 
     ``intended`` and ``injected``: when the injection's actions began and were acknowledged. ``revert_intended`` and
     ``reverted``: the same for the revert. An action that starts a member returns only once the member is ready, so ``acted``
-    and ``undone`` are when its process was running; recovery times are measured from there. ``restarts``: the injection itself
-    restarts its members. ``starting``: the earliest time at which they can have started. ``seqs``: the journal entries of this
-    injection.
+    and ``undone`` are when its process was running; recovery times are measured from there. ``starts``: the injection itself
+    starts members. ``restarts``: it only restarts them, so it leaves nothing to revert. ``starting``: the earliest time at
+    which they can have started. ``seqs``: the journal entries of this injection.
     """
 
     node: str
@@ -127,6 +127,7 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     revert_intended: int | None = None
     reverted: int | None = None
     undone: int | None = None
+    starts: bool = False
     restarts: bool = False
     starting: int | None = None
     failed: str = ""
@@ -178,6 +179,11 @@ def update_fault_windows(windows: dict[str, FaultWindow], entry: ev.Entry) -> bo
 
 def _open_window(intent: ev.FaultIntended, t: int) -> FaultWindow:
     """Start the timeline of a fault injection from the event that announced it at time ``t``."""
+    starts = any(isinstance(call, Start) for call in intent.calls)
+    last_calls = {call.member: call for call in intent.calls}.values()
+    lasts = not all(isinstance(call, Start) for call in last_calls) or any(
+        isinstance(call, Shape | Impose) for call in intent.calls
+    )
     return FaultWindow(
         node=intent.node,
         fault=intent.fault,
@@ -185,7 +191,8 @@ def _open_window(intent: ev.FaultIntended, t: int) -> FaultWindow:
         undo=intent.undo,
         deadline=intent.deadline,
         intended=t,
-        restarts=any(isinstance(call, Start) for call in intent.calls),
+        starts=starts,
+        restarts=starts and not lasts,
     )
 
 
