@@ -134,6 +134,29 @@ def test_a_fork_that_joined_a_project_can_leave_it(enter, monkeypatch, other_pro
     assert ("f2" in listed_commits()) == (answer == "alpha")
 
 
+@pytest.mark.parametrize("through_remote", [False, True])
+@pytest.mark.parametrize("order", [("team", "fork"), ("fork", "team")])
+def test_an_older_commit_of_a_fork_counts_for_the_fork(enter, tmp_path, monkeypatch, order, through_remote):
+    """A checkout from before the fork's rename has the original's name, and must neither read nor write its results."""
+    place = str(tmp_path / "far")
+    if not through_remote:
+        monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / "h"))
+
+    def commits_after(job, name, owner, commit=""):
+        enter(job, name=name, origin=owner and f"https://forge.invalid/{owner}/alpha")
+        assert not through_remote or command("history", "pull", place).code == 0
+        if commit:
+            assert "shares the results" not in command("history", "import", run_for_commit(commit)).err
+            assert not through_remote or command("history", "push", place).code == 0
+        return listed_commits()
+
+    for owner in order:
+        commits_after(owner, owner, owner, owner)
+    assert commits_after("old-checkout", "team", "fork", "old") == ["fork", "old"]
+    assert commits_after("fork-again", "fork", "fork") == ["fork", "old"]
+    assert commits_after("team-again", "team", "team") == commits_after("by-name", "team", "") == ["team"]
+
+
 def test_a_fork_that_pushed_to_a_remote_can_leave_the_project(enter, tmp_path, monkeypatch):
     """A remote gives the same warning and asks the same question as a database."""
     place = str(tmp_path / "far")

@@ -63,13 +63,17 @@ def active_entries(registered: Sequence[Project]) -> list[Project]:
 def find_project_entry(project: Project, entries: Sequence[Project]) -> Project | None:
     """Return the registry entry that matches a project by name or repository, or None.
 
-    An unnamed project can be selected by giving its repository as the name.
+    An unnamed project can be selected by giving its repository as the name. A repository that has its own project keeps it
+    even under the name of another repository's project, because a fork's older commits carry the original's name.
     """
     name = project.name.casefold()
-    same_name = (one for one in entries if name and name in (one.name.casefold(), one.repository.casefold()))
+    named = next((one for one in entries if name and name in (one.name.casefold(), one.repository.casefold())), None)
     same_repository = (one for one in entries if project.repository and one.repository == project.repository)
     same_path = (one for one in entries if project.repository and normpath(one.repository) == normpath(project.repository))
-    return next(chain(same_name, same_repository, same_path, (one for one in entries if one.host and project.host)), None)
+    own = next(chain(same_repository, same_path), None)
+    if own and named and own.area != named.area and any(one.repository and one.area == named.area for one in entries):
+        return own
+    return named or own or next((one for one in entries if one.host and project.host), None)
 
 
 def area_of(project: Project, registered: Sequence[Project]) -> str | None:
@@ -96,6 +100,9 @@ def remote_area_of(project: Project, registered: Sequence[Project]) -> str:
 def entry_to_register(project: Project, registered: Sequence[Project]) -> Project | None:
     """Return the entry that a project must add to a shared history's list of projects before it writes, or None."""
     area = area_of(project, registered)
+    named = find_project_entry(Project(name=project.name), active_entries(registered))
+    if named is not None and named.area != area:  # the name must keep selecting the other project
+        return None
     entry = structs.replace(project, area=new_area_name(project) if area is None else area)
     known = (structs.replace(one, by_operator=False) for one in active_entries(registered))
     return entry if (project.name or project.repository) and entry not in known else None

@@ -146,7 +146,7 @@ def warn_about_namesake(project: Project, registered: Sequence[Project]) -> None
     """Log a warning if a new repository uses the project of another one, because a fork inherits the project's name."""
     entries = active_entries(registered)
     namesakes = {one.repository for one in entries if project.name and one.name.casefold() == project.name.casefold()} - {""}
-    if namesakes and project.repository and normpath(project.repository) not in map(normpath, namesakes):
+    if namesakes and project.repository and not find_project_entry(Project(repository=project.repository), entries):
         logger.warning(
             f"warning: {project.repository} shares the results of the project {project} of {min(namesakes)}; if it is a "
             "separate project, such as a fork, change `project` in chaos-notify.yaml, and use `history invalidate` in "
