@@ -345,6 +345,36 @@ def test_an_unknown_dequeue_may_have_taken_any_missing_message(monkeypatch, take
     assert "at least" in finding.sentence
 
 
+@pytest.mark.parametrize("kind", ["lock", "claims"])
+@pytest.mark.parametrize(
+    ("world", "verdict"),
+    [("leader back after: never, out of order: {from: 0s}", "inconclusive"), ("leader back after: 3s", "pass")],
+)
+def test_a_lock_must_be_granted_after_the_rollback(kind, world, verdict):
+    """Grants from before the fault prove nothing. The simulated lock has no lease, so its clients must retry their releases."""
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    assert simulate(world)["consistent-data"].verdict == verdict
+
+
+@pytest.mark.parametrize("response_s", [0.3, 0.55, 0.9])
+def test_slow_operations_that_succeed_are_a_success(monkeypatch, response_s):
+    """In some samples every client is waiting, and no operation begins."""
+    monkeypatch.setattr("meshkit_chaos.environments.kinds.simulated.workload_store._RESPONSE_TIME_S", response_s)
+    indicators = {"served": {"workload": "data", "good": "== 1"}}
+    indicators |= {"fast": {"workload": "data", "measure": "latency", "good": "< 0.95"}}
+    workload, objectives = make_workload("set") | {"clients": 1}, [{"always": "served"}, {"always": "fast"}]
+    write_scenarios(workload=workload, indicators=indicators, objectives=objectives, steps=[{"wait": "5s"}])
+    findings = simulate("")
+    assert (findings["always-served"].verdict, findings["always-fast"].verdict) == ("pass", "pass")
+
+
+def test_the_first_stale_read_of_several_registers_gives_the_time():
+    """The stale reads begin 3 s after the kill, long before the history ends."""
+    write_scenarios({"consistent": "data"}, workload=make_workload("register") | {"keys": 3})
+    sentence = simulate("reads are stale: {from: 3s, for: 1s}")["consistent-data"].sentence
+    assert re.search(r"3 registers .*, 3(\.\d+)? s after the kill$", sentence), sentence
+
+
 def test_each_hold_of_a_lock_has_its_own_owner(monkeypatch):
     """A delayed release therefore cannot free a later hold of the same client."""
     apply, requests = WorkloadStore.apply, []

@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import cycle
 from pathlib import Path
 
 import pytest
@@ -238,3 +239,30 @@ def test_an_http_operation_is_never_sent_twice(sandbox, attached_redis, method):
         server.shutdown()
     assert (finding["verdict"], len(server.received)) == ("pass", len(set(server.received)))
     assert {event["type"] for event in exported(sandbox) if event["value"] == 10} == {"invoke", "info"}
+
+
+class ContestedLock(BaseHTTPRequestHandler):
+    """A lock that grants every other request, and declines the rest with another status."""
+
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        status = 200 if self.path.endswith("release") else next(self.server.statuses)
+        self.wfile.write(b"HTTP/1.1 %d Status\r\nContent-Length: 0\r\n\r\n" % status)
+
+
+@pytest.mark.parametrize(("status", "verdict"), [(409, "pass"), (423, "pass"), (503, "fail")])
+def test_a_request_that_is_declined_over_http_is_a_success(sandbox, attached_redis, status, verdict):
+    """A conflict is the answer of a working system, and a server error is not."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), ContestedLock) as server:
+        server.statuses = cycle([200, status])
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}/${{key}}/${{client}}"
+        operations = {"acquire": {"http": {"url": url}, "fail": "^status"}, "release": {"http": {"url": url + "/release"}}}
+        file = write_quiet_scenario(attached_redis, {"model": "lock", "clients": 1, "operations": operations})
+        text = yaml.safe_load(file.read_text()) | {"indicators": {"served": {"workload": "data", "good": "== 1"}}}
+        text["scenarios"][0]["objectives"] = [{"always": "served"}]
+        file.write_text(yaml.safe_dump(text))
+        findings = run(sandbox, file, "--allow-writes")
+        server.shutdown()
+    assert findings["always-served"]["verdict"] == verdict

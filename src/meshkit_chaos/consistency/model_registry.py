@@ -91,14 +91,17 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
         return "fail" if self.anomalies else "inconclusive" if self.doubt else "pass"
 
     def describe(self, when: Callable[[Sequence[Operation]], str] = lambda _: "") -> str:
-        """Return the result as one sentence. ``when`` returns a clause on when some operations happened."""
+        """Return the result as one sentence. ``when`` returns a clause on when some operations happened.
+
+        For registers that is the first anomaly, because the search does not find later ones.
+        """
         model = MODELS[self.model]
         total = f"{self.acknowledged:,} acknowledged {model.noun}{'s' * (self.acknowledged != 1)}"
         if self.anomalies:
             return "; ".join(
                 ("at least " if one.suspects else "")
                 + _describe_anomaly(one.kind, len(one.affected), total)
-                + when(one.suspects or one.affected)
+                + when(one.affected[:1] if one.kind == "not-linearizable" else one.suspects or one.affected)
                 for one in self.anomalies
             )
         return self.doubt or f"{total}; {model.summary}"
@@ -115,9 +118,10 @@ def check_history(
     for operation in operations:
         by_key.setdefault(operation.key, []).append(operation)
     results: list[KeyResult] = []
+    minimise = True  # only the first proof is shown
     for of_key in by_key.values():
-        results.append(_check_key(of_key, model, budget=budget, witness=witness))
-        witness = witness and not results[-1].anomalies
+        results.append(_check_key(of_key, model, budget=budget, witness=witness, minimise=minimise))
+        minimise = minimise and not results[-1].anomalies
     rules = MODELS[model]
     acknowledged = sum(one.outcome == "ok" and one.f in rules.evidence for one in operations)
     doubt = next((result.doubt for result in results if result.doubt), "")
@@ -136,12 +140,12 @@ def check_history(
     )
 
 
-def _check_key(operations: Sequence[Operation], model: ModelName, *, budget: int, witness: bool) -> KeyResult:
+def _check_key(operations: Sequence[Operation], model: ModelName, *, budget: int, witness: bool, minimise: bool) -> KeyResult:
     match model:
         case "set":
             return check_set(operations)
         case "register":
-            return check_register(operations, budget=budget, witness=witness)
+            return check_register(operations, budget=budget, witness=witness, minimise=minimise)
         case "queue":
             return check_queue(operations)
         case "lock":

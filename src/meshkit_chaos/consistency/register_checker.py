@@ -15,19 +15,22 @@ _WITNESS_BUDGET: Final = 300_000
 """The number of operations and states that the search for a smaller proof may visit."""
 
 
-def check_register(operations: Sequence[Operation], *, budget: int, witness: bool) -> KeyResult:
-    """Check the history of one register, visiting at most ``budget`` states. With ``witness``, also find a small proof."""
+def check_register(operations: Sequence[Operation], *, budget: int, witness: bool, minimise: bool = True) -> KeyResult:
+    """Check the history of one register, visiting at most ``budget`` states.
+
+    With ``witness``, also find the first operation that makes it impossible, and with ``minimise`` a small proof of that.
+    """
     linearizable = is_linearizable(operations, SearchBudget(budget))
     if linearizable is None:
         return KeyResult(doubt=f"the search was stopped after {budget:,} states")
     if linearizable:
         return KeyResult()
-    proof = _find_witness(operations, budget) if witness else ()
+    proof = _find_witness(operations, budget, minimise=minimise) if witness else ()
     last = max((one for one in proof or operations if one.outcome == "ok"), key=lambda one: one.end)
     return KeyResult((Anomaly(kind="not-linearizable", affected=(last,), witness=proof),))
 
 
-def _find_witness(operations: Sequence[Operation], budget: int) -> tuple[Operation, ...]:
+def _find_witness(operations: Sequence[Operation], budget: int, *, minimise: bool) -> tuple[Operation, ...]:
     """Return a few acknowledged operations that cannot be ordered, even if the outcomes of all others are unknown.
 
     The last one to end is the first that makes the history impossible. Only the latest are kept if there are too many.
@@ -44,6 +47,8 @@ def _find_witness(operations: Sequence[Operation], budget: int) -> tuple[Operati
     searching = SearchBudget(budget + 32 * len(operations))
     counts = range(1, len(acknowledged))
     *earlier, last = acknowledged[: 1 + bisect_left(counts, True, key=lambda n: is_violation(acknowledged[:n], searching))]
+    if not minimise:
+        return (last,)
     left = SearchBudget(_WITNESS_BUDGET + 32 * len(operations))
     needed = _minimise(earlier, lambda kept: left.left > 0 and is_violation([*kept, last], left))
     return in_order((*needed[1 - MAX_WITNESS :], last))

@@ -32,7 +32,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         return build(verdict="inconclusive", sentence=f"the run has no history of the workload {name}")
     result = record.cached(f"history of {name}", lambda: _check_workload(record, workload))
     ends = [(entry.seq, event.final_read) for entry, event in record.of(ev.WorkloadFinished) if event.workload == name]
-    doubt = result.doubt or ("" if any(read for _, read in ends) else "there is no final read")
+    unread = "no lock request succeeded after the rollback" if workload.model == "lock" else "there is no final read"
+    doubt = result.doubt or ("" if any(read for _, read in ends) else unread)
     lost = next((one for one in result.anomalies if one.kind == "lost"), None)
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0

@@ -10,6 +10,7 @@ from typing import Final
 from meshkit_chaos.slo.workload import Reply, Request, Workload
 
 _READS: Final = frozenset({"read", "dequeue"})
+_RETRY_CHANCE: Final = 0.1
 
 
 @dataclass(slots=True)
@@ -24,6 +25,8 @@ class OperationChooser:
     _seen: dict[str, int] = field(default_factory=dict)
     """The value that the client last saw in each register, which its next compare-and-set expects."""
     _release: Request | None = None
+    _abandoned: dict[str, Request] = field(default_factory=dict)
+    """For each lock, the oldest release that never succeeded. Without a lease, only that release can free the lock."""
 
     def next_request(self) -> Request:
         """Return the next operation. A set is read and a queue is drained only at the end of the run."""
@@ -45,12 +48,22 @@ class OperationChooser:
         return Request(f, key, (self._seen[key], value) if f == "cas" and value is not None else value, self.client)
 
     def observe(self, request: Request, reply: Reply) -> None:
-        """Take note of an operation's outcome. A lock that the client may hold is released next, until that succeeds."""
+        """Take note of an operation's outcome. A lock that the client may hold is released next, until that succeeds.
+
+        A release can never succeed after its lease has expired, so the client gives up at random. It tries again at random
+        while it cannot acquire the lock.
+        """
         value = request.value if request.f == "write" else reply.value
         if request.f == "acquire" and reply.outcome != "fail":
             self._release = Request("release", request.key, value if isinstance(value, int) else None, request.client)
-        elif request.f == "release" and (reply.outcome == "ok" or self.rng.random() < 0.1):  # its lease may have expired
+            if reply.outcome == "ok":
+                self._abandoned.pop(request.key, None)
+        elif request.f == "acquire" and request.key in self._abandoned and self.rng.random() < _RETRY_CHANCE:
+            self._release = self._abandoned.pop(request.key)
+        elif request.f == "release" and (reply.outcome == "ok" or self.rng.random() < _RETRY_CHANCE):
             self._release = None
+            if reply.outcome != "ok":
+                self._abandoned.setdefault(request.key, request)
         elif reply.outcome == "ok" and isinstance(value, int):
             self._seen[request.key] = value
 

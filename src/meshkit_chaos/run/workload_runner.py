@@ -69,9 +69,11 @@ class _RunningWorkload:
         self._undelivered: dict[str, set[object]] = {key: set() for key in self._keys}
         """For each queue, the messages that were acknowledged or are being sent, and have not been received."""
         self._recent: deque[_Timing] = deque(maxlen=_RECENT_OPERATIONS)
+        self._in_progress: set[asyncio.Future[float | None]] = set()
         self._starting = set(range(self.client_count))
         self.under_way = asyncio.Event()
         """Set when a write or a lock request is acknowledged after every client has completed an operation."""
+        self._acknowledged = asyncio.Event()
 
     def _open_client(self) -> WorkloadClient:
         if not isinstance(self._environment, RunsWorkloads):
@@ -94,19 +96,31 @@ class _RunningWorkload:
                 reply = await self._perform(client, process, self._members[position % len(self._members)], request)
                 chooser.observe(request, reply)
                 self._starting.discard(number)
-                if not self._starting and reply.outcome == "ok" and request.f in MODELS[workload.model].evidence:
-                    self.under_way.set()
+                if reply.outcome == "ok" and request.f in MODELS[workload.model].evidence:
+                    self._acknowledged.set()
+                    if not self._starting:
+                        self.under_way.set()
                 position += workload.members == "sticky" and reply.outcome != "ok" and not reply.declined
                 if reply.outcome == "unknown" and workload.model != "lock":  # in Jepsen's shape, that process never returns
                     process = next(self._new_processes)
         finally:
             await client.close()
 
+    async def await_final_grant(self, *, within: Duration, aborted: Callable[[], bool]) -> None:
+        """Keep the clients of a lock running until it is granted once more, which takes the place of a final read."""
+        if final_operation(self.workload):
+            return
+        self._acknowledged.clear()
+        deadline = self._clock.monotonic_ns() + within.ns
+        while not (self._acknowledged.is_set() or aborted() or self._clock.monotonic_ns() > deadline):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._acknowledged.wait(), _FINAL_READ_PAUSE_S)
+
     async def read_final_state(self, *, within: Duration, aborted: Callable[[], bool]) -> bool:
         """Read every key, trying the members in turn. Return false if one key yields nothing for the time ``within``."""
         f = final_operation(self.workload)
         if not f:
-            return True
+            return self._acknowledged.is_set()
         client, members = self._open_client(), cycle(self._members)
         member, process, timeout = next(members), next(self._new_processes), max(self.workload.timeout, _FINAL_READ_TIMEOUT)
         patience = min(_EMPTY_QUEUE_PATIENCE.ns, within.ns // 2)
@@ -140,6 +154,7 @@ class _RunningWorkload:
         """Send one operation, and record its invocation and completion."""
         limit, timing = limit or self.workload.timeout, _Timing(self._clock.monotonic_ns(), asyncio.Future())
         self._recent.append(timing)
+        self._in_progress.add(timing.took)
         if request.f == "enqueue" and final_operation(self.workload) == "dequeue":
             self._undelivered[request.key].add(request.value)
         self._record(Event(process, "invoke", request.f, request.value, request.key, timing.start, member))
@@ -156,6 +171,7 @@ class _RunningWorkload:
             self._undelivered[request.key].discard(request.value)
         elif request.f == "dequeue":
             self._undelivered[request.key].discard(hashable(reply.value))
+        self._in_progress.discard(timing.took)
         timing.took.set_result((now - timing.start) / 1e9 if reply.outcome == "ok" or reply.declined else None)
         return reply
 
@@ -180,19 +196,19 @@ class _RunningWorkload:
         self.lines.append(encode(event) + b"\n")
 
     async def measure(self, check: WorkloadCheck, window: Duration) -> CheckResult:
-        """Measure the operations that begin within ``window`` from now. If none does, all clients are waiting."""
+        """Measure the operations that begin within ``window`` from now, or else those for which the clients are waiting."""
         since = self._clock.monotonic_ns()
+        waiting = list(self._in_progress)
         await asyncio.sleep(window.seconds)
         begun = []
         for timing in reversed(self._recent):
             if timing.start < since:
                 break
             begun.append(timing.took)
-        if not begun and all(one.took.done() for one in self._recent):
+        if not (begun := begun or waiting):
             return not_checked("the workload's clients are not ready")
-        if begun:
-            await asyncio.wait(begun)
-        times = [took.result() for took in begun] or [None]
+        await asyncio.wait(begun)
+        times = [took.result() for took in begun]
         if check.measure == "success":
             return CheckResult(True, value=1 - times.count(None) / len(times))
         return CheckResult(True, value=max(self.workload.timeout.seconds if one is None else one for one in times))
@@ -244,6 +260,7 @@ class WorkloadRunner:
         sink, self._sink = self._sink, None
         if sink is None:
             return
+        await asyncio.gather(*(one.await_final_grant(within=self._within, aborted=aborted) for one in self._workloads.values()))
         for running in self._workloads.values():
             running.stopping = True
         if aborted():

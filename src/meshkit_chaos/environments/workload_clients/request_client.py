@@ -22,6 +22,8 @@ _MAX_RESPONSE_BYTES: Final = 32 * 1024 * 1024
 _CHUNK_BYTES: Final = 65536
 _QUOTED_BYTES: Final = 4096
 """How much of a response becomes the error. It is shortened further only after secrets have been redacted."""
+_DECLINING_STATUSES: Final = frozenset({404, 409, 412, 423})
+"""The HTTP statuses with which a working system answers no: Not Found, Conflict, Precondition Failed and Locked."""
 
 
 class _NotSent(Exception):
@@ -71,7 +73,7 @@ class RequestClient:
             return Reply("unknown", error=f"the value cannot be read from the response: {error}")
 
     async def _send_http(self, check: HttpCheck) -> tuple[bool, bool, bytes]:
-        """Return whether the status was as expected, whether the whole check succeeded, and the body."""
+        """Return whether the status is a real answer, whether the whole check succeeded, and the body."""
         body = bytearray()
         async with self._access.http.stream(
             check.method, check.url, content=check.body, headers=check.headers, extensions=SEND_ONCE_REQUEST
@@ -79,7 +81,7 @@ class RequestClient:
             async for chunk in response.aiter_bytes():
                 _append_limited(body, chunk)
         if response.status_code not in check.status:
-            return False, False, b"status %d: %s" % (response.status_code, body)
+            return response.status_code in _DECLINING_STATUSES, False, b"status %d: %s" % (response.status_code, body)
         return True, check.path is None or check_json_body(check, bytes(body)).ok, bytes(body)
 
     async def _send_tcp(self, member: str, check: TcpCheck) -> bytes:

@@ -55,16 +55,15 @@ class WorkloadStore:
 
     def _apply_to_lock(self, member: str, request: Request, behaviour: MemberBehaviour) -> Reply:
         holders = self.holders.setdefault(request.key, set())
-        client = request.client.rpartition("-")[0]  # without the hold's number: a new hold replaces one that was not released
         if request.f == "release":
-            holders.discard(client)
+            holders.discard(request.client)
             return Reply("ok")
         if request.f == "claim" and not behaviour.leads:
             self.tokens.pop(member, None)
             return _DECLINED
-        if request.f == "acquire" and holders - {client} and not behaviour.grants_twice:
+        if request.f == "acquire" and holders and not behaviour.grants_twice:
             return _DECLINED
-        holders.add(client)
+        holders.add(request.client)
         replaced = not behaviour.grants_twice and self.tokens.get(member) != self.last_token
         if request.f == "acquire" or member not in self.tokens or replaced:
             self.last_token = self.tokens[member] = self.last_token + 1
