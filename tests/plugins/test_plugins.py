@@ -292,6 +292,10 @@ def test_a_secret_that_a_channel_reads_as_documented_is_not_stored(monkeypatch, 
         ([Kill, Start, Pause], [Start], False),
         ([Kill, Start, Pause], [Resume, Start], True),
         ([Pause, Kill], [Start], True),
+        ([Pause], [Resume, Start, Kill], False),
+        ([Pause], [Resume, Stop], False),
+        ([Kill], [Start, Pause], False),
+        ([Pause], [Kill, Start], True),
     ],
 )
 def test_a_revert_must_undo_each_action(inject, revert, accepted):
@@ -301,10 +305,20 @@ def test_a_revert_must_undo_each_action(inject, revert, accepted):
         inject=lambda aim: [action(aim.targets[0]) for action in inject],
         revert=lambda aim: [action(aim.targets[0]) for action in revert],
         pulls=("kill", "stop", "start", "pause"),
-        undone_by=("start", "resume"),
+        undone_by=("start", "resume", "kill", "stop", "pause"),
     )
     with nullcontext() if accepted else pytest.raises(ValueError, match="must be undone with"):
         assert guard_plugin_fault(fault).inject(SimpleNamespace(targets=("a",)))
+
+
+def test_a_revert_must_not_harm_another_member():
+    """Even a restart there would exceed the blast radius."""
+    undo = [Resume("a"), Kill("b"), Start("b")]
+    fault = replace(
+        CATALOGUE["pause"], inject=lambda _: [Pause("a")], revert=lambda _: undo, undone_by=("resume", "kill", "start")
+    )
+    with pytest.raises(ValueError, match="not a target"):
+        guard_plugin_fault(fault).inject(SimpleNamespace(targets=("a",)))
 
 
 @pytest.mark.parametrize("waits", [Start("a"), Join("a")])

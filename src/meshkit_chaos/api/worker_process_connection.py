@@ -156,7 +156,7 @@ def serve(descriptor: int, caller_pid: int) -> None:
         job(caller, *arguments)
     except KeyboardInterrupt:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
-        caller.send(CannotRun("the meshkit-chaos worker process was interrupted"))
+        caller.send(CannotRun("the call was cancelled or interrupted before it had a result"))
     except Exception as error:  # noqa: BLE001  # it is raised again in the caller
         signal.signal(signal.SIGTERM, signal.SIG_IGN)  # the caller answers an error with this signal
         caller.send(_make_transferable(error))

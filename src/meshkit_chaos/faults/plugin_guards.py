@@ -54,7 +54,8 @@ def guard_plugin_fault(fault: Fault) -> Fault:
         try:  # what cannot be reverted must not be injected
             undo = revert(aim)
             require_complete_revert(fault, calls, undo)
-            _require_opposite_actions(calls, undo)
+            _require_opposite_actions((*calls, *undo))
+            _require_no_other_member_harmed(aim, undo)
         except EnvironmentProblem as error:
             raise ValueError(_describe_bug(fault, "revert", f"is unsafe: {error.message}")) from error
         return calls
@@ -63,13 +64,19 @@ def guard_plugin_fault(fault: Fault) -> Fault:
     return replace(fault, inject=inject, revert=revert, effect=_guard_check(fault, "effect"), toll=toll)
 
 
-def _require_opposite_actions(calls: tuple[LeverCall, ...], undo: tuple[LeverCall, ...]) -> None:
-    """Raise EnvironmentProblem unless each action of an injection is followed by one that undoes it on the same member."""
+def _require_opposite_actions(calls: tuple[LeverCall, ...]) -> None:
+    """Raise EnvironmentProblem unless each harmful action, even in the revert, is followed by one that undoes it."""
     for position, call in enumerate(calls):
         opposites = _OPPOSITES.get(type(call), ())
-        later = (*calls[position + 1 :], *undo)
+        later = calls[position + 1 :]
         if opposites and not any(isinstance(one, opposites) and one.member == call.member for one in later):
             raise EnvironmentProblem(f"{type(call).__name__} on {call.member} must be undone with {opposites[0].__name__}")
+
+
+def _require_no_other_member_harmed(aim: Aim, undo: tuple[LeverCall, ...]) -> None:
+    for call in undo:
+        if type(call) in _OPPOSITES and call.member not in aim.targets:
+            raise EnvironmentProblem(f"it runs {type(call).__name__} on {call.member}, which is not a target")
 
 
 def _checked_calls(fault: Fault, function: str, aim: Aim) -> tuple[LeverCall, ...]:
