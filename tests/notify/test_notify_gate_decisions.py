@@ -85,6 +85,16 @@ def test_gate_closed_for_a_new_reason_is_reported_again(golden) -> None:
     assert actions[0].reason == golden
 
 
+def test_a_command_for_one_of_several_reasons_does_not_promise_to_open_the_gate() -> None:
+    """The message has room for the command of its first reason only."""
+    items = (*BLOCKED.items, structs.replace(BLOCKED.items[0], scenario="other"))
+    (one,), (two,) = (
+        notify_gate(NotifySimulator(), BLOCKED),
+        notify_gate(NotifySimulator(), structs.replace(BLOCKED, items=items)),
+    )
+    assert (one.message.command_label, two.message.command_label) == ("To open the gate", "To clear the first of 2 reasons")
+
+
 def test_open_gate_is_reported_only_after_a_closed_one() -> None:
     """An open gate sends a message only if it was last reported as closed."""
     world = NotifySimulator()

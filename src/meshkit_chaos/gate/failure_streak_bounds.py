@@ -15,10 +15,10 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
 
     Only results of the same environment class and cluster count. The branch of the newest result is searched first, and all
     branches only if the scenario never passed there, so that runs of an old release neither end nor precede a streak. If a pass
-    followed the failure, the streak that it ended is used. A regression has neither bound, because every run passed. Commits
-    that git shows not to be ancestors of the build are ignored.
+    followed the failure, the streak that it ended is used. A regression or a weakened scenario has neither bound, because its
+    runs passed. Commits that git shows not to be ancestors of the build are ignored.
     """
-    if code == "regression":
+    if code in ("regression", "no-objective"):
         return None, None
     branch = case.newest.subject.get("branch") if case.newest is not None else None
     failed = next((one for one in (*case.own, *case.trail) if one.verdict == "fail"), None)

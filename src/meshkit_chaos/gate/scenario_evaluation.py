@@ -377,7 +377,9 @@ def _check_newest_result(case: RequiredScenario) -> Item | None:
     verdict = verdict if verdict != "pass" else result.verdict
     verdict = "inconclusive" if verdict in ("pass", "fail") else verdict
     codes: dict[VerdictName, ItemCode] = {"invalid": "invalid", "not-run": "not-run"}
-    return _rerun_item(case, codes.get(verdict, "inconclusive"), result.sentence or verdict, verdict=verdict)
+    found = (find_objective(run, name) for run in result.runs for name in case.counted_objectives(result))
+    why = next((f": {one.sentence}" for one in found if one is not None and one.verdict == verdict and one.sentence), "")
+    return _rerun_item(case, codes.get(verdict, "inconclusive"), f"{result.sentence or verdict}{why}", verdict=verdict)
 
 
 def _check_age_and_run_count(case: RequiredScenario) -> Item | None:

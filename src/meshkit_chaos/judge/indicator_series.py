@@ -129,9 +129,10 @@ def describe_bad_values(points: Iterable[IndicatorPoint], indicator: Indicator) 
     bad = [point for point in points if point.state == "bad" and point.value is not None]
     if not bad or indicator.kind == "event":
         return ""
-    reason = next((point.reason for point in bad if point.reason), "")
+    reasons = [point.reason for point in bad if point.reason]
+    reason = "; and at the end ".join(dict.fromkeys((*reasons[:1], *reasons[-1:])))
     if indicator.alert:
-        return f"{indicator.name}: {_describe_fired_series([point.reason for point in bad if point.reason])}"
+        return f"{indicator.name}: {_describe_fired_series(reasons)}"
     values = [value for value, _ in groupby(f"{point.value:g}" for point in bad)]
     history = ", then ".join(values[:_MAX_LISTED_VALUES]) + (f", … {values[-1]}" if len(values) > _MAX_LISTED_VALUES else "")
     return f"{indicator.name} was {history} (expected {indicator.band})" + (f": {reason}" if reason else "")

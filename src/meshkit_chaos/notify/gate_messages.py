@@ -39,7 +39,7 @@ def build_gate_blocked_message(routing: Routing, decision: Decision, *, mention:
         ),
         sections=tuple(section for section in sections if section.points),
         command="\n".join(first.commands) if first else "",
-        command_label="To open the gate",
+        command_label="To open the gate" if len(items) < 2 else f"To clear the first of {len(items)} reasons",
         links=(*ci_links(decision.ci_run), *_compare_links(routing, first), *dashboard_links(routing)),
         mention=tuple(mention),
     )
