@@ -140,6 +140,33 @@ def test_advice_copies_only_the_stricter_environment_settings(tmp_path, monkeypa
     assert gate_decision(build)["exit_code"] == exit_code
 
 
+@pytest.mark.parametrize(
+    ("file", "earlier", "expected"),
+    [
+        ("big.yaml", None, []),
+        ("big.yaml", (), []),
+        ("big.yaml", ("--env", "five.yaml"), ["five.yaml"]),
+        ("chaos-scenarios.yaml", ("--env", "five.yaml"), ["five.yaml"]),
+        ("chaos-scenarios.yaml", None, ["three.yaml"]),
+    ],
+)
+def test_the_advice_does_not_borrow_the_environment_of_another_scenario(tmp_path, monkeypatch, file, earlier, expected):
+    """Another scenario's ``--env`` is copied only if the two share their environment. Otherwise an easier one could pass."""
+    start_repository(tmp_path, monkeypatch)
+    Path("three.yaml").write_text(MESH % FAST)
+    Path("five.yaml").write_text(MESH % FAST)
+    write_scenarios(*(["big"] if file == "big.yaml" else ["a", "big"]), file=file)
+    if file == "big.yaml":
+        Path(file).write_text(Path(file).read_text().replace("mesh.yaml", "five.yaml"))
+    commit_and_push()
+    if earlier is not None:
+        imported_run("big", "--file", file, *earlier)
+    build = commit_and_push()
+    imported_run("a", "--env", "three.yaml")
+    (line,) = (line for item in gate_decision(build)["items"] for line in item["commands"])
+    assert [after for before, after in pairwise(shlex.split(line)) if before == "--env"] == expected
+
+
 def test_the_advice_covers_each_required_cluster(tmp_path, monkeypatch):
     """Each required cluster gets a command, except one that never ran, because its environment is unknown."""
     start_repository(tmp_path, monkeypatch)

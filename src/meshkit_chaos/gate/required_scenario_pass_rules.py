@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import chain
+from functools import cache
 
 from msgspec import structs
 
@@ -66,7 +66,7 @@ class RequiredScenario:
     unpinned: PastScenario | None = None
     """A pass that is stored under a movable name of the commit."""
     siblings: tuple[PastScenario, ...] = ()
-    """The build's results of all scenarios, newest first. They show how the build is tested in each cluster."""
+    """The build's results of scenarios with the same environment, newest first. They show how it is tested in each cluster."""
     weaker: frozenset[str] = frozenset()
     """The invocations whose runs were less strict than required."""
     foreign_environments: frozenset[str] = frozenset()
@@ -160,6 +160,7 @@ def build_required_scenario(
     variants = evidence.files.variants(evidence.stands_for.get(scenario, scenario)) if evidence.files else ()
     if own and not (relaxed and relaxed.file):
         last_file = next((definition.file for definition in variants if definition.produced(own[0])), last_file)
+    defined = evidence.files.find(evidence.stands_for.get(scenario, scenario), file=last_file) if evidence.files else None
     return RequiredScenario(
         requirement=requirement,
         scenario=scenario,
@@ -172,10 +173,10 @@ def build_required_scenario(
         relaxed=evidence.eased.get(scenario),
         keeps_fork_limits=evidence.files is not None and bool(evidence.files.unlisted),
         branch_remedy=evidence.branch_remedies.get(scenario, ""),
-        defined=evidence.files.find(evidence.stands_for.get(scenario, scenario), file=last_file) if evidence.files else None,
+        defined=defined,
         variants=variants,
         unpinned=evidence.unpinned.get(scenario),
-        siblings=tuple(sorted(chain.from_iterable(evidence.tested.values()), key=lambda one: one.at, reverse=True)),
+        siblings=_find_siblings(scenario, defined, evidence),
         weaker=frozenset(invocation for invocation, name in evidence.weaker if name == scenario),
         subject=subject,
         with_env_option=evidence.with_env_option,
@@ -184,6 +185,30 @@ def build_required_scenario(
         attributed=tuple(one for one in evidence.against.get(scenario, ()) if in_required_class(requirement, one.result)),
         nights=tuple(one for one in evidence.nights.get(scenario, ()) if in_required_class(requirement, one)),
     )
+
+
+def _find_siblings(scenario: str, defined: DefinedScenario | None, evidence: Evidence) -> tuple[PastScenario, ...]:
+    """Return the build's results whose ``--env`` also suits a scenario, newest first.
+
+    Two scenarios share an environment if they have run with the same ``--env`` before. If that is not known, their files must
+    name the same one. With any other ``--env``, a suggested command would test a different system.
+    """
+    named = {one.scenario.id: one.environment for one in evidence.files.defined} if evidence.files else {}
+
+    @cache
+    def env_options(name: str, cluster: str) -> set[str]:
+        results = (*evidence.tested.get(name, ()), *evidence.trail.get(name, ()))
+        return {one.context.environment for one in results if one.runs and cluster_of(one) == cluster} - {""}
+
+    def suits(name: str, result: PastScenario) -> bool:
+        if not result.context.environment:
+            return True
+        if own := env_options(scenario, cluster_of(result)):
+            return result.context.environment in own or not own.isdisjoint(env_options(name, cluster_of(result)))
+        return defined is None or defined.environment in ("", named.get(evidence.stands_for.get(name, name)))
+
+    found = (one for name, results in evidence.tested.items() for one in results if suits(name, one))
+    return tuple(sorted(found, key=lambda one: one.at, reverse=True))
 
 
 def _filter_trail(requirement: Requirement, results: tuple[PastScenario, ...]) -> tuple[PastScenario, ...]:
