@@ -18,6 +18,7 @@ import yaml
 
 from meshkit_chaos.faults import CATALOGUE, Join, Kill, Lift, Pause, Resume, Start, Stop, Unshape
 from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
+from meshkit_chaos.run_journal.completed_run_data import _open_window
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "plugin"
 GROUPS = {"faults": "hung-restart", "environments": "web-servers", "channels": "logfile"}
@@ -329,6 +330,23 @@ def test_a_revert_frees_a_member_before_it_waits_for_it(waits, frees):
     """A frozen or impaired member may never become ready, and the rest of the revert would then never run."""
     fault = guard_plugin_fault(replace(CATALOGUE["pause"], revert=lambda _: [waits, frees]))
     assert fault.revert(SimpleNamespace(targets=("a",))) == (frees, waits)
+
+
+@pytest.mark.parametrize(
+    ("actions", "only_restarts"),
+    [
+        ([Kill, Start], True),
+        ([Kill, Start, Pause, Resume], True),
+        ([Pause, Kill, Start], True),
+        ([Kill, Start, Pause], False),
+        ([Kill, Start, Stop], False),
+    ],
+)
+def test_an_injection_is_a_restart_if_it_leaves_nothing_to_revert(actions, only_restarts):
+    """This determines whether its recovery time counts from the new process or from the revert."""
+    calls = tuple(action("a") for action in actions)
+    intent = SimpleNamespace(node="n", fault="own", members=("a",), undo=(), deadline=9, calls=calls)
+    assert _open_window(intent, 0).restarts == only_restarts
 
 
 @pytest.mark.slow

@@ -21,7 +21,7 @@ def effect(_aim: Aim, member: str, before: States, after: States) -> str | None:
 
 HUNG_RESTART = Fault(
     kind="hung-restart",
-    summary="Restart the member and freeze it, as if it hung during start-up.",
+    summary="Restart the member and freeze it as soon as it is ready.",
     inject=inject,
     revert=revert,
     pulls=("kill", "start", "pause"),

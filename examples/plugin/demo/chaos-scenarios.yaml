@@ -7,7 +7,7 @@ indicators:
 
 scenarios:
   - id: hung-restart
-    title: A server that hung during start-up answers again
+    title: A server that hung after a restart answers again
     steady_state: {for: 1s, within: 30s, indicators: [answers]}
     steps:
       - {fault: hung-restart, target: {count: 1}, hold: 3s}

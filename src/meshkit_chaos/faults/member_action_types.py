@@ -5,6 +5,7 @@ Every action is idempotent.
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Final, Literal
 
 from msgspec import Struct
@@ -151,6 +152,25 @@ LEVER_NAMES: Final[tuple[LeverName, ...]] = (*_NAMES.values(), *CONDITION_NAMES)
 """The names of all actions."""
 FIRST_LEVERS: Final = tuple(name for name in _NAMES.values() if name != "lift")
 """The names of the actions that neither apply nor remove a condition."""
+
+OPPOSITES: Final[Mapping[type[LeverCall], tuple[type[LeverCall], ...]]] = {
+    Kill: (Start, Join),
+    Stop: (Start, Join),
+    Pause: (Resume, Kill, Stop),
+    Leave: (Join,),
+    Shape: (Unshape,),
+    Impose: (Lift,),
+}
+"""The actions that end the effect of an action, with the usual one first."""
+
+
+def find_lasting_call(calls: Sequence[LeverCall]) -> LeverCall | None:
+    """Return the first harmful action that no later one undoes on the same member, or None."""
+    for position, call in enumerate(calls):
+        opposites, later = OPPOSITES.get(type(call), ()), calls[position + 1 :]
+        if opposites and not any(isinstance(one, opposites) and one.member == call.member for one in later):
+            return call
+    return None
 
 
 Membership = Literal["", "in", "out", "unknown"]

@@ -2,39 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault
 from meshkit_chaos.faults.member_action_types import (
-    Impose,
-    Join,
-    Kill,
-    Leave,
+    OPPOSITES,
     LeverCall,
     Lift,
-    Pause,
     Resume,
-    Shape,
-    Start,
-    Stop,
     Unshape,
+    find_lasting_call,
 )
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets, require_complete_revert
 
 PLUGIN_BUG: Final = "has a bug"
 """The words by which a message about a broken plug-in is recognised."""
-_OPPOSITES: Final[Mapping[type[LeverCall], tuple[type[LeverCall], ...]]] = {
-    Kill: (Start, Join),
-    Stop: (Start, Join),
-    Pause: (Resume, Kill, Stop),
-    Leave: (Join,),
-    Shape: (Unshape,),
-    Impose: (Lift,),
-}
-"""The actions that end the effect of an action, with the usual one first."""
 
 
 def guard_plugin_fault(fault: Fault) -> Fault:
@@ -66,16 +51,14 @@ def guard_plugin_fault(fault: Fault) -> Fault:
 
 def _require_opposite_actions(calls: tuple[LeverCall, ...]) -> None:
     """Raise EnvironmentProblem unless each harmful action, even in the revert, is followed by one that undoes it."""
-    for position, call in enumerate(calls):
-        opposites = _OPPOSITES.get(type(call), ())
-        later = calls[position + 1 :]
-        if opposites and not any(isinstance(one, opposites) and one.member == call.member for one in later):
-            raise EnvironmentProblem(f"{type(call).__name__} on {call.member} must be undone with {opposites[0].__name__}")
+    if (call := find_lasting_call(calls)) is not None:
+        opposite = OPPOSITES[type(call)][0]
+        raise EnvironmentProblem(f"{type(call).__name__} on {call.member} must be undone with {opposite.__name__}")
 
 
 def _require_no_other_member_harmed(aim: Aim, undo: tuple[LeverCall, ...]) -> None:
     for call in undo:
-        if type(call) in _OPPOSITES and call.member not in aim.targets:
+        if type(call) in OPPOSITES and call.member not in aim.targets:
             raise EnvironmentProblem(f"it runs {type(call).__name__} on {call.member}, which is not a target")
 
 

@@ -9,7 +9,8 @@ from typing import TypeVar, cast
 from msgspec import Struct
 from msgspec.structs import replace
 
-from meshkit_chaos.faults import CATALOGUE, Impose, LeverCall, Shape, Start
+from meshkit_chaos.faults import CATALOGUE, LeverCall, Start
+from meshkit_chaos.faults.member_action_types import find_lasting_call
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.sample_data_types import Samples
 from meshkit_chaos.slo import PhaseName
@@ -112,7 +113,7 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     ``intended`` and ``injected``: when the injection's actions began and were acknowledged. ``revert_intended`` and
     ``reverted``: the same for the revert. An action that starts a member returns only once the member is ready, so ``acted``
     and ``undone`` are when its process was running; recovery times are measured from there. ``starts``: the injection itself
-    starts members. ``restarts``: it only restarts them, so it leaves nothing to revert. ``starting``: the earliest time at
+    starts members. ``restarts``: it also leaves nothing to revert. ``starting``: the earliest time at
     which they can have started. ``seqs``: the journal entries of this injection.
     """
 
@@ -180,10 +181,6 @@ def update_fault_windows(windows: dict[str, FaultWindow], entry: ev.Entry) -> bo
 def _open_window(intent: ev.FaultIntended, t: int) -> FaultWindow:
     """Start the timeline of a fault injection from the event that announced it at time ``t``."""
     starts = any(isinstance(call, Start) for call in intent.calls)
-    last_calls = {call.member: call for call in intent.calls}.values()
-    lasts = not all(isinstance(call, Start) for call in last_calls) or any(
-        isinstance(call, Shape | Impose) for call in intent.calls
-    )
     return FaultWindow(
         node=intent.node,
         fault=intent.fault,
@@ -192,7 +189,7 @@ def _open_window(intent: ev.FaultIntended, t: int) -> FaultWindow:
         deadline=intent.deadline,
         intended=t,
         starts=starts,
-        restarts=starts and not lasts,
+        restarts=starts and find_lasting_call(intent.calls) is None,
     )
 
 
