@@ -375,6 +375,18 @@ def test_the_first_stale_read_of_several_registers_gives_the_time():
     assert re.search(r"3 registers .*, 3(\.\d+)? s after the kill$", sentence), sentence
 
 
+def test_a_register_that_declines_every_cas_is_no_pass(monkeypatch):
+    """Its compare-and-set was never tested, most likely because the request is wrong."""
+    apply = WorkloadStore.apply
+
+    def decline(store, model, member, request, behaviour):
+        return Reply("fail", declined=True) if request.f == "cas" else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", decline)
+    write_scenarios({"consistent": "data"}, workload=make_workload("register"))
+    assert simulate("")["consistent-data"].verdict == "inconclusive"
+
+
 def test_each_hold_of_a_lock_has_its_own_owner(monkeypatch):
     """A delayed release therefore cannot free a later hold of the same client."""
     apply, requests = WorkloadStore.apply, []

@@ -509,6 +509,8 @@ def _build_stay_finding(
             allowed = (
                 f"({format_share(share.allowed)} allowed, apart from outages of up to {format_duration(objective.tolerate.ns)})"
             )
+        if verdict == "pass" and tolerated[1] and not share.allowed and objective.tolerate is not None:
+            allowed = f"(up to {format_duration(objective.tolerate.ns)} at a time)"
         unknown = f", unknown for {format_duration(share.unknown)}" if share.unknown else ""
         longest = f", longest outage {format_duration(share.longest)}" if indicator.kind == "state" else ""
         if longest and objective.tolerate is not None and 0 < share.longest <= objective.tolerate.ns:

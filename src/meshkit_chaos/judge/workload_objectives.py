@@ -21,6 +21,8 @@ from meshkit_chaos.text_formatting import format_duration, format_lower_bound, f
 
 _SHORTEST_FAULT_NS: Final = 10**9
 """How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""
+_SUSPICIOUS_CAS_FAILURES: Final = 50
+"""Contention fails many compare-and-sets, but hardly this many without one success."""
 
 
 def judge_consistent(record: Record, objective: Objective) -> Finding:
@@ -68,7 +70,11 @@ def _check_workload(record: Record, workload: Workload) -> HistoryResult:
     if bare := next((one for one in operations if one.f in extracting and (one.outcome, one.value) == ("ok", None)), None):
         doubt = f"a successful {bare.f} returned no fencing token; check that its `value` matches the response"
         return structs.replace(result, doubt=doubt)
-    return structs.replace(result, doubt=result.doubt or _find_missed_faults(record, workload, operations))
+    doubt = result.doubt or _find_missed_faults(record, workload, operations)
+    swaps = Counter(one.outcome for one in operations if one.f == "cas")
+    if not doubt and swaps["fail"] >= _SUSPICIOUS_CAS_FAILURES and not swaps["ok"]:
+        doubt = f"none of {swaps.total():,} compare-and-sets succeeded; check the workload's `cas`"
+    return structs.replace(result, doubt=doubt)
 
 
 def _find_missed_faults(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:

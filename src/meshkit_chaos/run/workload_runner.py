@@ -266,15 +266,17 @@ class WorkloadRunner:
         if aborted():
             await self.cancel()
         await asyncio.gather(*self._clients, return_exceptions=True)
-        for name, running in self._workloads.items():
-            try:
-                was_read = not aborted() and await running.read_final_state(within=self._within, aborted=aborted)
-            except EnvironmentProblem as error:
-                sink.record(ev.ProblemNoted(where=f"workload {name}", message=error.message))
-                was_read = False
-            await self._flush(sink)
-            if not self._unwritable:
-                sink.record(ev.WorkloadFinished(workload=name, final_read=was_read))
+        await asyncio.gather(*(self._finish_workload(name, sink, aborted) for name in self._workloads))
+
+    async def _finish_workload(self, name: str, sink: SampleSink, aborted: Callable[[], bool]) -> None:
+        try:
+            was_read = not aborted() and await self._workloads[name].read_final_state(within=self._within, aborted=aborted)
+        except EnvironmentProblem as error:
+            sink.record(ev.ProblemNoted(where=f"workload {name}", message=error.message))
+            was_read = False
+        await self._flush(sink)
+        if not self._unwritable:
+            sink.record(ev.WorkloadFinished(workload=name, final_read=was_read))
 
     async def cancel(self) -> None:
         """Stop the clients at once. Their operations in progress keep an unknown outcome."""

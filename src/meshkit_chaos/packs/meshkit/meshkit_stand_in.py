@@ -442,7 +442,7 @@ class Leadership:
                 if self.token["leaderId"] not in self.gossip.alive():
                     METRICS.add(SPLIT, mesh_leader=self.token["leaderId"], mesh_scope=SCOPE)
                 self._ask("get")
-            elif not may_lead:
+            elif not may_lead and (self.drained is not None or "no-step-down" not in self.faults):
                 self.give_back("not heard by anybody" if alone else "drained")
             elif self._left() <= self.times.renew_at:
                 self._ask("renew")
