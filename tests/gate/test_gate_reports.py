@@ -157,6 +157,13 @@ def test_first_bad_and_last_good_ignore_later_builds() -> None:
     assert not re.search("m[34]", text)
 
 
+def test_an_inconclusive_result_is_explained_by_its_objective() -> None:
+    """The scenario's own sentence only repeats the verdict."""
+    result = make_result("inconclusive")
+    (item,) = make_decision(make_history(result)).items
+    assert item.sentence.endswith(result.runs[0].objectives[0].sentence)
+
+
 @pytest.mark.parametrize("rerun", [("pass", "m1"), ("pass", "m0"), ("fail", "m2")])
 def test_a_rerun_of_an_old_commit_does_not_move_first_bad(rerun) -> None:
     """The streak still begins with the first failure of m2."""

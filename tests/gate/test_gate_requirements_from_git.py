@@ -239,6 +239,7 @@ def test_merging_a_release_branch_back_does_not_move_its_fork_point(tmp_path, mo
     git("merge", "-q", "--no-ff", "-s", "ours", "-m", "merge back", "release/1.0")
     commit_and_push()
     assert blocking_codes(build) == {"a": "no-objective"}
+    assert gate_decision(build)["items"][0].get("last_good") is None  # it would name the blocked build
 
 
 @pytest.mark.parametrize(("selector", "label"), [("tags: [release]", "tags: [release]"), ("severity: high", "severity: high")])

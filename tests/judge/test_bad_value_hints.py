@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec import structs
 from synthetic_run import CONVERGE, MS, S, SyntheticRun
 
+from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.judge.indicator_series import describe_bad_values
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.slo import Duration, Objective
 
@@ -39,6 +43,16 @@ def test_bad_values_are_listed_in_order(staged: SyntheticRun, said: str) -> None
     found = {finding.id: finding for finding in judge(staged.record()).findings}
     for name in ("converges", "stays"):
         assert (found[name].verdict, found[name].hint.partition("; ")[0]) == ("fail", said)
+
+
+@pytest.mark.parametrize(
+    ("reasons", "ending"),
+    [(("timeout", "refused", "status 503"), ": timeout; and at the end status 503"), (("timeout", "timeout"), ": timeout")],
+)
+def test_the_last_reason_is_given_if_it_has_changed(reasons, ending) -> None:
+    """The first reason is usually the fault itself, and the last one is why the system has not recovered."""
+    points = [IndicatorPoint(tick=0, start=0, end=0, value=0, state="bad", reason=reason) for reason in reasons]
+    assert describe_bad_values(points, SimpleNamespace(name="up", kind="state", alert="", band="== 1")).endswith(ending)
 
 
 def test_lasting_relapse_does_not_suggest_allowing_flaps(golden) -> None:
