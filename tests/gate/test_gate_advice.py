@@ -61,6 +61,68 @@ def test_a_failure_that_is_also_a_failed_night_can_be_accepted(tmp_path, monkeyp
     assert gate_decision(build)["open"]
 
 
+@pytest.mark.parametrize("failures", [2, 3, 5])
+def test_the_override_for_a_failed_night_covers_several_failures_in_it(tmp_path, monkeypatch, failures):
+    """The override's number also counts the build's own failed runs, of which one night may have several."""
+    start_repository(tmp_path, monkeypatch, NO_FAILED_NIGHT)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    build = commit_and_push()
+    for _ in range(failures):
+        imported_run()
+    for _ in range(2):
+        merge_suggested_override(build)
+    assert gate_decision(build)["open"]
+
+
+@pytest.mark.parametrize("damage", ["typo", "syntax", "moved", "typo, and renamed later"])
+def test_a_broken_environment_file_is_not_replaced_by_a_later_one(tmp_path, monkeypatch, damage):
+    """The later file has other settings, so its pass would say nothing about the build."""
+    start_repository(tmp_path, monkeypatch)
+    imported_run()
+    if damage == "moved":
+        Path("mesh.yaml").rename("other.yaml")
+    else:
+        Path("mesh.yaml").write_text(MESH % SLOW + ("oops: [\n" if damage == "syntax" else "evry: 1s\n"))
+    build = commit_and_push()
+    later = "later.yaml" if "renamed" in damage else "mesh.yaml"
+    Path("mesh.yaml").unlink(missing_ok=True)
+    Path(later).write_text(MESH % FAST)
+    Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("mesh.yaml", later))
+    commit_and_push()
+    (item,) = gate_decision(build)["items"]
+    assert ("repair mesh.yaml" in item["remedy"], later in item["commands"][0]) == (True, False)
+    git("checkout", "-q", build)
+    Path("mesh.yaml").write_text(MESH % FAST)
+    follow_and_import(build)
+    decision = gate_decision(build)
+    assert (decision["open"], any("were not checked" in note for note in decision["notes"])) == (True, True)
+
+
+@pytest.mark.parametrize(("limit", "opens"), [("500ms", False), ("4s", True)])
+@pytest.mark.parametrize("own_limit", ["4s", "8s"])
+def test_a_backported_objective_has_the_limit_of_the_policys_branch(tmp_path, monkeypatch, limit, own_limit, opens):
+    """A release branch that the policy does not list cannot choose the limit of an objective that the policy requires."""
+    start_repository(tmp_path, monkeypatch)
+    git("branch", "release/1")
+
+    def add_objective(within):
+        file = Path("chaos-scenarios.yaml")
+        file.write_text(
+            file.read_text().replace("objectives: [", f"objectives: [{{id: fast, converge: one-leader, within: {within}}}, ")
+        )
+
+    add_objective(limit)
+    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', "[a], objectives: [fast]"))
+    commit_and_push()
+    git("checkout", "-q", "release/1")
+    add_objective(own_limit)
+    build = commit_and_push()
+    imported_run(branch="release/1")
+    if opens and not gate_decision(build)["open"]:
+        follow_and_import(build)
+    assert gate_decision(build)["open"] == opens
+
+
 def follow_and_import(build):
     """Run each suggested command in a checkout of the build."""
     for item in gate_decision(build)["items"]:

@@ -36,6 +36,11 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
         samples = {_settings_key(one): one for one in reversed(results) if one.runs}
         for key, sample in samples.items():
             if (run := _compare_settings(evidence, sources, sample)) is None:
+                defined = evidence.files.find(evidence.stands_for.get(name, name))
+                if defined is not None and (broken := defined.broken_environment):
+                    notes.setdefault(f"settings that were not checked, because the build's {broken} does not load", []).append(
+                        name
+                    )
                 continue
             dropped = tuple(one for one in results if one.verdict == "pass" and _settings_key(one) == key)
             if dropped and (source := run.source_of_settings(sources)):

@@ -145,6 +145,8 @@ class GitScenarios:
         defined = self._scenarios_at(source.commit)
         for commit in source.shared:
             defined = self._with_stricter_versions(defined, self._scenarios_at(commit))
+        if source.unlisted:
+            defined = self._with_backported_objectives(defined, self._scenarios_at(source.additions))
         added = _exclude_known(self._scenarios_at(source.base), _scenario_ids(defined))
         inherited = _scenario_ids(self._scenarios_at(source.fork)) if source.additions else set()
         added += _exclude_known(self._scenarios_at(source.additions), _scenario_ids((*defined, *added)) | inherited)
@@ -228,6 +230,25 @@ class GitScenarios:
         trunk = self._scenarios_at(self._source("").commit)
         found = (self._find_version(one, among=trunk) or one for one in added)
         return list({(one.file, one.scenario.id): one for one in found}.values())
+
+    def _with_backported_objectives(
+        self, defined: Sequence[DefinedScenario], built: Sequence[DefinedScenario]
+    ) -> list[DefinedScenario]:
+        """Use the policy branch's version of each scenario to which the build has added an objective that the policy names.
+
+        Otherwise a release branch that the policy does not list would set that objective's limit.
+        """
+        named = {name for requirement in self._policy.requirements for name in requirement.objectives}
+        trunk = self._scenarios_at(self._source("").commit) if named else []
+
+        def choose(old: DefinedScenario) -> DefinedScenario:
+            own, current = (self._find_version(old, among=among) for among in (built, trunk))
+            if own is None or current is None:
+                return old
+            before, now, wanted = ({objective.id for objective in one.scenario.objectives} for one in (old, own, current))
+            return current if (named & now & wanted) - before else old
+
+        return list(map(choose, defined)) if named else list(defined)
 
     def _unmatched_file_patterns(self) -> tuple[str, ...]:
         """Return the entries of the policy's ``files`` that match no scenario file."""

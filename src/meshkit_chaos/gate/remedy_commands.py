@@ -126,6 +126,8 @@ def with_environment_step(item: Item, case: RequiredScenario) -> Item:
 def _manual_steps(defined: DefinedScenario) -> Iterator[str]:
     """Describe the manual edits that a checkout of the build needs before it can run a required scenario."""
     commit = f"commit {defined.commit[:12]}"
+    if defined.broken_environment:
+        yield f"repair {defined.broken_environment}, which is invalid or missing there, keeping the build's own settings"
     if defined.copy_of:
         yield f"copy {defined.copy_of} to {defined.own_environment}, adjusting any relative paths in it"
     if defined.lacks:

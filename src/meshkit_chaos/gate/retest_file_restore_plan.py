@@ -70,7 +70,9 @@ class RestorePlanner:
         required, own = (self._environment(path, commit) for commit in (defined.commit, self._build))
         weaker = required is not None and own is not None and bool(find_environment_relaxations(required, own))
         defined = structs.replace(defined, environment=path, needs=(), own_environment="", lacks=(), copy_of="")
-        defined = structs.replace(defined, restore=defined.restore or weaker, stricter=defined.stricter or weaker)
+        defined = structs.replace(
+            defined, broken_environment="", restore=defined.restore or weaker, stricter=defined.stricter or weaker
+        )
         return self._with_environment_needs(defined, path if own is not None else "")
 
     def _differs_from_build(self, defined: DefinedScenario) -> bool:
@@ -113,6 +115,9 @@ class RestorePlanner:
         """Return a scenario with the environment files, keys and scripts that the build's checkout needs for it."""
         if not self._build or defined.commit == self._build or not defined.restore:
             return defined
+        if broken := self._find_broken_environment(defined):  # the later version has other settings, and cannot replace it
+            scripts = self._added_files(defined.file, defined.commit)
+            return structs.replace(defined, needs=scripts, own_environment=broken, broken_environment=broken)
         needs, own_environment, lacks = self._needs(defined.file, defined.commit, defined.environment, own_path)
         if own_environment and self._is_additional(defined, own_environment, lacks=bool(lacks)):
             required, own = self._environment(defined.environment, defined.commit), self._environment(own_path, self._build)
@@ -127,6 +132,14 @@ class RestorePlanner:
             defined.file, defined.commit, defined.environment if lacks or defined.environment in needs else ""
         )
         return structs.replace(defined, needs=needs, own_environment=own_environment, lacks=lacks, changed_scripts=changed)
+
+    def _find_broken_environment(self, defined: DefinedScenario) -> str:
+        """Return the path of the build's environment file for a scenario if it does not load, or else an empty string."""
+        if self._environment(defined.environment, defined.commit) is None:
+            return ""
+        named = [one.environment for one in self._built if one.scenario.id in (defined.scenario.id, defined.was)]
+        paths = [defined.environment] if self._text(defined.environment, self._build) else list(filter(None, named))
+        return "" if any(self._environment(path, self._build) for path in paths) else next(iter(paths), "")
 
     def _is_additional(self, defined: DefinedScenario, own_path: str, *, lacks: bool) -> bool:
         """Return whether a scenario's environment file was added beside the build's, which then cannot stand in for it.

@@ -49,6 +49,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     changed_scripts: tuple[str, ...] = ()
     copy_of: str = ""
     """The build's environment file, if ``own_environment`` must first be created as a copy of it."""
+    broken_environment: str = ""
+    """The build's environment file, if it is invalid, or is missing although the build's scenario names it."""
     moved_results: frozenset[str] = frozenset()
     """The invocations that ran this definition from a path that git no longer has."""
 
