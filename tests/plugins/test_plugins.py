@@ -170,6 +170,18 @@ def test_an_environment_that_lacks_a_method_is_not_run(installed):
     assert "observe_each" in output
 
 
+@pytest.mark.slow
+@pytest.mark.lab
+def test_a_resume_that_does_nothing_is_not_blamed_on_the_system(installed):
+    """The member is still frozen, so the revert has failed and there is no recovery to measure."""
+    site = shutil.copytree(installed, Path("site").absolute())
+    driver, scenarios = site / "chaos_example/web_servers/driver.py", Path("chaos-scenarios.yaml")
+    driver.write_text(driver.read_text().replace("Pause() | Resume() if", "Pause() if"))
+    scenarios.write_text(scenarios.read_text().replace("within: 20s", "within: 3s"))
+    run_with_plugins("run", "--out", "out", site=[site])
+    assert (json.loads(Path("out/verdict.json").read_text())["verdict"], list_server_pids()) == ("inconclusive", [])
+
+
 @pytest.mark.parametrize("field", ["pulls", "undone_by"])
 def test_a_missing_comma_is_blamed_on_the_plugin(field):
     """A string would otherwise be read as one unsupported action per letter."""

@@ -71,7 +71,7 @@ async def _wait_for_effect(case: Case, environment: Environment, before: States,
     def describe_missing_effects(states: States) -> str:
         """Describe each target on which the fault's effect is not yet observed, or return an empty string."""
         problems = {member: effect(aim, member, before, states) for member in aim.targets}
-        return "; ".join(f"{member}: {problem}" for member, problem in problems.items() if problem)
+        return "; ".join(f"{member}: {problem}" for member, problem in problems.items() if problem is not None)
 
     await case.until(environment, describe_missing_effects, rule)
 

@@ -118,6 +118,8 @@ def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
         )
     elif last.state == "unknown":
         verdict, sentence = "inconclusive", f"it is not known whether {name} was good after the rollback: {last.reason}"
+    elif last.state == "bad" and (frozen := _find_member_left_paused(record)):
+        verdict, sentence = "inconclusive", f"it is not known whether {name} recovers: the rollback left {frozen} paused"
     elif last.state == "bad":
         verdict, sentence = (
             "fail",
@@ -135,6 +137,14 @@ def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
         evidence=seqs,
         indicator=name,
     )
+
+
+def _find_member_left_paused(record: Record) -> str:
+    """Return a target that its failed revert left paused, which the system cannot be blamed for, or an empty string."""
+    after = record.last(ev.FingerprintTaken)
+    states = after.members if after is not None and after.when == "after" else {}
+    targets = (member for window in fault_windows(record) if window.outstanding for member in window.members)
+    return next((member for member in targets if member in states and states[member].paused), "")
 
 
 def _rollback_end(record: Record) -> tuple[int | None, tuple[int, ...]]:

@@ -40,7 +40,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
 from meshkit_chaos.run.member_restart_timing import detect_start
 from meshkit_chaos.run.runner_stall_detection import StallDetector
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.environment_kinds.registry import kind_of
+from meshkit_chaos.scenario.environment_kinds.registry import KINDS, kind_of
 from meshkit_chaos.scenario.model import FaultStep, Target
 from meshkit_chaos.slo import Duration
 
@@ -415,7 +415,7 @@ class FaultExecutor:
         problem = await run_undo_calls(
             self._environment, calls, until - self._clock.monotonic_ns(), last_error=last_error, pull=pull
         )
-        if not problem and self._is_remote:  # a restarted local process that is gone has died, which the run must report
+        if not problem and (self._is_remote or self._plan.environment.kind not in KINDS):  # a plug-in's action may do nothing
             return await self._describe_still_down(injection)
         return problem
 
@@ -457,7 +457,9 @@ class FaultExecutor:
             return ""
         free = [name for name in injection.intent.members if not any(one.excuses for one in self._active.faults_on(name))]
         was_running = [name for name in free if not describe_not_running({name: injection.before[name]})]
-        problems = describe_not_running({name: states[name] for name in was_running if name in states})
+        # A restarted local process that is gone has died, which the run must report.
+        checked = [name for name in was_running if name in states and (self._is_remote or states[name].paused)]
+        problems = describe_not_running({name: states[name] for name in checked})
         return f"{'; '.join(problems)}, although every action reported success" if problems else ""
 
     def _lever_timeout(self, call_count: int) -> Duration:
