@@ -141,6 +141,7 @@ def test_a_loss_can_be_allowed(lose, verdict, golden):
     finding = simulate("writes are lost: {from: 3s, for: 2s}")["consistent-data"]
     assert (finding.verdict, round(finding.history.lost_for / 1e9)) == (verdict, 2)
     assert finding.sentence == golden
+    assert "acknowledged writes were lost" in " ".join(command("judge", "run").out.split())
 
 
 def test_a_workload_runs_without_a_fault():
@@ -284,7 +285,7 @@ def test_the_console_reports_the_data_beside_a_slow_recovery(world, label):
     write_scenarios({"consistent": "data"}, workload=make_workload("set"))
     findings = simulate(world)
     runs = [SimpleNamespace(findings=tuple(findings.values()))]
-    lines = _describe_other_objectives(runs, shown=findings["converge-one-leader"].sentence)
+    lines = _describe_other_objectives(runs, shown=findings["converge-one-leader"].sentence, failed=True)
     assert lines == [f"{label}: {findings['consistent-data'].sentence}"]
 
 

@@ -178,21 +178,24 @@ def test_a_program_that_misbehaves_is_restarted(sandbox, attached_redis, trouble
     assert (outcomes[10], outcomes[20]) == (("ok", "ok") if trouble == "pass" else ("info", "info"))
 
 
-def test_a_second_answer_of_a_program_is_not_taken_for_the_next_outcome(sandbox, attached_redis):
-    """Otherwise a write that the program never sent would count as acknowledged, and then as lost."""
+@pytest.mark.parametrize("answers", [("fail", "ok"), ("ok", "fail"), ("ok", "ok")])
+def test_a_second_answer_of_a_program_makes_the_history_inconclusive(sandbox, attached_redis, answers):
+    """Either line may be the wrong one, so a write that was never sent could count as acknowledged, and then as lost."""
     marker = "    operation = json.loads(line)\n"
     trouble = """\
     if operation['f'] == 'add' and operation['value'] % 5 == 0:
-        print('{"type": "fail"}\\n{"type": "ok"}', flush=True)
+        print('{"type": "%s"}\\n{"type": "%s"}', flush=True)
         continue
     if operation['f'] == 'add' and operation['value'] % 5 == 1:
         print('{"type": "fail"}', flush=True)
         continue
 """
-    (attached_redis / "client.py").write_text(CLIENT.read_text().replace(marker, marker + trouble))
+    (attached_redis / "client.py").write_text(
+        CLIENT.read_text().replace(marker, marker + trouble.replace("%s", answers[0], 1).replace("%s", answers[1]))
+    )
     program = {"command": [sys.executable, "client.py"], "operations": ["add", "read"]}
     file = write_quiet_scenario(attached_redis, {"model": "set", "clients": 1, "program": program})
-    assert run(sandbox, file, "--allow-writes", "--allow-commands")["consistent-data"]["verdict"] == "pass"
+    assert run(sandbox, file, "--allow-writes", "--allow-commands")["consistent-data"]["verdict"] == "inconclusive"
     assert any("more than one line" in event.get("error", "") for event in exported(sandbox))
 
 

@@ -16,7 +16,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts,
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
 from meshkit_chaos.slo import Objective
-from meshkit_chaos.slo.workload import Workload
+from meshkit_chaos.slo.workload import EXTRA_OUTPUT, Workload
 from meshkit_chaos.text_formatting import format_duration, format_lower_bound, format_upper_bound
 
 _SHORTEST_FAULT_NS: Final = 10**9
@@ -65,6 +65,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
 def _check_workload(record: Record, workload: Workload) -> HistoryResult:
     operations = read_history(record.histories[workload.name].splitlines(), workload.model, name=workload.name)
     result = check_history(operations, workload.model)
+    if workload.command and any(EXTRA_OUTPUT in error for error in read_errors(record.histories[workload.name].splitlines())):
+        return structs.replace(result, anomalies=(), doubt=f"{EXTRA_OUTPUT}, so the recorded outcomes cannot be trusted")
     reads = MODELS[workload.model].reads
     extracting = {f for f, request in workload.requests.items() if request.value is not None and reads.get(f) == "token"}
     if bare := next((one for one in operations if one.f in extracting and (one.outcome, one.value) == ("ok", None)), None):

@@ -132,22 +132,24 @@ def _build_row(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row
     measured = f"{format_measurement(chosen.measured)} (limit {format_limit(chosen.measured)})" if chosen else ""
     label = VERDICT_LABELS[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
     reason, hint = one_line(explain_scenario_verdict(repetition, runs)), one_line(find_scenario_hint(repetition, runs))
-    if repetition.verdict == "fail":
-        reason = "\n".join([reason, *_describe_other_objectives(runs, shown=reason)])
+    reason = "\n".join([reason, *_describe_other_objectives(runs, shown=reason, failed=repetition.verdict == "fail")])
     return repetition.verdict, label, one_line(repetition.scenario), measured, reason, hint
 
 
-def _describe_other_objectives(runs: Sequence[Verdict], *, shown: str) -> list[str]:
-    """Return a line for each failed or inconclusive objective that the text ``shown`` leaves out.
+def _describe_other_objectives(runs: Sequence[Verdict], *, shown: str, failed: bool) -> list[str]:
+    """Return a line for each objective that the text ``shown`` leaves out, if it did not pass or it allowed a data loss.
 
-    Otherwise a slow recovery would hide a data loss, or that the data could not be checked.
+    Otherwise a slow recovery would hide a data loss, or that the data could not be checked. Unless the scenario ``failed``,
+    only workloads are reported.
     """
     lines: dict[str, str] = {}
     findings = [one for run in runs for one in run.findings if one.about == "objective" and not one.informational]
-    for verdict, label in (("fail", "also failed"), ("inconclusive", "inconclusive")):
+    for verdict, label in (("fail", "also failed"), ("inconclusive", "inconclusive"), ("pass", "allowed")):
         for finding in (one for one in findings if one.verdict == verdict):
-            lines.setdefault(finding.id, f"{label}: {one_line(finding.sentence)}")
-    already = {one.id for one in findings if one.verdict == "fail" and one_line(one.sentence) in shown}
+            history = finding.history
+            if (history and history.anomalies) or (verdict != "pass" and (failed or history)):
+                lines.setdefault(finding.id, f"{label}: {one_line(finding.sentence)}")
+    already = {one.id for one in findings if one_line(one.sentence) in shown}
     return [line for name, line in lines.items() if name not in already]
 
 

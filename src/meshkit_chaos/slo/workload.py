@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -11,6 +11,8 @@ from meshkit_chaos.slo.quantities import Duration
 
 ModelName = Literal["set", "register", "queue", "lock"]
 MemberChoice = Literal["sticky", "random", "each"]
+EXTRA_OUTPUT: Final = "the program wrote more than one line for an operation"
+"""The error which shows that a line of a client program may have been taken for the outcome of the wrong operation."""
 
 
 class ValueSource(Struct, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ from meshkit_chaos.environments.subprocess_with_timeout import describe_last_out
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.slo.workload import Reply, Request, Workload
+from meshkit_chaos.slo.workload import EXTRA_OUTPUT, Reply, Request, Workload
 
 _START_TIMEOUT_S: Final = 10.0
 _MAX_LINE_BYTES: Final = 32 * 1024 * 1024
@@ -65,7 +65,7 @@ class ProgramClient:
     async def send(self, member: str, request: Request) -> Reply:
         """Pass an operation to the program, and return the outcome that it reports."""
         if self._in_step and (extra := await self._read_unrequested_output()):
-            self._in_step, self._problem = False, f"the program wrote more than one line for an operation: {extra}"
+            self._in_step, self._problem = False, f"{EXTRA_OUTPUT}: {extra}"
         if not self._in_step:
             return Reply("fail", error=self._problem)
         line = {"f": request.f, "key": request.key, "value": request.value, "client": request.client}
