@@ -179,7 +179,9 @@ def test_a_resume_that_does_nothing_is_not_blamed_on_the_system(installed):
     driver.write_text(driver.read_text().replace("Pause() | Resume() if", "Pause() if"))
     scenarios.write_text(scenarios.read_text().replace("within: 20s", "within: 3s"))
     run_with_plugins("run", "--out", "out", site=[site])
-    assert (json.loads(Path("out/verdict.json").read_text())["verdict"], list_server_pids()) == ("inconclusive", [])
+    (run,) = json.loads(Path("out/verdict.json").read_text())["runs"]
+    verdicts = {finding["id"]: finding["verdict"] for finding in run["findings"]}
+    assert (verdicts["recover-answers"], verdicts["verify-answers"], list_server_pids()) == ("inconclusive", "inconclusive", [])
 
 
 @pytest.mark.parametrize("field", ["pulls", "undone_by"])

@@ -141,8 +141,8 @@ def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
 
 def _find_member_left_paused(record: Record) -> str:
     """Return a target that its failed revert left paused, which the system cannot be blamed for, or an empty string."""
-    after = record.last(ev.FingerprintTaken)
-    states = after.members if after is not None and after.when == "after" else {}
+    last = record.last(ev.FingerprintTaken)
+    states = last[1].members if last is not None and last[1].when == "after" else {}
     targets = (member for window in fault_windows(record) if window.outstanding for member in window.members)
     return next((member for member in targets if member in states and states[member].paused), "")
 
