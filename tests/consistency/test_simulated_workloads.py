@@ -388,6 +388,43 @@ def test_a_register_that_declines_every_cas_is_no_pass(monkeypatch):
     assert simulate("")["consistent-data"].verdict == "inconclusive"
 
 
+@pytest.mark.parametrize("keys", [1, 3])
+def test_a_register_that_is_read_only_at_the_end_is_no_pass(monkeypatch, keys):
+    """Reads that all time out cannot be stale."""
+    apply = WorkloadStore.apply
+
+    def time_out(store, model, member, request, behaviour):
+        late = request.f == "read" and not request.client.endswith("final")
+        return Reply("unknown") if late else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", time_out)
+    write_scenarios({"consistent": "data"}, workload=make_workload("register") | {"keys": keys})
+    assert simulate("")["consistent-data"].verdict == "inconclusive"
+
+
+@pytest.mark.parametrize(("tokens", "verdict"), [(True, "pass"), (False, "inconclusive")])
+def test_a_lock_with_one_client_checks_only_its_tokens(monkeypatch, tokens, verdict):
+    """Nobody competes for the lock, so the result must not claim that it had one holder."""
+    apply = WorkloadStore.apply
+
+    def grant(*arguments):
+        reply = apply(*arguments)
+        return reply if tokens else Reply(reply.outcome, declined=reply.declined)
+
+    monkeypatch.setattr(WorkloadStore, "apply", grant)
+    write_scenarios({"consistent": "data"}, workload=make_workload("lock") | {"clients": 1})
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "one client" in finding.sentence) == (verdict, True)
+
+
+@pytest.mark.parametrize(("good", "verdict"), [("< 0.5", "fail"), ("<= 1", "inconclusive"), ("< 2", "inconclusive")])
+def test_an_error_is_never_a_good_latency(good, verdict):
+    """An error counts as the timeout of 1 s, which a higher threshold would accept."""
+    indicators = {"fast": {"workload": "data", "measure": "latency", "good": good}}
+    write_scenarios(workload=make_workload("set"), indicators=indicators, objectives=[{"always": "fast"}])
+    assert simulate("leader back after: 3s")["always-fast"].verdict == verdict
+
+
 def test_each_hold_of_a_lock_has_its_own_owner(monkeypatch):
     """A delayed release therefore cannot free a later hold of the same client."""
     apply, requests = WorkloadStore.apply, []

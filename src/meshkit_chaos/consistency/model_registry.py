@@ -76,6 +76,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     """The result of checking a history. ``acknowledged`` counts the model's successful writes.
 
     ``doubt`` says why a history without anomalies does not pass. ``values_read``: whether any ``read`` returned a value.
+    ``processes``: the number of process ids.
     """
 
     model: ModelName
@@ -84,6 +85,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     anomalies: tuple[Anomaly, ...]
     doubt: str
     values_read: bool
+    processes: int
 
     @property
     def verdict(self) -> Literal["pass", "fail", "inconclusive"]:
@@ -104,7 +106,11 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
                 + when(one.affected[:1] if one.kind == "not-linearizable" else one.suspects or one.affected)
                 for one in self.anomalies
             )
-        return self.doubt or f"{total}; {model.summary}"
+        alone = self.model == "lock" and self.processes == 1
+        return (
+            self.doubt
+            or f"{total}; {'they came from one client, so only fencing tokens were checked' if alone else model.summary}"
+        )
 
 
 def check_history(
@@ -136,6 +142,7 @@ def check_history(
         acknowledged=acknowledged,
         anomalies=anomalies,
         doubt=doubt,
+        processes=len({one.process for one in operations}),
         values_read=any(one.f == "read" and one.value is not None for one in operations),
     )
 

@@ -73,10 +73,19 @@ def _check_workload(record: Record, workload: Workload) -> HistoryResult:
         doubt = f"a successful {bare.f} returned no fencing token; check that its `value` matches the response"
         return structs.replace(result, doubt=doubt)
     doubt = result.doubt or _find_missed_faults(record, workload, operations)
-    swaps = Counter(one.outcome for one in operations if one.f == "cas")
-    if not doubt and swaps["fail"] >= _SUSPICIOUS_CAS_FAILURES and not swaps["ok"]:
-        doubt = f"none of {swaps.total():,} compare-and-sets succeeded; check the workload's `cas`"
-    return structs.replace(result, doubt=doubt)
+    return structs.replace(result, doubt=doubt or _find_untested_guarantee(workload, operations, result))
+
+
+def _find_untested_guarantee(workload: Workload, operations: Sequence[Operation], result: HistoryResult) -> str:
+    """Return why the operations could not have shown one of their model's anomalies, or an empty string."""
+    outcomes = Counter((one.f, one.outcome) for one in operations)
+    if outcomes["cas", "fail"] >= _SUSPICIOUS_CAS_FAILURES and not outcomes["cas", "ok"]:
+        return "no compare-and-set succeeded; check the workload's `cas`"
+    if workload.model == "register" and outcomes["read", "ok"] <= workload.keys:
+        return "no read succeeded before the final one; check the workload's `read` and `timeout`"
+    if workload.model == "lock" and result.processes == 1 and all(one.value is None for one in operations):
+        return "only one client asked for the lock, so it cannot have had two holders"
+    return ""
 
 
 def _find_missed_faults(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:

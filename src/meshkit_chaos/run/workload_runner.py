@@ -28,7 +28,7 @@ from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.sample_collection import SampleSink
 from meshkit_chaos.run.workload_operations import OperationChooser, final_operation
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.slo import CheckResult, Duration, Probe
+from meshkit_chaos.slo import Band, CheckResult, Duration, Probe
 from meshkit_chaos.slo.probe import WorkloadCheck
 from meshkit_chaos.slo.workload import Reply, Request, Workload
 
@@ -195,7 +195,7 @@ class _RunningWorkload:
     def _record(self, event: Event) -> None:
         self.lines.append(encode(event) + b"\n")
 
-    async def measure(self, check: WorkloadCheck, window: Duration) -> CheckResult:
+    async def measure(self, check: WorkloadCheck, window: Duration, good: Band | None) -> CheckResult:
         """Measure the operations that begin within ``window`` from now, or else those for which the clients are waiting."""
         since = self._clock.monotonic_ns()
         waiting = list(self._in_progress)
@@ -211,7 +211,12 @@ class _RunningWorkload:
         times = [took.result() for took in begun]
         if check.measure == "success":
             return CheckResult(True, value=1 - times.count(None) / len(times))
-        return CheckResult(True, value=max(self.workload.timeout.seconds if one is None else one for one in times))
+        slowest = max(self.workload.timeout.seconds if one is None else one for one in times)
+        if None in times and good is not None and good.assess(slowest) == "good":
+            return not_checked(
+                f"an operation failed, and the workload's timeout of {self.workload.timeout} is below the threshold"
+            )
+        return CheckResult(True, value=slowest)
 
 
 class WorkloadRunner:
@@ -222,6 +227,7 @@ class WorkloadRunner:
         self._workloads = {
             one.name: _RunningWorkload(one, plan, environment, clock, run=run) for one in plan.scenario.workloads
         }
+        self._thresholds = {one.probe.name: one.band for one in plan.scenario.indicators if one.probe is not None}
         self._clients: list[asyncio.Task[None]] = []
         self._sink: SampleSink | None = None
         self._writing = asyncio.Lock()
@@ -253,7 +259,7 @@ class WorkloadRunner:
         assert isinstance(probe.check, WorkloadCheck)
         if probe.check.workload not in self._workloads:
             return not_checked(f"the workload {probe.check.workload} is not running")
-        return await self._workloads[probe.check.workload].measure(probe.check, probe.every)
+        return await self._workloads[probe.check.workload].measure(probe.check, probe.every, self._thresholds.get(probe.name))
 
     async def finish(self, *, aborted: Callable[[], bool]) -> None:
         """Let the clients complete their operations, read the final state unless the run was aborted, and store the history."""
