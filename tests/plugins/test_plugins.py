@@ -196,6 +196,17 @@ def test_a_missing_comma_is_blamed_on_the_plugin(field):
     assert f"`{field}` is the string 'pause'" in output
 
 
+@pytest.mark.parametrize("name", ["count", "str"])
+def test_an_unknown_parameter_type_is_blamed_on_the_plugin(name):
+    """The message lists the types. Lint would otherwise crash on the first invalid value."""
+    source = "from dataclasses import replace\nfrom meshkit_chaos.faults import CATALOGUE\nPAUSE = CATALOGUE['pause']\n"
+    source += f"IT = replace(PAUSE, kind='wedge', parameters=(replace(PAUSE.parameters[0], type={name!r}),))"
+    scenarios = Path("chaos-scenarios.yaml")
+    scenarios.write_text(re.sub(r"fault: [\w-]+", "fault: wedge", scenarios.read_text()).replace("environment: web.yaml", ""))
+    code, output = run_with_plugins("lint", site=[install_fake_package(source, faults="wedge")])
+    assert (code, f"has the type {name!r}" in output) == (4, True), output
+
+
 def test_two_packages_cannot_provide_one_name(installed):
     """A name conflict is an error, because the winner would otherwise depend on the order of installation."""
     code, output = run_with_plugins("lint", "web.yaml", site=[installed, install_fake_package("", environments="web-servers")])

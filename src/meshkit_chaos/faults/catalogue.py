@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import cache
 from types import MappingProxyType
-from typing import Final
+from typing import Final, get_args
 
 from meshkit_chaos.entry_points import installed_plugins, is_installed, load_plugin
 from meshkit_chaos.errors import PluginError
@@ -19,6 +19,7 @@ from meshkit_chaos.faults.clocks import CLOCK_FAULTS
 from meshkit_chaos.faults.custom_actions import NAMED_FAULTS
 from meshkit_chaos.faults.kind_definition_type import Fault
 from meshkit_chaos.faults.network import NETWORK_FAULTS
+from meshkit_chaos.faults.parameters import ParameterType
 from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
 from meshkit_chaos.faults.process_faults import PROCESS_FAULTS
 from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
@@ -74,6 +75,11 @@ def _plugin_fault(kind: str) -> Fault | PluginError | None:
             if isinstance(actions := getattr(fault, field), str):
                 raise TypeError(
                     f"`{field}` is the string {actions!r}; expected a tuple of action names, such as ({actions!r},)"
+                )
+        for parameter in fault.parameters:
+            if parameter.type not in (types := get_args(ParameterType)):
+                raise ValueError(
+                    f"the parameter {parameter.name} has the type {parameter.type!r}; expected one of {', '.join(types)}"
                 )
         return guard_plugin_fault(fault)
 
