@@ -123,6 +123,42 @@ def test_a_backported_objective_has_the_limit_of_the_policys_branch(tmp_path, mo
     assert gate_decision(build)["open"] == opens
 
 
+@pytest.mark.parametrize("at_once", [False, True])
+@pytest.mark.parametrize("renamed", [False, True])
+def test_a_release_keeps_a_scenario_whose_file_moved_and_grew(tmp_path, monkeypatch, at_once, renamed):
+    """Git no longer sees a move, and the policy lists only the new path. The scenario that never ran is still required."""
+    start_repository(tmp_path, monkeypatch, "files: [chaos-scenarios.yaml, extra.yaml]\n")
+    write_scenarios("slow", file="extra.yaml")
+    commit_and_push()
+    git("checkout", "-qb", "release/1.0")
+    build = commit_and_push()
+    imported_run(branch="release/1.0")
+    git("checkout", "-q", "main")
+    Path("extra.yaml").unlink()
+    write_scenarios("slow", file="chaos/extra.yaml")
+    Path("chaos-gate.yaml").write_text(POLICY + "files: [chaos-scenarios.yaml, 'chaos/*.yaml']\n")
+    if not at_once:
+        commit_and_push()
+    ids = [*(f"more-{number}" for number in range(6)), "slower" if renamed else "slow"]
+    write_scenarios(*ids, file="chaos/extra.yaml", more="    was: slow\n" * renamed)
+    commit_and_push()
+    assert blocking_codes(build) == {"slow": "missing"}
+
+
+def test_the_advice_does_not_name_the_environment_that_it_rejected(tmp_path, monkeypatch):
+    """Main has switched to a file in which the build is slow. A run of another scenario had named the old one."""
+    start_repository(tmp_path, monkeypatch)
+    Path("big.yaml").write_text(MESH % SLOW)
+    write_scenarios("a", "z")
+    build = commit_and_push()
+    imported_run("a")
+    imported_run("z", "--env", "mesh.yaml")
+    Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("mesh.yaml", "big.yaml"))
+    commit_and_push()
+    (item,) = (one for one in gate_decision(build)["items"] if one["scenario"] == "a")
+    assert "mesh.yaml" not in item["commands"][0]
+
+
 def follow_and_import(build):
     """Run each suggested command in a checkout of the build."""
     for item in gate_decision(build)["items"]:

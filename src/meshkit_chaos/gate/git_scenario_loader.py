@@ -326,10 +326,35 @@ class GitScenarios:
         listed = (*f"{usual}\0{found}".split("\0"), *self._binary_files(commit))
         names = dict.fromkeys(name.removeprefix(f"{commit}:") for name in listed if name)
         patterns = self._policy.files or ("*",)
-        moved = self._moved_since(commit) if not all(_matches_any_glob(name, patterns) for name in names) else {}
+        unlisted = [name for name in names if not _matches_any_glob(name, patterns)]
+        moved = self._moved_since(commit) if unlisted else {}
+        rewritten = self._find_rewritten_files(commit, [name for name in unlisted if name not in moved])
         return [
-            name for name in names if _matches_any_glob(name, patterns) or _matches_any_glob(moved.get(name, name), patterns)
+            name
+            for name in names
+            if name not in unlisted or name in rewritten or _matches_any_glob(moved.get(name, name), patterns)
         ]
+
+    def _find_rewritten_files(self, commit: str, names: Sequence[str]) -> set[str]:
+        """Return the files of a commit whose scenarios the policy's branch has since moved to a new, listed file.
+
+        Git recognises a move only while the two files are similar, so these are recognised by a scenario id.
+        """
+        from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
+
+        if not names or (tip := self._source("").commit) in ("", commit):
+            return set()
+        options = ("--name-status", "--no-renames", "--no-relative", "-z")
+        words = git_output(self._folder, "diff", *options, f"{commit}...{tip}", "--", *_SUFFIXES).split("\0")
+        status = dict(zip(words[1::2], words[::2], strict=False))
+        if not (deleted := [name for name in names if status.get(name) == "D"]):
+            return set()
+        top = Path(git_output(self._folder, "rev-parse", "--show-toplevel"))
+        added = {os.path.relpath(top / name) for name, letter in status.items() if letter == "A"}
+        ids = {name for one in self._scenarios_at(tip) if one.file in added for name in (one.scenario.id, one.was)}
+        texts = {name: run_git(self._folder, "cat-file", "blob", f"{commit}:{name}").stdout for name in deleted}
+        files = {name: load_scenarios(text, path=name).value for name, text in texts.items()}
+        return {name for name, file in files.items() if file is not None and any(one.id in ids for one in file.scenarios)}
 
     def _binary_files(self, commit: str) -> list[str]:
         """Return the YAML and JSON files that git treats as binary, such as UTF-16, in which it cannot search for words."""

@@ -164,7 +164,9 @@ def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
     if (defined := case.defined) is None:
         return context
     of_other_file = context.environment in {other.environment for other in case.variants} - {defined.environment}
-    if of_other_file or (defined.own_environment and context.environment == defined.environment):
+    # The pass that does not count used no --env, so another scenario's --env may name the very file that was rejected.
+    rejected = case.misplaced and template not in case.own and any(not one.context.environment for one in case.trail[:1])
+    if of_other_file or (rejected and not cluster) or (defined.own_environment and context.environment == defined.environment):
         context = context.without_environment()
     return context.with_file(defined.file)
 
