@@ -425,6 +425,22 @@ def test_an_error_is_never_a_good_latency(good, verdict):
     assert simulate("leader back after: 3s")["always-fast"].verdict == verdict
 
 
+@pytest.mark.parametrize("final_answer", [Reply("fail", error="busy"), Reply("unknown")])
+def test_unread_messages_are_not_lost(monkeypatch, final_answer):
+    """The queue keeps every message but delivers none, and the final read does not finish."""
+    apply = WorkloadStore.apply
+
+    def withhold(store, model, member, request, behaviour):
+        if request.f != "dequeue":
+            return apply(store, model, member, request, behaviour)
+        return final_answer if request.client.endswith("final") else Reply("ok")
+
+    monkeypatch.setattr(WorkloadStore, "apply", withhold)
+    write_scenarios({"consistent": "data"}, workload=make_workload("queue"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, finding.history.anomalies) == ("inconclusive", {})
+
+
 def test_each_hold_of_a_lock_has_its_own_owner(monkeypatch):
     """A delayed release therefore cannot free a later hold of the same client."""
     apply, requests = WorkloadStore.apply, []

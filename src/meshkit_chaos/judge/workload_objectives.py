@@ -65,6 +65,9 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
 def _check_workload(record: Record, workload: Workload) -> HistoryResult:
     operations = read_history(record.histories[workload.name].splitlines(), workload.model, name=workload.name)
     result = check_history(operations, workload.model)
+    was_read = any(event.final_read for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name)
+    if "dequeue" in workload.operations and not was_read:  # an earlier empty dequeue does not show that the queue is empty
+        result = structs.replace(result, anomalies=tuple(one for one in result.anomalies if one.kind != "lost"))
     if workload.command and any(EXTRA_OUTPUT in error for error in read_errors(record.histories[workload.name].splitlines())):
         return structs.replace(result, anomalies=(), doubt=f"{EXTRA_OUTPUT}, so the recorded outcomes cannot be trusted")
     reads = MODELS[workload.model].reads
