@@ -110,6 +110,21 @@ def test_the_example_runs_notifies_and_passes_the_conformance_kit(installed):
 
 @pytest.mark.slow
 @pytest.mark.lab
+def test_a_momentary_fault_may_leave_the_start_to_its_revert(installed):
+    """The new process is the fault's doing, so the member is not reported to have died."""
+    source = (
+        "from dataclasses import replace\nfrom meshkit_chaos.faults import CATALOGUE\n"
+        "IT = replace(CATALOGUE['kill'], kind='blink', momentary=True, instead=(), parameters=())"
+    )
+    site = [installed, install_fake_package(source, faults="blink")]
+    file = Path("chaos-scenarios.yaml")
+    file.write_text(file.read_text().replace("fault: hung-restart", "fault: blink").replace(", hold: 3s", ""))
+    code, output = run_with_plugins("run", site=site)
+    assert code == 0, output
+
+
+@pytest.mark.slow
+@pytest.mark.lab
 def test_the_watchdog_rolls_back_a_plugin_fault(installed):
     """If the command is killed during a plug-in's fault in a persistent environment, the watchdog reverts it."""
     assert run_with_plugins("env", "up", "web.yaml", site=[installed])[0] == 0

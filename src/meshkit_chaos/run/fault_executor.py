@@ -17,6 +17,7 @@ from meshkit_chaos.environments.protocol import Environment, PullsTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState
 from meshkit_chaos.faults.effect_evidence import InjectionProof
+from meshkit_chaos.faults.member_action_types import find_lasting_call
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
 from meshkit_chaos.plan import (
     AdjustNode,
@@ -427,6 +428,8 @@ class FaultExecutor:
         """
         injection = self._injections[node]
         if not injection.proof.fault.momentary or not injection.intent.undo or node in self._unconfirmed or self._is_remote:
+            return {}
+        if find_lasting_call(injection.intent.calls) is not None:  # a plug-in may leave the restart to its revert
             return {}
         alone = [name for name in injection.intent.members if not self._active.faults_on(name)]
         states = await self._try_observe()
