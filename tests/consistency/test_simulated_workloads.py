@@ -144,6 +144,19 @@ def test_a_loss_can_be_allowed(lose, verdict, golden):
     assert "acknowledged writes were lost" in " ".join(command("judge", "run").out.split())
 
 
+def test_the_summary_of_a_pass_shows_an_allowed_loss(monkeypatch):
+    """The job summary is all that most people read of a run that passed."""
+    apply, writes = WorkloadStore.apply, count()
+
+    def drop_one(store, model, member, request, behaviour):
+        return Reply("ok") if request.f == "add" and next(writes) == 50 else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", drop_one)
+    write_scenarios({"consistent": "data", "lose": "2s"}, workload=make_workload("set"))
+    assert command("run", "--out", "out").code == 0
+    assert re.search(r"1 of [\d,]+ acknowledged writes w", Path("out/summary.md").read_text())
+
+
 def test_a_workload_runs_without_a_fault():
     """A scenario that only waits needs no steady state, and no indicator."""
     write_scenarios(workload=make_workload("set"), steps=[{"wait": "2s"}], objectives=[{"consistent": "data"}])
@@ -457,15 +470,24 @@ def test_each_hold_of_a_lock_has_its_own_owner(monkeypatch):
     assert set() < set(released) <= set(acquired)
 
 
-@pytest.mark.parametrize("other_objectives", [[], [{"always": "any"}], [{"converge": "one-leader", "within": "5s"}]])
-def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives):
-    """The scenario fails, and JUnit says why without blaming an objective that passed."""
+@pytest.mark.parametrize(
+    ("other_objectives", "failed"),
+    [
+        ([], {"consistent-data"}),
+        ([{"always": "any"}], {"consistent-data", "always-any"}),
+        ([{"converge": "one-leader", "within": "5s"}], {"converge-one-leader"}),
+        ([{"always": "any"}, {"converge": "one-leader", "within": "5s"}], {"converge-one-leader"}),
+        ([{"always": "any", "id": "safe"}, {"stay": "any", "during": "hold"}], {"stay-any"}),
+    ],
+)
+def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives, failed):
+    """The scenario fails, and JUnit says why. An invariant that held carries the failure only if no other objective can."""
     indicators = {"never": {"promql": "sum(etcd_server_is_leader)", "good": "== 7"}}
     indicators |= {"any": {"promql": "sum(etcd_server_is_leader)", "good": "<= 3"}}
     objectives, rollback = [{"consistent": "data"}, *other_objectives], {"within": "2s", "verify": ["never"]}
     write_scenarios(workload=make_workload("set"), indicators=indicators, objectives=objectives, rollback=rollback)
     assert command("run", "--out", "out").code == 1
     (scenario,) = json.loads(Path("out/verdict.json").read_text())["scenarios"]
-    assert scenario["objectives"]["consistent-data"] == ("pass" if other_objectives else "fail")
+    assert {name for name, verdict in scenario["objectives"].items() if verdict != "pass"} == failed
     (failure,) = re.findall(r"<failure [^>]*>", Path("out/junit.xml").read_text())
     assert "never had not recovered" in failure

@@ -21,6 +21,10 @@ def judge_always(record: Record, objective: Objective, indicator: Indicator) -> 
 
     Sampling never covers every instant, so if no sample was bad, a gap of up to two samples does not prevent a pass.
     """
+    return structs.replace(_judge_whole_run(record, objective, indicator), invariant=True)
+
+
+def _judge_whole_run(record: Record, objective: Objective, indicator: Indicator) -> Finding:
     spans = whole_run_spans(record, indicator)
     result = judge_stay_over(spans, record, objective, indicator)
     if result.verdict != "inconclusive" or not spans:

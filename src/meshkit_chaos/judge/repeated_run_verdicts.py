@@ -117,15 +117,14 @@ def objective_verdicts(verdict: Verdict) -> dict[str, VerdictName]:
     """Return each non-informational objective's verdict in a run, worsened by the run's other findings.
 
     Those are the findings on assumptions, outcome and environment. If one of them fails, such as a missing recovery after the
-    rollback, that says nothing against a workload's history, unless no other objective can carry the failure.
+    rollback, that says nothing against an invariant, unless no other objective can carry the failure.
     """
     context = [finding.verdict for finding in verdict.findings if finding.about != "objective" and not finding.informational]
     objectives = [finding for finding in verdict.findings if finding.about == "objective" and not finding.informational]
-    carried = any(not finding.history for finding in objectives)
-    of_histories = [one for one in context if one != "fail" or not carried]
-    return {
-        finding.id: worst_verdict([finding.verdict, *(of_histories if finding.history else context)]) for finding in objectives
-    }
+    invariants = {finding.id for finding in objectives if finding.history or finding.invariant}
+    carried = len(invariants) < len(objectives)
+    of_invariants = [one for one in context if one != "fail" or not carried]
+    return {one.id: worst_verdict([one.verdict, *(of_invariants if one.id in invariants else context)]) for one in objectives}
 
 
 def decide_scenario(

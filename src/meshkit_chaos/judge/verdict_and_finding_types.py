@@ -88,7 +88,7 @@ class HistoryFacts(Struct, frozen=True, kw_only=True):
 
 class Finding(Struct, frozen=True, kw_only=True):
     """The result of one check or objective. ``sentence`` is a message for people, and may be reworded. ``evidence`` lists the
-    ``seq`` numbers of journal entries.
+    ``seq`` numbers of journal entries. ``invariant`` marks an ``always`` objective.
     """
 
     about: FindingAbout
@@ -102,6 +102,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     measured: Measurement | None = None
     share: Share | None = None
     history: HistoryFacts | UnsetType = UNSET
+    invariant: bool | UnsetType = UNSET
 
 
 class Verdict(Struct, frozen=True, kw_only=True):

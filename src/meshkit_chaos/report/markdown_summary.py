@@ -125,9 +125,16 @@ def _table_row(repetition: Repetition, runs: tuple[Verdict, ...]) -> str:
         if chosen
         else "not measured",
         format_limit(chosen.measured) if chosen else "–",
-        _escape_cell(explain_scenario_verdict(repetition, runs)),
+        _escape_cell(explain_scenario_verdict(repetition, runs) + _describe_allowed_loss(repetition, runs)),
     )
     return "| " + " | ".join(cells) + " |"
+
+
+def _describe_allowed_loss(repetition: Repetition, runs: tuple[Verdict, ...]) -> str:
+    """Return a clause about the largest loss of writes in a scenario that passed, or "" if it lost none."""
+    findings = (finding for run in runs for finding in run.findings if finding.verdict == "pass")
+    losses = [(one.history.anomalies["lost"], one.sentence) for one in findings if one.history and one.history.anomalies]
+    return f"; {max(losses)[1]}" if losses and repetition.verdict == "pass" else ""
 
 
 def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:
