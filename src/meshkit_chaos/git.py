@@ -66,9 +66,9 @@ def git_output(folder: Path, *arguments: str) -> str:
     return process.stdout.decode("utf-8", "replace").strip() if process.returncode == 0 else ""
 
 
-def run_git(folder: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+def run_git(folder: Path, *arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
     """Run a git command in a directory. Raises UsageError if git cannot be started or times out."""
     try:
-        return call_git(arguments, directory=folder)
+        return call_git(arguments, directory=folder, stdin=stdin)
     except GitUnavailable as error:
         raise UsageError(str(error), hint="install git, or omit --policy-ref and --overrides-ref") from error

@@ -24,9 +24,13 @@ from real_repository import (
 NO_FAILED_NIGHT = "failures: {at_most: 0, nights: 10}\n"
 
 
+def all_commands(build):
+    return [line for item in gate_decision(build)["items"] for line in item["commands"]]
+
+
 def merge_suggested_override(build):
     """Write and merge the override that the gate suggests."""
-    line = next(one for one in gate_decision(build)["items"][0]["commands"] if " gate override " in one)
+    line = next(one for one in all_commands(build) if " gate override " in one)
     assert command(*shlex.split(line.partition(" --reason")[0])[1:], *APPROVAL_OPTIONS, "--second-approver", "cy").code == 0
     commit_and_push()
 
@@ -671,3 +675,66 @@ def test_advice_works_after_main_adds_a_second_environment(tmp_path, monkeypatch
     git(*restore[1:])
     imported_run(*run[2:-4], commit=build)
     assert gate_decision(build)["open"]
+
+
+def run_suggested_command(build, line):
+    """Run a suggested ``git restore … && meshkit-chaos run …`` in a checkout of the build, and return to main."""
+    git("checkout", "-q", "--detach", build)
+    restore, run = map(shlex.split, line.split(" && "))
+    git(*restore[1:])
+    imported_run(*run[2:-4], commit=build)
+    git("checkout", "-q", "--force", "main")
+
+
+@pytest.mark.parametrize("file", ["chaos-scenarios.yaml", "more.yaml", "chaos/more.yaml"])
+@pytest.mark.parametrize("branch", ["main", "feature"])
+def test_advice_restores_a_failed_scenario_that_was_deleted(tmp_path, monkeypatch, file, branch):
+    """The failure still blocks, and its override needs a recent result, so the rerun takes the scenario's last version."""
+    start_repository(tmp_path, monkeypatch, "fresh: 1h\n")
+    Path("slow.yaml").write_text(MESH % SLOW)
+    build = commit_and_push()
+    imported_run()
+    git("checkout", "-q", "-B", branch)
+    write_scenarios(*(["a"] if file == "chaos-scenarios.yaml" else []), "late", file=file)
+    commit_and_push()
+    with monkeypatch.context() as earlier:
+        earlier.setattr(time, "time_ns", lambda now=time.time_ns: now() - 2 * 3600 * 10**9)
+        imported_run("late", "--file", file, "--env", "slow.yaml", commit=build)
+    Path(file).unlink()
+    write_scenarios("a")
+    commit_and_push()
+    git("checkout", "-q", "main")
+    (item,) = (one for one in gate_decision(build)["items"] if one["code"] != "passed")
+    assert (item["scenario"], item["code"]) == ("late", "failed")
+    run_suggested_command(build, item["commands"][0])
+    merge_suggested_override(build)
+    assert gate_decision(build)["open"]
+
+
+@pytest.mark.parametrize("target", ["real.yaml", "real.txt", "shared/real.txt"])
+def test_a_scenario_file_may_be_a_symbolic_link(tmp_path, monkeypatch, target):
+    """The gate requires the scenarios of the link's target, and the advice restores that target."""
+    start_repository(tmp_path, monkeypatch)
+    Path("shared").mkdir()
+    Path("chaos-scenarios.yaml").rename(target)
+    Path("chaos-scenarios.yaml").symlink_to(target)
+    build = commit_and_push()
+    imported_run()
+    assert blocking_codes(build) == {}
+    write_scenarios("a", "b")
+    commit_and_push()
+    (item,) = (one for one in gate_decision(build)["items"] if one["code"] != "passed")
+    run_suggested_command(build, item["commands"][0])
+    assert blocking_codes(build) == {}
+
+
+def test_an_environment_file_may_be_a_symbolic_link(tmp_path, monkeypatch):
+    """A pass with fewer members than git defines does not count, as for a regular file."""
+    start_repository(tmp_path, monkeypatch)
+    Path("mesh.yaml").rename("real-mesh.yaml")
+    Path("mesh.yaml").symlink_to("real-mesh.yaml")
+    Path("mesh.yaml").write_text((MESH % FAST).replace("count: 3", "count: 5"))
+    commit_and_push()
+    Path("mesh.yaml").write_text(MESH % FAST)
+    imported_run()
+    assert blocking_codes() == {"a": "no-objective"}

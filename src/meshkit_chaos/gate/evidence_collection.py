@@ -112,6 +112,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """By scenario, a pass that is stored under a movable name of the commit."""
     with_env_option: dict[tuple[str, str], dict[str, DefinedScenario]] = {}
     """By file and scenario, and then by each ``--env`` that was used: the scenario with what such a run must restore."""
+    deleted: dict[str, DefinedScenario] = {}
+    """By id, the last version of each required scenario that git no longer defines."""
     misplaced: dict[str, str] = {}
     """By scenario, why a pass that was recorded for the build tested another commit's settings."""
     other_settings: tuple[str, ...] = ()

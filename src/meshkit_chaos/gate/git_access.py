@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
+from typing import Final
 
 from msgspec import Struct
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.git import run_git, safe_directory_hint
+from meshkit_chaos.git import git_output, run_git, safe_directory_hint
+
+_SYMLINK_MODE: Final = "120000"
 
 
 class FileAtRef(Struct, frozen=True):
@@ -30,5 +34,22 @@ def read_file_at_ref(ref: str, path: Path, *, option: str) -> FileAtRef:
         hint = safe_directory_hint(stderr) or "fetch it first, because a shallow checkout contains only one commit"
         raise UsageError(f"{option} {ref!r} is not a commit in this repository{f': {why}' if why else ''}", hint=hint)
     commit = resolved.stdout.decode("ascii").strip()
-    shown = run_git(folder, "cat-file", "blob", f"{commit}:./{path.name}")
-    return FileAtRef(commit, shown.stdout if shown.returncode == 0 else None)
+    return FileAtRef(commit, read_committed_file(folder, commit, f"./{path.name}"))
+
+
+def read_committed_file(folder: Path, commit: str, path: str) -> bytes | None:
+    """Return a file's content at a commit, or None if it has no such file. Symbolic links within the commit are followed.
+
+    ``path`` is relative to the repository's root, or to ``folder`` if it starts with ``./``.
+    """
+    header, _, content = run_git(
+        folder, "cat-file", "--batch=%(objecttype)", "--follow-symlinks", stdin=os.fsencode(f"{commit}:{path}\n")
+    ).stdout.partition(b"\n")
+    return content.removesuffix(b"\n") if header == b"blob" else None
+
+
+def find_link_target(commit: str, path: str) -> str:
+    """Return the file that a symbolic link points to at a commit, or an empty string if ``path`` is no link."""
+    if not git_output(Path(), "ls-tree", commit, "--", path).startswith(_SYMLINK_MODE):
+        return ""
+    return os.path.normpath(Path(path).parent / git_output(Path(), "cat-file", "blob", f"{commit}:./{path}"))

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.commit_name_resolution import full_hash
+from meshkit_chaos.gate.git_access import read_committed_file
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario
 from meshkit_chaos.gate.retest_file_restore_plan import RestorePlanner
@@ -20,7 +21,7 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, Scenar
 from meshkit_chaos.gate.scenario_selection import depends_on_names, explicit_scenarios
 from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
 from meshkit_chaos.gate.trusted_scenario_commit import LimitSource, find_limit_source
-from meshkit_chaos.git import git_output, run_git
+from meshkit_chaos.git import git_output
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.scenario_renames import related_ids
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -37,7 +38,7 @@ _WAS_PATTERN: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
 _MAX_RENAMES: Final = 20
 """The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
 _MAX_RELABELS: Final = 50
-"""The number of newest commits to scenario files that are searched for a scenario's later labels."""
+"""The number of newest commits to scenario files that are searched for a scenario's later labels or its last version."""
 _MAX_MOVES: Final = 500
 _MAX_VERSIONS: Final = 20
 """The number of an environment file's newest versions that a run is compared with."""
@@ -122,6 +123,13 @@ class GitScenarios:
         if recorded.default_environment and of_repository and named is not None:
             return structs.replace(named, path=used.path)
         return self._environment(used.path, definition.commit)
+
+    def find_deleted(self, scenario: str, file: str) -> DefinedScenario | None:
+        """Return the last version of a scenario that ``file`` once had on any branch, with the files that a rerun needs."""
+        search = ("log", "--all", "--full-history", "--format=%H", f"--max-count={_MAX_RELABELS}", "--", f":(literal){file}")
+        versions = (one for commit in git_output(Path(), *search).split() for one in self._scenarios_at(commit))
+        found = next((one for one in versions if (one.file, one.scenario.id) == (os.path.normpath(file), scenario)), None)
+        return self._restores().plan_restores([found])[0] if found is not None else None
 
     def later_labels(self, results: Sequence[PastScenario]) -> Iterator[PastScenario]:
         """Yield the tags, modules and severities that the policy's branch has given to scenarios since the build."""
@@ -309,7 +317,7 @@ class GitScenarios:
         top = Path(git_output(self._folder, "rev-parse", "--show-toplevel"))
         loaded = {}
         for name in self._candidate_files(commit):
-            data, path = run_git(self._folder, "cat-file", "blob", f"{commit}:{name}").stdout, os.path.relpath(top / name)
+            data, path = read_committed_file(self._folder, commit, name) or b"", os.path.relpath(top / name)
             if (
                 PurePath(name).name == _DEFAULT_NAME
                 or sum(not key.search(data.replace(b"\0", b"")) for key in _SCENARIO_KEYS) <= 1
@@ -352,7 +360,7 @@ class GitScenarios:
         top = Path(git_output(self._folder, "rev-parse", "--show-toplevel"))
         added = {os.path.relpath(top / name) for name, letter in status.items() if letter == "A"}
         ids = {name for one in self._scenarios_at(tip) if one.file in added for name in (one.scenario.id, one.was)}
-        texts = {name: run_git(self._folder, "cat-file", "blob", f"{commit}:{name}").stdout for name in deleted}
+        texts = {name: read_committed_file(self._folder, commit, name) or b"" for name in deleted}
         files = {name: load_scenarios(text, path=name).value for name, text in texts.items()}
         return {name for name, file in files.items() if file is not None and any(one.id in ids for one in file.scenarios)}
 
@@ -416,5 +424,5 @@ def _load_environment_at(path: str, commit: str) -> EnvironmentDescription | Non
 
     if not path or not commit or Path(path).is_absolute():
         return None
-    blob = run_git(Path(), "cat-file", "blob", f"{commit}:./{path}")  # the checkout may lack the file's directory
-    return load_environment(blob.stdout, path=path).value if blob.returncode == 0 else None
+    data = read_committed_file(Path(), commit, f"./{path}")  # the checkout may lack the file's directory
+    return load_environment(data, path=path).value if data is not None else None

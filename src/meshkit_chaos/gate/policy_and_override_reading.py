@@ -178,6 +178,7 @@ def build_scenario_sources(
         own_environment=in_git.own_environment,
         versions=in_git.environment_versions,
         with_env_option=in_git.with_env_option,
+        deleted=in_git.find_deleted,
     )
     if ref is None:
         return of_build

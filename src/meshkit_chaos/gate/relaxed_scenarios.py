@@ -67,7 +67,7 @@ class ScenarioSources:
     ``recorded``: the scenarios as an invocation ran them. ``committed``: one of them as a protected branch defines it; an empty
     branch name means the policy's own branch. ``holds``: whether such a branch has a scenario that was run from a file.
     ``files``: the scenario files of such a branch. ``in_build``: whether the build has a file. ``changed_files``: the files
-    that differ between two commits. For ``own_environment``, ``versions`` and ``with_env_option``, see ``GitScenarios``.
+    that differ between two commits. For the other fields, see ``GitScenarios``.
     """
 
     recorded: Callable[[str], RecordedScenarios | None]
@@ -79,6 +79,7 @@ class ScenarioSources:
     own_environment: Callable[[str], EnvironmentDescription | None] = lambda _: None
     versions: Callable[[str], Iterable[tuple[str, EnvironmentDescription]]] = lambda _: ()
     with_env_option: Callable[[DefinedScenario, str], DefinedScenario] = lambda one, _: one
+    deleted: Callable[[str, str], DefinedScenario | None] = lambda _scenario, _file: None
     later_labels: LaterLabels = no_later_labels
 
 
@@ -109,6 +110,7 @@ def add_relaxations(
     weaker = frozenset(_find_weaker_results(evidence, decided, checker))
     held_to_git = sources.committed is not no_committed_scenario
     foreign = evidence.foreign_environments.union(_foreign_environments(evidence, policy, subject, sources))
+    evidence = structs.replace(evidence, deleted=_find_deleted_scenarios(evidence, sources))
     return structs.replace(
         evidence,
         eased=found,
@@ -120,6 +122,18 @@ def add_relaxations(
     )
 
 
+def _find_deleted_scenarios(evidence: Evidence, sources: ScenarioSources) -> dict[str, DefinedScenario]:
+    """Return the last versions of the scenarios that are required, because the build failed them, but are no longer in git."""
+    found = {}
+    for name in {name for selection in evidence.selections for name in selection.scenarios}:
+        if evidence.files is not None and evidence.files.find(evidence.stands_for.get(name, name)) is None:
+            results = (*evidence.tested.get(name, ()), *(one.result for one in evidence.against.get(name, ())))
+            versions = (sources.deleted(name, file) for file in dict.fromkeys(one.context.file for one in results))
+            if version := next(filter(None, versions), None):
+                found[name] = version
+    return found
+
+
 def _plan_env_options(evidence: Evidence, sources: ScenarioSources) -> dict[tuple[str, str], dict[str, DefinedScenario]]:
     """Work out which files a suggested rerun must restore from git, for each scenario and each ``--env`` file used.
 
@@ -127,7 +141,7 @@ def _plan_env_options(evidence: Evidence, sources: ScenarioSources) -> dict[tupl
     """
     results = chain.from_iterable((*evidence.tested.values(), *evidence.trail.values()))
     paths = dict.fromkeys(filter(None, (one.context.environment for one in results)))
-    defined = evidence.files.defined if evidence.files and paths else ()
+    defined = (*evidence.files.defined, *evidence.deleted.values()) if evidence.files and paths else ()
     return {(one.file, one.scenario.id): {path: sources.with_env_option(one, path) for path in paths} for one in defined}
 
 

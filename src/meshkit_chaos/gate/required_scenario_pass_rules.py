@@ -62,7 +62,7 @@ class RequiredScenario:
     variants: tuple[DefinedScenario, ...] = ()
     """The scenario in each file that has its id."""
     defined: DefinedScenario | None = None
-    """The scenario as it is defined in git."""
+    """The scenario as it is defined in git, or as it last was."""
     unpinned: PastScenario | None = None
     """A pass that is stored under a movable name of the commit."""
     siblings: tuple[PastScenario, ...] = ()
@@ -161,6 +161,7 @@ def build_required_scenario(
     if own and not (relaxed and relaxed.file):
         last_file = next((definition.file for definition in variants if definition.produced(own[0])), last_file)
     defined = evidence.files.find(evidence.stands_for.get(scenario, scenario), file=last_file) if evidence.files else None
+    defined = defined or evidence.deleted.get(scenario)
     return RequiredScenario(
         requirement=requirement,
         scenario=scenario,

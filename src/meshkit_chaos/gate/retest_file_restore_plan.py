@@ -13,9 +13,10 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling, runs_same_programs
+from meshkit_chaos.gate.git_access import find_link_target, read_committed_file
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
-from meshkit_chaos.git import git_output, run_git
+from meshkit_chaos.git import git_output
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 EnvironmentLoader = Callable[[str, str], EnvironmentDescription | None]
@@ -41,6 +42,7 @@ class RestorePlanner:
             cache(self._find_environment_needs),
         )
         self._scripts = cache(self._changed_scripts)
+        self._link_target = cache(find_link_target)
 
     def plan_restores(self, defined: Sequence[DefinedScenario]) -> tuple[DefinedScenario, ...]:
         """Return the required scenarios, each with the files that a suggested command must restore."""
@@ -61,7 +63,7 @@ class RestorePlanner:
             scenario = structs.replace(
                 scenario, environment_class=required.class_name if required else "", built_environment=own
             )
-            return self._with_environment_needs(scenario, own)
+            return self._with_link_targets(self._with_environment_needs(scenario, own))
 
         return tuple(map(plan, defined))
 
@@ -73,7 +75,15 @@ class RestorePlanner:
         defined = structs.replace(
             defined, broken_environment="", restore=defined.restore or weaker, stricter=defined.stricter or weaker
         )
-        return self._with_environment_needs(defined, path if own is not None else "")
+        return self._with_link_targets(self._with_environment_needs(defined, path if own is not None else ""))
+
+    def _with_link_targets(self, defined: DefinedScenario) -> DefinedScenario:
+        """Add the targets of symbolic links to the files to restore, because restoring a link changes no content."""
+        if not defined.restore:
+            return defined
+        of_scenario, *others = (self._link_target(defined.commit, path) for path in (defined.file, *defined.needs))
+        added = (path for path in others if path and not self._text(path, self._build))  # the build's own may hold settings
+        return structs.replace(defined, needs=tuple(dict.fromkeys(filter(None, (*defined.needs, of_scenario, *added)))))
 
     def _differs_from_build(self, defined: DefinedScenario) -> bool:
         """Return whether the build lacks a required scenario or has another version of it."""
@@ -228,4 +238,4 @@ class RestorePlanner:
 
 def _read_text_at(path: str, commit: str) -> str:
     """Return the text of a file at a commit, or an empty string if git has no such file."""
-    return run_git(Path(), "cat-file", "blob", f"{commit}:./{path}").stdout.replace(b"\0", b"").decode(errors="replace")
+    return (read_committed_file(Path(), commit, f"./{path}") or b"").replace(b"\0", b"").decode(errors="replace")
