@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import contextlib
 import re
+import sqlite3
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -29,6 +31,7 @@ from meshkit_chaos.history.postgres_connection_check import replace_dead_connect
 from meshkit_chaos.history.schema_compatibility_checks import SCHEMA_VERSION
 
 _BUSY_TIMEOUT_MS: Final = 60_000
+_WAL_RETRY_S: Final = 0.01
 _WRITE_OPTION: Final = "meshkit_chaos_writes"
 _MIGRATION_LOCK: Final = 0x6D65_7368
 """The id of the advisory lock for migrations. It is arbitrary, but must be the same in every version."""
@@ -260,8 +263,31 @@ def _open_and_migrate(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> 
 def _prepare_sqlite(connection: Any, _: object) -> None:
     """Configure a SQLite connection for explicit transactions, and for WAL so that readers never wait."""
     connection.isolation_level = None
-    for pragma in (f"busy_timeout = {_BUSY_TIMEOUT_MS}", "journal_mode = WAL", "synchronous = FULL", "foreign_keys = ON"):
+    _enable_wal(connection)
+    for pragma in ("synchronous = FULL", "foreign_keys = ON"):
         connection.execute(f"PRAGMA {pragma}").close()
+
+
+def _enable_wal(connection: sqlite3.Connection) -> None:
+    """Switch a SQLite file to WAL mode, waiting for other processes that do the same.
+
+    SQLite does not apply its busy timeout here: if two connections switch a new file at once, one of them fails immediately.
+    """
+    deadline = time.monotonic() + _BUSY_TIMEOUT_MS / 1000
+    while True:
+        try:
+            connection.execute("PRAGMA journal_mode = WAL").close()
+        except sqlite3.OperationalError as error:
+            if not _is_busy(error) or time.monotonic() >= deadline:
+                raise
+            time.sleep(_WAL_RETRY_S)
+        else:
+            return
+
+
+def _is_busy(error: BaseException | None) -> bool:
+    """Return whether an error means that another connection has locked the SQLite file."""
+    return isinstance(error, sqlite3.Error) and error.sqlite_errorname.startswith("SQLITE_BUSY")
 
 
 def _set_sqlite_read_only(connection: Any, _: object) -> None:
@@ -275,8 +301,23 @@ def _set_postgres_read_only(connection: Any, _: object) -> None:
 
 
 def _begin_sqlite(connection: Connection) -> None:
-    """Begin a SQLite transaction, taking the write lock immediately if it is a write transaction."""
-    connection.exec_driver_sql("BEGIN IMMEDIATE" if connection.get_execution_options().get(_WRITE_OPTION) else "BEGIN")
+    """Begin a SQLite transaction, taking the write lock immediately if it is a write transaction.
+
+    SQLite does not queue writers, so one of many can miss its turn for the whole busy timeout. A writer therefore gives up only
+    after a timeout in which no other writer committed.
+    """
+    if not connection.get_execution_options().get(_WRITE_OPTION):
+        connection.exec_driver_sql("BEGIN")
+        return
+    while True:
+        seen = connection.exec_driver_sql(_CHANGE_TOKEN_QUERIES["sqlite"]).scalar()
+        try:
+            connection.exec_driver_sql("BEGIN IMMEDIATE")
+        except OperationalError as error:
+            if not _is_busy(error.orig) or connection.exec_driver_sql(_CHANGE_TOKEN_QUERIES["sqlite"]).scalar() == seen:
+                raise
+        else:
+            return
 
 
 def _migrate(database: Database) -> None:
