@@ -82,7 +82,8 @@ class TargetOptions:
     def to_arguments(self) -> Iterator[str]:
         """Yield the command-line arguments that select the same environment again."""
         variables = [f"{name}={value}" for name, value in self.variables.items()]
-        for option, values in (("--env", [self.environment]), ("--var", variables), ("--lease", [self.lease])):
+        environment = self.environment and portable_path(self.environment)
+        for option, values in (("--env", [environment]), ("--var", variables), ("--lease", [self.lease])):
             yield from (word for value in values if value for word in (option, value))
         if self.allow_commands:
             yield "--allow-commands"
@@ -104,6 +105,18 @@ class RunOptions:
     control: bool = False
     subject: dict[str, str] = field(default_factory=dict)
     out: Path | None = None
+
+
+def portable_path(path: str) -> str:
+    """Return the path of a file below the working directory as a relative one, and any other value unchanged.
+
+    The history groups results by these paths, and suggested commands repeat them in other checkouts.
+    """
+    file = Path(path)
+    if not (file.is_absolute() or os.pardir in file.parts) or not file.is_file():
+        return path
+    folder, here = file.parent.resolve(), Path.cwd()
+    return str(folder.relative_to(here) / file.name) if folder.is_relative_to(here) else path
 
 
 @contextmanager
@@ -143,7 +156,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     subject={key: redact_text(value) for key, value in options.subject.items()},
                     selection=(*options.selection, *(f"tag:{tag}" for tag in options.tags), *shard),
                     options=tuple(map(redact_text, target.to_arguments())),
-                    built_from=run_target.description.path if target.built else "",
+                    built_from=portable_path(run_target.description.path) if target.built else "",
                     ci_run=ci_run_url(os.environ),
                     control=options.control,
                     moment=options.moment,
@@ -173,7 +186,7 @@ def new_campaign(
         seed=seed,
         subject={},
         selection=(),
-        file=file.path,
+        file=portable_path(file.path),
         file_digest=file.digest,
         previous_ids=file.was,
         execute=lease.guard(run_target.execute) if lease else run_target.execute,

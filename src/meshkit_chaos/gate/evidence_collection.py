@@ -108,6 +108,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """Shards of scenario files outside git, such as those of a submodule, that have no result although another shard has."""
     foreign_environments: frozenset[str] = frozenset()
     """Values of ``--env`` in ``trail`` that a checkout of the build cannot use."""
+    environment_paths: dict[str, str] = {}
+    """The build's path of each ``--env`` file that an earlier run named by its path in another directory or checkout."""
     unpinned: dict[str, PastScenario] = {}
     """By scenario, a pass that is stored under a movable name of the commit."""
     with_env_option: dict[tuple[str, str], dict[str, DefinedScenario]] = {}

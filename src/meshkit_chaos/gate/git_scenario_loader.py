@@ -15,6 +15,7 @@ from msgspec import structs
 from meshkit_chaos.gate.commit_name_resolution import full_hash
 from meshkit_chaos.gate.git_access import read_committed_file
 from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.recorded_path_resolution import RecordedPathResolver
 from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario
 from meshkit_chaos.gate.retest_file_restore_plan import RestorePlanner
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles, UnknownLimits, closest_definition
@@ -59,6 +60,7 @@ class GitScenarios:
         self._restores = cache(lambda: RestorePlanner(commit, self._scenarios_at(commit), self._environment))
         self._trunk_renames = cache(self._find_trunk_renames)
         self.files = cache(self._collect_scenario_files)
+        self.paths = RecordedPathResolver((commit, ref), self._environment)
 
     def branch_has_scenario(self, file: str, scenario: str, branch: str) -> bool | None:
         """Return whether a branch has a scenario that ran from ``file``, or None if git never had that file."""

@@ -171,7 +171,7 @@ def build_scenario_sources(
         unfetched = unfetched_commit(given_commit, ref, Path(policy.folder), tested=list(tested)[:_RECENT_COMMITS])
     in_git = GitScenarios(policy, ref or commit, commit=commit, unfetched=unfetched)
     of_build = ScenarioSources(
-        as_run,
+        lambda invocation: in_git.paths.resolve(as_run(invocation)),
         files=lambda _: in_git.files(""),
         in_build=in_git.build_has_file,
         changed_files=in_git.changed_files,

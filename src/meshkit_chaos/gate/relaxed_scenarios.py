@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, product
+from pathlib import PurePath
 
 from msgspec import Struct, structs
 
@@ -110,7 +111,11 @@ def add_relaxations(
     weaker = frozenset(_find_weaker_results(evidence, decided, checker))
     held_to_git = sources.committed is not no_committed_scenario
     foreign = evidence.foreign_environments.union(_foreign_environments(evidence, policy, subject, sources))
-    evidence = structs.replace(evidence, deleted=_find_deleted_scenarios(evidence, sources))
+    evidence = structs.replace(
+        evidence,
+        deleted=_find_deleted_scenarios(evidence, sources),
+        environment_paths=_find_environment_paths(evidence, sources),
+    )
     return structs.replace(
         evidence,
         eased=found,
@@ -134,13 +139,25 @@ def _find_deleted_scenarios(evidence: Evidence, sources: ScenarioSources) -> dic
     return found
 
 
+def _find_environment_paths(evidence: Evidence, sources: ScenarioSources) -> dict[str, str]:
+    """Map the ``--env`` paths that the build lacks to the build's files that they stand for. One record is read per path."""
+    results = chain.from_iterable((*evidence.tested.values(), *evidence.trail.values()))
+    found = {}
+    for path, sample in {one.context.environment: one for one in results if one.runs and one.context.environment}.items():
+        record = sources.recorded(sample.invocation) if not sources.in_build(path) else None
+        used = record.environments.get(sample.scenario) if record is not None else None
+        if used is not None and PurePath(used.path).name == PurePath(path).name and sources.in_build(used.path):
+            found[path] = used.path
+    return found
+
+
 def _plan_env_options(evidence: Evidence, sources: ScenarioSources) -> dict[tuple[str, str], dict[str, DefinedScenario]]:
     """Work out which files a suggested rerun must restore from git, for each scenario and each ``--env`` file used.
 
     The result is keyed by scenario file and id, and then by the ``--env`` value.
     """
     results = chain.from_iterable((*evidence.tested.values(), *evidence.trail.values()))
-    paths = dict.fromkeys(filter(None, (one.context.environment for one in results)))
+    paths = dict.fromkeys(filter(None, (one.context.with_paths(evidence.environment_paths).environment for one in results)))
     defined = (*evidence.files.defined, *evidence.deleted.values()) if evidence.files and paths else ()
     return {(one.file, one.scenario.id): {path: sources.with_env_option(one, path) for path in paths} for one in defined}
 

@@ -158,7 +158,7 @@ def _restore_plan_for(case: RequiredScenario, cluster: str) -> DefinedScenario |
 def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
     """Return the run options that a suggested command reuses from an earlier result."""
     template = _pick_template(case, cluster)
-    context = template.context if template is not None else RunContext()
+    context = template.context.with_paths(case.environment_paths) if template is not None else RunContext()
     if template is not None and template not in (*case.own, *case.siblings):
         context = context.without_var_values()
     if (defined := case.defined) is None:

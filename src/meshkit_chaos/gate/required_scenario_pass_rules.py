@@ -71,6 +71,8 @@ class RequiredScenario:
     """The invocations whose runs were less strict than required."""
     foreign_environments: frozenset[str] = frozenset()
     """Values of ``--env`` that a checkout of the build cannot use."""
+    environment_paths: dict[str, str] = field(default_factory=dict)
+    """See ``Evidence``."""
     with_env_option: dict[tuple[str, str], dict[str, DefinedScenario]] = field(default_factory=dict)
     """See ``Evidence``."""
     misplaced: str = ""
@@ -180,6 +182,7 @@ def build_required_scenario(
         siblings=_find_siblings(scenario, defined, evidence),
         weaker=frozenset(invocation for invocation, name in evidence.weaker if name == scenario),
         subject=subject,
+        environment_paths=evidence.environment_paths,
         with_env_option=evidence.with_env_option,
         misplaced=evidence.misplaced.get(scenario, ""),
         foreign_environments=evidence.foreign_environments,
