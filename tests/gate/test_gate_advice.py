@@ -738,3 +738,40 @@ def test_an_environment_file_may_be_a_symbolic_link(tmp_path, monkeypatch):
     Path("mesh.yaml").write_text(MESH % FAST)
     imported_run()
     assert blocking_codes() == {"a": "no-objective"}
+
+
+@pytest.mark.parametrize("order", [("eu", "us", "ap"), ("ap", "us", "eu")])
+@pytest.mark.parametrize("already_rerun", [(), ("us",), ("eu", "ap")])
+def test_each_cluster_that_ran_a_weaker_scenario_gets_a_command(tmp_path, monkeypatch, order, already_rerun):
+    """After the default branch makes a fault harder, the advice names exactly the clusters that have not run it yet."""
+    start_repository(tmp_path, monkeypatch)
+    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us, ap]'))
+    build, file = commit_and_push(), Path("chaos-scenarios.yaml")
+    for cluster in order:
+        imported_run("--subject", f"cluster={cluster}")
+    file.write_text(file.read_text().replace("hold: ", "hold: 1"))
+    commit_and_push()
+    for cluster in already_rerun:
+        imported_run("--subject", f"cluster={cluster}", commit=build)
+    lines = [shlex.split(line.rpartition(" && ")[2]) for line in all_commands(build)]
+    assert sorted(word[8:] for words in lines for word in words if word.startswith("cluster=")) == sorted(
+        {*order} - {*already_rerun}
+    )
+    for number, words in enumerate(lines):
+        command(*words[1:], "--out", f"results/again-{number}")
+        command("history", "import", f"results/again-{number}")
+    assert gate_decision(build)["open"]
+
+
+def test_the_advice_for_an_untested_module_names_the_commit_with_its_label(tmp_path, monkeypatch):
+    """The build's own scenario file lacks a label that was added later, so a run in its checkout would not count."""
+    build = start_repository(tmp_path, monkeypatch)
+    imported_run()
+    write_scenarios("a", more="    modules: [leadership]\n")
+    Path("chaos-gate.yaml").write_text(POLICY + "exercised_within: {leadership: 40d}\n")
+    labelled = commit_and_push()
+    (item,) = (one for one in gate_decision(build)["items"] if one["code"] == "not-exercised")
+    assert item["remedy"].startswith(f"in a checkout of commit {labelled[:12]}")
+    command(*shlex.split(item["remedy"].rpartition(": ")[2])[1:], "--out", "results/again")
+    command("history", "import", "results/again")
+    assert gate_decision(build)["open"]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from msgspec import structs
 from notification_simulator import (
@@ -415,3 +417,29 @@ def test_recovery_message_mentions_a_raised_limit(took, warns):
     world.night(0, ScenarioSpec("a", "fail"))
     (recovery,) = world.night(1, ScenarioSpec("a", took=took, limit=60))
     assert ("The limit of converge was raised from 5 s to 60 s" in recovery.message.lead) is warns
+
+
+@pytest.mark.parametrize(
+    ("condition", "change"),
+    [
+        ("owners: [mesh-team]", {"owner": "bo"}),
+        ("severity: high", {"severity": "low"}),
+        ("modules: [leadership]", {"module": "x"}),
+    ],
+)
+@pytest.mark.parametrize("wanted", ["first-failure, still-failing, recovered", "first-failure, still-failing"])
+def test_a_failure_ends_where_it_was_reported(condition, change, wanted) -> None:
+    """After the scenario is handed over, the old channel hears of the recovery if it wants that, and gets no stale reminder."""
+    world = NotifySimulator(make_routing(routes=f"[{{id: own, to: [chat], occasions: [{wanted}], {condition}}}]"))
+    (reminder,) = [world.night(day, FAILS) for day in range(2)][1]
+    world.night(2, replace(FAILS, **change))
+    later = [action for day in range(3, 7) for action in world.night(day, replace(PASSES, **change))]
+    assert reminder.key in later[0].replaces
+    assert occasions(later).count("recovered") == ("recovered" in wanted)
+
+
+def test_a_dirty_environment_is_reported_clean_by_another_owners_scenario() -> None:
+    """The owner who left the environment dirty hears that it is clean again, whoever ran there next."""
+    world = NotifySimulator(make_routing(routes="[{id: own, to: [chat], owners: [mesh-team]}]"))
+    assert "environment-dirty" in occasions(world.night(0, replace(PASSES, environment="dirty")))
+    assert occasions(world.night(1, ScenarioSpec("other", owner="bo"))) == ["recovered"]

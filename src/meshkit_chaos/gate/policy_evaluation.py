@@ -316,12 +316,14 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
 def _untested_module_remedy(module: str, policy: Policy, evidence: Evidence) -> str:
     """Return advice on how to test a module that has not recently been tested with a fault."""
     where = f" in an environment of the class {policy.environment_class}" if policy.environment_class else ""
-    defined = evidence.files.defined if evidence.files else ()
+    defined = (*evidence.files.on_trunk, *evidence.files.defined) if evidence.files else ()
     found = next((one for one in defined if have_common_name([module], one.scenario.modules)), None)
     if found is None:
         return f"run a scenario that lists {module} in its `modules`{where}, and import the results"
     command = format_run_command(found.scenario.id, RunContext().with_file(found.file), [])
-    return f"run a scenario that covers {module}{where}, and import the results: {command}"
+    # A run of any build counts, and this build's own scenario file may lack the label.
+    checkout = f"in a checkout of commit {found.commit[:12]}"
+    return f"{checkout}, run a scenario that covers {module}{where}, and import the results: {command}"
 
 
 def _undeployed_digests(evidence: Evidence, policy: Policy, subject: Subject) -> list[str]:

@@ -99,7 +99,7 @@ def add_relaxations(
     }
     found = {name: relaxed for name, newest in decided.items() if (relaxed := checker.find_relaxed(name, newest)) is not None}
     found = {
-        name: remaining
+        name: structs.replace(remaining, clusters=(cluster_of(decided[name]),))
         for name, relaxed in found.items()
         if (remaining := checker.remaining_relaxations(relaxed, evidence.tested[name])) is not None
     }
@@ -245,7 +245,9 @@ def _merge_relaxations(first: RelaxedScenario, second: RelaxedScenario) -> Relax
     covered = {one.objective for one in first.easings}
     missed = {one.objective: one for one in second.easings if one.took}
     kept = (max(one, missed.get(one.objective, one), key=lambda relaxation: relaxation.took) for one in first.easings)
-    return structs.replace(first, easings=(*kept, *(one for one in second.easings if one.objective not in covered)))
+    easings = (*kept, *(one for one in second.easings if one.objective not in covered))
+    clusters = dict.fromkeys((*first.clusters, *(second.clusters if second.file == first.file else ())))
+    return structs.replace(first, easings=easings, clusters=tuple(clusters))
 
 
 def _late_passes(evidence: Evidence, selection: SelectedScenarios, scenario: str) -> Iterator[PastScenario]:
@@ -386,10 +388,8 @@ class _StrictnessChecker:
         relaxed = self.find_relaxed(newest.scenario, newest, git_only=True)
         if relaxed is None or (remaining := self.remaining_relaxations(relaxed, results)) is None:
             return None
-        return _relaxed_or_none(
-            remaining.than,
-            tuple(structs.replace(one, sentence=prefix_with_cluster(newest, one.sentence)) for one in remaining.easings),
-        )
+        easings = tuple(structs.replace(one, sentence=prefix_with_cluster(newest, one.sentence)) for one in remaining.easings)
+        return RelaxedScenario(than=remaining.than, easings=easings, clusters=(cluster_of(newest),))
 
     def find_missed_limits(self, result: PastScenario, scenario: str) -> RelaxedScenario | None:
         """Return the protected branch's time limits that a result exceeded, although it passed its own raised limits.

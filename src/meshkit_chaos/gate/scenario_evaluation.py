@@ -545,8 +545,9 @@ def _check_strictness(case: RequiredScenario) -> Item | None:
     missed = any(one.missed for one in relaxations)
     rerun = []
     if case.defined is not None and not (missed and commands):
-        rerun = [restore_and_run_command(replace(case, scenario=case.defined.scenario.id))]
-    again = ": ".join(["test this build again with the scenario as it is defined there", *rerun])
+        required = replace(case, scenario=case.defined.scenario.id)
+        rerun = list(dict.fromkeys(restore_and_run_command(required, one) for one in case.relaxed.clusters or ("",)))
+    again = "test this build again with the scenario as it is defined there" + (f": {'; and '.join(rerun)}" if rerun else "")
     if missed:
         again = f"{_FIX_REMEDY}; or, because an override needs such a run, first {again}" if rerun else _FIX_REMEDY
     # A release branch keeps the limits of its fork point, whatever is merged later.

@@ -50,6 +50,8 @@ class RelaxedScenario(Struct, frozen=True, kw_only=True):
     easings: tuple[Relaxation, ...]
     file: str = ""
     """The scenario file concerned, if several files have the scenario's id."""
+    clusters: tuple[str, ...] = ()
+    """The clusters whose runs were less strict, and must be repeated."""
 
 
 StrictnessRule = Callable[[Any, Any], str]

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import chain, count
 
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario
@@ -50,7 +50,7 @@ from meshkit_chaos.notify.recurring_failure_history import (
     load_active_causes,
     merge_results,
 )
-from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
+from meshkit_chaos.notify.route_matching import RoutedEvent, explain_reply_route, explain_route
 from meshkit_chaos.notify.routing_config_model import Routing
 
 
@@ -124,11 +124,11 @@ class ChannelContext:
         actions = (one.action for thread in self.threads.values() for one in thread.deliveries)
         return frozenset(cause for one in actions if self.invocation in one.invocations for cause in one.causes)
 
-    def reason(self, occasion: Occasion, occurrences: Sequence[Occurrence], *, branch: str = "") -> str:
+    def reason(self, occasion: Occasion, occurrences: Sequence[Occurrence], *, branch: str = "", passing: bool = False) -> str:
         """Return a sentence that explains why an event about these failures is routed to this channel, or "" if it is not.
 
         An issue tracker gets all updates of its tickets, even without a matching route. ``branch``: the git branch that the
-        event is about, if it is not the invocation's.
+        event is about, if it is not the invocation's. ``passing``: the event says that a reported failure has stopped.
         """
         event = RoutedEvent(
             occasion=occasion,
@@ -136,7 +136,8 @@ class ChannelContext:
             environment_class=occurrences[0].result.environment_class,
             subject=self.past.invocation.subject | ({"branch": branch} if branch else {}),
         )
-        why = explain_route(self.routing, self.channel, event)
+        explain = partial(explain_reply_route, opened_by="first-failure") if passing else explain_route
+        why = explain(self.routing, self.channel, event)
         if not why and self.is_tracker and occasion in ("still-failing", "changed", "recovered"):
             return "the failure has a ticket in this tracker"
         return why
@@ -368,7 +369,8 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
     good = [one for one in results if any(clears_cause(one, cause) for cause in by_scenario.get(one.scenario, ()))]
     occasion: Occasion = "recovered" if resolved else "still-failing"
     passes = [Occurrence(causes[0], one) for one in good]
-    why = context.reason(occasion, passes) or context.reason(occasion, passes, branch=thread.named_branch)
+    reasons = (context.reason(occasion, passes, branch=one, passing=True) for one in ("", thread.named_branch))
+    why = next(filter(None, reasons), "")
     if not why:
         return
     flapping = _is_flapping(context, thread.count_reopenings(context.routing.rules.reopen_within))

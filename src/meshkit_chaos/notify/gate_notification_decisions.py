@@ -26,7 +26,7 @@ from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.notify.message_part_builders import list_owners
 from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
 from meshkit_chaos.notify.recurring_failure_history import find_renames
-from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
+from meshkit_chaos.notify.route_matching import RoutedEvent, explain_reply_route, explain_route
 from meshkit_chaos.notify.routing_config_model import Routing
 
 RELEASE_LINE_KEYS = ("version", "branch")
@@ -50,6 +50,8 @@ class _GateContext:
         """Return a sentence that explains why a release gate event is routed to this channel, or "" if no route matches."""
         env_class = next((one.environment_class for one in results if one.environment_class), "")
         event = RoutedEvent(occasion=occasion, scenarios=tuple(results), environment_class=env_class, subject=dict(subject))
+        if occasion == "gate-opened":
+            return explain_reply_route(self.routing, self.channel, event, opened_by="gate-blocked")
         return explain_route(self.routing, self.channel, event)
 
 

@@ -33,7 +33,7 @@ from meshkit_chaos.notify.recurring_failure_history import (
     load_cause_history,
     merge_results,
 )
-from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
+from meshkit_chaos.notify.route_matching import RoutedEvent, explain_reply_route, explain_route
 from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.slo import Duration
 
@@ -221,7 +221,7 @@ def _decide_left_dirty(
 ) -> Iterator[NotifyAction]:
     """Yield the notification that a run left its environment dirty (not restored), or a reminder if already reported."""
     is_reminder = thread.open
-    why = _route_reason(context, "environment-dirty", results)
+    why = explain_route(context.routing, context.channel, _to_event(context, "environment-dirty", results))
     if not why:
         return
     due = thread.next_due(DIRTY_REMINDER_INTERVAL) if is_reminder else 0
@@ -247,7 +247,9 @@ def _decide_left_dirty(
 
 def _decide_clean_again(context: ChannelContext, thread: Thread, cause: Cause, result: PastScenario) -> Iterator[NotifyAction]:
     """Yield the notification that an environment that was left dirty (not restored) is clean again, if it is routed here."""
-    why = _route_reason(context, "recovered", [result]) or _route_reason(context, "environment-dirty", [result])
+    event = _to_event(context, "environment-dirty", [result])
+    why = explain_route(context.routing, context.channel, structs.replace(event, occasion="recovered"))
+    why = why or explain_reply_route(context.routing, context.channel, event, opened_by="environment-dirty")
     if not why:
         return
     yield NotifyAction(
@@ -267,12 +269,11 @@ def _decide_clean_again(context: ChannelContext, thread: Thread, cause: Cause, r
     )
 
 
-def _route_reason(context: ChannelContext, occasion: Occasion, results: Sequence[PastScenario]) -> str:
-    """Return a sentence that explains why an event about these results is routed to the channel, or "" if it is not."""
-    event = RoutedEvent(
+def _to_event(context: ChannelContext, occasion: Occasion, results: Sequence[PastScenario]) -> RoutedEvent:
+    """Return an event about these results, with the attributes that routes match on."""
+    return RoutedEvent(
         occasion=occasion,
         scenarios=tuple(results),
         environment_class=results[0].environment_class,
         subject=context.past.invocation.subject,
     )
-    return explain_route(context.routing, context.channel, event)

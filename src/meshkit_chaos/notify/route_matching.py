@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from fnmatch import fnmatchcase
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.gate.policy_data_model import SEVERITIES
 from meshkit_chaos.history.data_model import PastScenario
@@ -62,6 +62,24 @@ def explain_route(routing: Routing, channel: Channel, event: RoutedEvent) -> str
         return ""
     matched = [one for one in match_routes(routing, event) if one.taken and channel.id in one.to]
     return matched[0].why + "".join(f" and {one.route}" for one in matched[1:]) if matched else ""
+
+
+def explain_reply_route(routing: Routing, channel: Channel, event: RoutedEvent, *, opened_by: Occasion) -> str:
+    """Explain the route of an event that ends a thread, which the occasion ``opened_by`` opened on the channel.
+
+    The scenario's owner or labels may have changed since, and those who were told of a problem must still hear that it ended.
+    """
+    if why := explain_route(routing, channel, event):
+        return why
+    if explain_route(routing, channel, structs.replace(event, occasion=opened_by)):
+        return ""  # the labels still match, so the channel does not want this occasion
+    routes = tuple(
+        structs.replace(route, severity="", scenarios=(), owners=(), modules=(), tags=())
+        for route in routing.routes
+        if not route.occasions or opened_by in route.occasions
+    )
+    why = explain_route(structs.replace(routing, routes=routes), channel, event)
+    return why and f"the problem was reported here; {why}"
 
 
 def severity_rank(severity: str) -> int:
