@@ -121,3 +121,22 @@ def test_variables_of_a_running_environment_cannot_be_changed():
         with pytest.raises(api.UsageError, match="size"):
             api.run("killed", file="real.yaml", environment=environment, variables={"size": "small"})
         assert api.run("killed", file="real.yaml", environment=environment, variables={"size": "large"})
+
+
+@pytest.mark.parametrize(
+    "trouble",
+    [
+        "os.kill(int(open(f'/proc/self/task/{os.getpid()}/children').read().split()[0]), signal.SIGKILL)",
+        "os.fork() or sys.exit(); os.wait(); api.run('killed', file='real.yaml', environment=e)",
+        "signal.signal(signal.SIGCHLD, signal.SIG_IGN); api.run('killed', file='real.yaml', environment=e)",
+    ],
+    ids=["worker-killed", "forked-child-exits", "sigchld-ignored"],
+)
+def test_an_environment_lasts_exactly_as_long_as_its_block(trouble):
+    """Neither a killed worker nor a forked child of the caller changes when the environment is torn down."""
+    program = "import os, signal, sys\nfrom meshkit_chaos import api\nwith api.start_environment('servers.yaml') as e:\n"
+    program += f"    print(e.addresses['a']['http'], flush=True); {trouble}"
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=200, check=False)
+    assert ended.returncode == 0, ended.stderr
+    assert not list_environment_ids()
+    assert not is_server_responding(api.Environment(id="", members=(), addresses={"a": {"http": ended.stdout.strip()}}))

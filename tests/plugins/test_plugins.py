@@ -110,6 +110,21 @@ def test_the_example_runs_notifies_and_passes_the_conformance_kit(installed):
 
 @pytest.mark.slow
 @pytest.mark.lab
+def test_the_kit_notices_a_teardown_that_does_nothing(installed):
+    """A kind need not have a data folder for its members to be checked."""
+    Path("conftest.py").write_text(
+        "from chaos_example.web_servers.driver import WebServers\n"
+        "real = WebServers.teardown\n"
+        "async def pretend(self): return ()\n"
+        "WebServers.teardown, WebServers.close = pretend, real\n"
+    )
+    code, output = run_with_plugins("test_conformance.py", "-k", "teardown", site=[installed], module="pytest")
+    assert (code, "after teardown no member is up" in output) == (1, True), output
+    assert not list_server_pids()
+
+
+@pytest.mark.slow
+@pytest.mark.lab
 def test_a_momentary_fault_may_leave_the_start_to_its_revert(installed):
     """The new process is the fault's doing, so the member is not reported to have died."""
     source = (
@@ -352,6 +367,31 @@ def test_a_revert_must_undo_each_action(inject, revert, accepted):
         assert guard_plugin_fault(fault).inject(SimpleNamespace(targets=("a",)))
 
 
+def guarded_fault(inject, revert):
+    fault = replace(
+        CATALOGUE["pause"], inject=lambda _: [one("a") for one in inject], revert=lambda _: [one("a") for one in revert]
+    )
+    return guard_plugin_fault(replace(fault, pulls=("kill", "stop", "start", "pause", "resume"), undone_by=("start", "kill")))
+
+
+@pytest.mark.parametrize("inject", [[Pause, Kill], [Pause, Resume, Stop], [Kill, Start, Pause, Kill]])
+def test_a_revert_resumes_a_member_that_an_interrupted_injection_left_frozen(inject):
+    """The action that ends the freeze may never run, and ``Start`` does nothing for a frozen member."""
+    fault, aim = guarded_fault(inject, [Start]), SimpleNamespace(targets=("a",))
+    assert len(fault.inject(aim)) == len(inject)
+    assert (fault.revert(aim), "resume" in fault.undone_by) == ((Resume("a"), Start("a")), True)
+
+
+def test_an_injection_that_cannot_be_completed_or_interrupted_is_rejected():
+    """A frozen member cannot stop gracefully, and a revert must start a member even if the injection does so too."""
+    aim = SimpleNamespace(targets=("a",))
+    with pytest.raises(ValueError, match="a is paused, so it cannot react to Stop"):
+        guarded_fault([Pause, Stop], [Start]).inject(aim)
+    fault = replace(CATALOGUE["pause"], inject=lambda _: [Kill("a"), Start("a")], pulls=("kill", "start"))
+    with pytest.raises(ValueError, match="Kill on a must be undone with Start in the revert"):
+        guard_plugin_fault(fault).inject(aim)
+
+
 def test_a_revert_must_not_harm_another_member():
     """Even a restart there would exceed the blast radius."""
     undo = [Resume("a"), Kill("b"), Start("b")]
@@ -368,7 +408,7 @@ def test_a_revert_must_not_harm_another_member():
 )
 def test_a_revert_frees_a_member_before_it_waits_for_it(waits, frees):
     """A frozen or impaired member may never become ready, and the rest of the revert would then never run."""
-    fault = guard_plugin_fault(replace(CATALOGUE["pause"], revert=lambda _: [waits, frees]))
+    fault = guard_plugin_fault(replace(CATALOGUE["kill"], revert=lambda _: [waits, frees]))
     assert fault.revert(SimpleNamespace(targets=("a",))) == (frees, waits)
 
 

@@ -11,7 +11,7 @@ from types import UnionType
 
 from meshkit_chaos.api.results import Environment, GateDecision, Result, ScenarioInfo, to_gate_decision, to_result
 from meshkit_chaos.api.worker_process_connection import Worker
-from meshkit_chaos.api.worker_process_tasks import hold_environment, run_job
+from meshkit_chaos.api.worker_process_tasks import hold_environment, run_job, tear_down_job
 from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.report_file_writer import ReportedResults
@@ -125,8 +125,18 @@ def start_environment(
     EnvironmentDirty if something could not be torn down.
     """
     _check_type("allow_commands", allow_commands, bool, "True or False")
-    with Worker(hold_environment, _required_path("file", file), _stringify_values(variables), allow_commands) as worker:
-        yield worker.receive(Environment)
+    worker, environment = (
+        Worker(hold_environment, _required_path("file", file), _stringify_values(variables), allow_commands),
+        None,
+    )
+    try:
+        with worker:
+            environment = worker.receive(Environment)
+            yield environment
+    finally:
+        if environment is not None and worker.was_killed:
+            with Worker(tear_down_job, environment.id) as cleaner:
+                cleaner.receive(bool)
 
 
 def check_gate(

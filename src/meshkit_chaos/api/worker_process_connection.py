@@ -53,9 +53,15 @@ class Worker:
             )
         self._connection.send((logger.getEffectiveLevel(), job, arguments))
         self._answered = False
+        self._owner = os.getpid()
 
     def __enter__(self) -> Self:
         return self
+
+    @property
+    def was_killed(self) -> bool:
+        """Whether a signal ended the worker process, so that it could not clean up."""
+        return os.getpid() == self._owner and (self._process.returncode or 0) < 0
 
     def receive(self, expected_type: type[T], *, cancel: threading.Event | None = None) -> T:
         """Return the job's value, logging its messages meanwhile. Raises the job's exception.
@@ -81,6 +87,8 @@ class Worker:
 
         A second interrupt stops the waiting, but not the worker's rollback.
         """
+        if os.getpid() != self._owner:  # a forked child must not end its parent's job
+            return
         with self._connection:
             if not self._answered:  # the caller was interrupted, or the job failed
                 self._process.terminate()
@@ -148,6 +156,7 @@ def serve(descriptor: int, caller_pid: int) -> None:
     connection = Connection(descriptor)
     caller = Caller(connection, caller_pid)
     signal.pthread_sigmask(signal.SIG_SETMASK, ())  # the caller's thread may have blocked signals
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if the caller ignores it, no child can be waited for
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         level, job, arguments = connection.recv()

@@ -56,6 +56,16 @@ def hold_environment(caller: Caller, file: Path, variables: dict[str, str], allo
         caller.send(Environment(id=environment_id, members=names or tuple(members), addresses=addresses))
         caller.wait_until_done()
     finally:
-        with latch_signals(quiet=True):  # a signal must not cut the teardown short
-            if (environment_folder(environment_id) / STATE).exists():
-                retry_while_busy(lambda: stop_persistent(environment_id), _TEARDOWN_WAIT)
+        _tear_down(environment_id)
+
+
+def tear_down_job(caller: Caller, environment_id: str) -> None:
+    """Tear down a deployed environment whose own worker process was killed."""
+    _tear_down(environment_id)
+    caller.send(True)
+
+
+def _tear_down(environment_id: str) -> None:
+    with latch_signals(quiet=True):  # a signal must not cut the teardown short
+        if (environment_folder(environment_id) / STATE).exists():
+            retry_while_busy(lambda: stop_persistent(environment_id), _TEARDOWN_WAIT)

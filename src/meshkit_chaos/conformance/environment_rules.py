@@ -44,6 +44,7 @@ from meshkit_chaos.faults import (
     lever_name,
 )
 from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
 
 _LAYER: Final = "conformance"
@@ -233,5 +234,6 @@ async def teardown_leaves_nothing(case: Case) -> None:
             if leftovers := await environment.teardown():
                 raise Broken(f"teardown {time} leaves nothing: {'; '.join(leftovers)}")
         up = [name for name, state in (await environment.observe()).items() if state.up]
-        if up and environment.data_folder:
+        state = getattr(environment, "state", None)
+        if up and (environment.data_folder or (state is not None and is_deployed(state.description))):
             raise Broken(f"after teardown no member is up: {', '.join(up)}")

@@ -10,9 +10,13 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault
 from meshkit_chaos.faults.member_action_types import (
     OPPOSITES,
+    Kill,
+    Leave,
     LeverCall,
     Lift,
+    Pause,
     Resume,
+    Stop,
     Unshape,
     find_lasting_call,
 )
@@ -28,32 +32,51 @@ def guard_plugin_fault(fault: Fault) -> Fault:
     def revert(aim: Aim) -> tuple[LeverCall, ...]:
         # Start and Join wait until the member is ready, which a frozen or impaired member may never be.
         calls = _checked_calls(fault, "revert", aim)
+        # An injection can end after any action, so a Kill that follows a Pause may never run.
+        paused = (call.member for call in _checked_calls(fault, "inject", aim) if isinstance(call, Pause))
+        calls += tuple(resume for resume in map(Resume, dict.fromkeys(paused)) if resume not in calls)
         return tuple(sorted(calls, key=lambda call: not isinstance(call, Resume | Unshape | Lift)))
 
     def inject(aim: Aim) -> tuple[LeverCall, ...]:
         calls = _checked_calls(fault, "inject", aim)
         try:
             require_calls_on_targets(fault, aim, calls)
+            _require_no_frozen_member_stopped(calls)
         except EnvironmentProblem as error:
             raise ValueError(_describe_bug(fault, "inject", f"is unsafe: {error.message}")) from error
         try:  # what cannot be reverted must not be injected
-            undo = revert(aim)
-            require_complete_revert(fault, calls, undo)
-            _require_opposite_actions((*calls, *undo))
+            own, undo = _checked_calls(fault, "revert", aim), revert(aim)
+            require_complete_revert(fault, calls, own)
+            _require_opposite_actions((*calls, *(call for call in undo if call in own)))
+            for done in range(1, len(calls)):
+                _require_opposite_actions((*calls[:done], *undo), " in the revert, because the injection may be interrupted")
             _require_no_other_member_harmed(aim, undo)
         except EnvironmentProblem as error:
             raise ValueError(_describe_bug(fault, "revert", f"is unsafe: {error.message}")) from error
         return calls
 
     toll = None if fault.toll is None else _guard_check(fault, "toll")
-    return replace(fault, inject=inject, revert=revert, effect=_guard_check(fault, "effect"), toll=toll)
+    undone_by = (*fault.undone_by, "resume") if "pause" in fault.pulls and "resume" not in fault.undone_by else fault.undone_by
+    return replace(fault, inject=inject, revert=revert, undone_by=undone_by, effect=_guard_check(fault, "effect"), toll=toll)
 
 
-def _require_opposite_actions(calls: tuple[LeverCall, ...]) -> None:
+def _require_opposite_actions(calls: tuple[LeverCall, ...], where: str = "") -> None:
     """Raise EnvironmentProblem unless each harmful action, even in the revert, is followed by one that undoes it."""
     if (call := find_lasting_call(calls)) is not None:
         opposite = OPPOSITES[type(call)][0]
-        raise EnvironmentProblem(f"{type(call).__name__} on {call.member} must be undone with {opposite.__name__}")
+        raise EnvironmentProblem(f"{type(call).__name__} on {call.member} must be undone with {opposite.__name__}{where}")
+
+
+def _require_no_frozen_member_stopped(calls: tuple[LeverCall, ...]) -> None:
+    """Raise EnvironmentProblem for a graceful stop of a paused member, which could only time out."""
+    frozen: set[str] = set()
+    for call in calls:
+        if isinstance(call, Stop | Leave) and call.member in frozen:
+            raise EnvironmentProblem(f"{call.member} is paused, so it cannot react to {type(call).__name__}; use Kill")
+        if isinstance(call, Pause):
+            frozen.add(call.member)
+        elif isinstance(call, Resume | Kill):
+            frozen.discard(call.member)
 
 
 def _require_no_other_member_harmed(aim: Aim, undo: tuple[LeverCall, ...]) -> None:

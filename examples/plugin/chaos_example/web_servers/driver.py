@@ -86,6 +86,8 @@ class WebServers:
         )
 
     async def pull(self, call: LeverCall) -> None:
+        if call.member not in self._names or not isinstance(call, Kill | Start | Pause | Resume):
+            raise environments.EnvironmentProblem(f"these servers cannot run {call}")
         pid = find_processes(self.marker).get(call.member)
         match call:
             case Kill():
