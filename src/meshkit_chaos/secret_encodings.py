@@ -40,6 +40,7 @@ def _escaped_forms(value: str) -> Iterator[str]:
     yield json.dumps(value, ensure_ascii=False)[1:-1]
     yield repr(value)[1:-1]
     yield repr(f"\"{value}'")[2:-3]  # in a text with both kinds of quotes
+    yield repr(value.encode(errors="surrogatepass"))[2:-1]
     yield html.escape(value)
     yield html.escape(value, quote=False)
     yield html.escape(value).replace("&#x27;", "&#39;").replace("&quot;", "&#34;")

@@ -491,3 +491,47 @@ def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives, fail
     assert {name for name, verdict in scenario["objectives"].items() if verdict != "pass"} == failed
     (failure,) = re.findall(r"<failure [^>]*>", Path("out/junit.xml").read_text())
     assert "never had not recovered" in failure
+
+
+@pytest.mark.parametrize("deposed", [0, 1, 2])
+@pytest.mark.parametrize(
+    ("deposed_has", "stale_reads", "verdict"),
+    [("more", 8, "fail"), ("less", 8, "pass"), ("more", 10**6, "inconclusive"), ("less", 10**6, "inconclusive")],
+)
+def test_the_final_read_waits_until_members_agree(monkeypatch, deposed, deposed_has, stale_reads, verdict):
+    """A deposed primary that still answers neither hides a loss nor feigns one, whichever member is asked first."""
+    apply, reads = WorkloadStore.apply, count()
+
+    def answer_with_own_data(store, model, member, request, behaviour):
+        reply = apply(store, model, member, request, behaviour)
+        if request.f != "read":
+            return reply
+        is_stale = member.endswith(str(deposed + 1)) and next(reads) < stale_reads
+        return Reply("ok", value=list(reply.value)[: -5 if is_stale == (deposed_has == "less") else None])
+
+    monkeypatch.setattr(WorkloadStore, "apply", answer_with_own_data)
+    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "still returned different values" in finding.sentence) == (verdict, verdict == "inconclusive")
+
+
+@pytest.mark.parametrize(("lose", "verdict"), [("10m", "inconclusive"), ("1s", "fail")])
+def test_an_allowed_loss_does_not_cover_an_empty_final_read(monkeypatch, lose, verdict):
+    """Otherwise a pattern that extracts nothing would pass every run that is shorter than the allowed period."""
+    apply = WorkloadStore.apply
+    monkeypatch.setattr(WorkloadStore, "apply", lambda *given: Reply("ok") if given[3].f == "read" else apply(*given))
+    write_scenarios({"consistent": "data", "lose": lose}, workload=make_workload("set"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "extracts them" in finding.hint) == (verdict, True)
+
+
+@pytest.mark.parametrize(("change", "code"), [({"good": ">= 0.002"}, 0), ({"measure": "latency", "good": "< 9"}, 2)])
+def test_a_what_if_cannot_change_what_was_measured(change, code):
+    """Recorded success rates are no evidence for a latency threshold."""
+    indicator = {"workload": "data", "good": ">= 0.001"}
+    objectives = [{"converge": "served", "within": "20s", "flaps": "allowed"}]
+    write_scenarios(workload=make_workload("set"), indicators={"served": indicator}, objectives=objectives)
+    simulate("")
+    write_scenarios(workload=make_workload("set"), indicators={"served": indicator | change}, objectives=objectives)
+    ended = command("judge", "run", "--file", "chaos-scenarios.yaml")
+    assert (ended.code, "changes what served measures" in ended.out) == (code, bool(code)), ended

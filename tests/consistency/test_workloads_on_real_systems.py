@@ -269,3 +269,16 @@ def test_a_request_that_is_declined_over_http_is_a_success(sandbox, attached_red
         findings = run(sandbox, file, "--allow-writes")
         server.shutdown()
     assert findings["always-served"]["verdict"] == verdict
+
+
+@pytest.mark.parametrize("_run", RUNS)
+def test_a_deposed_redis_primary_does_not_hide_its_loss(sandbox, _run):  # only repeats the test
+    """Without ``rollback.verify``, the final read begins while the old primary still claims its role and has its own writes."""
+    file = write_pack(sandbox, "redis-sentinel") / "chaos-scenarios-network.yaml"
+    text = yaml.safe_load(file.read_text())
+    (scenario,) = (one for one in text["scenarios"] if one["id"] == "primary-cut-off")
+    scenario |= {"steps": [{"fault": "partition", "target": {"role": "primary"}, "hold": "6s"}], "invariants": []}
+    scenario |= {"objectives": [{"consistent": "numbers"}], "rollback": {"within": "60s"}}
+    text["defaults"].pop("rollback", None)
+    file.write_text(yaml.safe_dump(text | {"scenarios": [scenario]}))
+    assert run(sandbox, file)["consistent-numbers"]["history"]["anomalies"]["lost"] > 100

@@ -142,6 +142,21 @@ def _collect_findings(record: Record, scenario: Scenario) -> Iterator[Finding]:
     if never_began is None:
         yield from _run_guarded("rollback-verified", "environment", partial(judge_rollback, record, scenario))
         yield from _judge_objectives(record, scenario)
+        yield from _judge_changed_probes(record, scenario)
+
+
+def _judge_changed_probes(record: Record, scenario: Scenario) -> Iterator[Finding]:
+    """Yield an inconclusive finding if a what-if scenario changes what a probe asks, because only its answers are recorded."""
+    recorded = {one.name: one.probe for one in record.started.plan.scenario.indicators} if record.started else {}
+    for indicator in scenario.indicators:
+        if (before := recorded.get(indicator.name)) and indicator.probe and indicator.probe.check != before.check:
+            yield Finding(
+                about="assumption",
+                id=f"same-probe-{indicator.name}",
+                verdict="inconclusive",
+                sentence=f"the file changes what {indicator.name} measures, but its results here use the recorded samples",
+                hint="run the scenario again; only thresholds and limits can be changed afterwards",
+            )
 
 
 def _is_control_run(record: Record) -> bool:

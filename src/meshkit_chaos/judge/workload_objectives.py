@@ -39,6 +39,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     lost = next((one for one in result.anomalies if one.kind == "lost"), None)
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0
+    if may_lose and _is_everything_lost(result):
+        doubt = doubt or "a loss by design leaves some values, and the final read returned none"
     verdict: VerdictName = "inconclusive" if doubt else "pass"
     if result.anomalies and not (only_loss and may_lose and lost_for <= may_lose):
         verdict = "fail"
@@ -65,9 +67,12 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
 def _check_workload(record: Record, workload: Workload) -> HistoryResult:
     operations = read_history(record.histories[workload.name].splitlines(), workload.model, name=workload.name)
     result = check_history(operations, workload.model)
-    was_read = any(event.final_read for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name)
-    if "dequeue" in workload.operations and not was_read:  # an earlier empty dequeue does not show that the queue is empty
-        result = structs.replace(result, anomalies=tuple(one for one in result.anomalies if one.kind != "lost"))
+    ends = [event for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name]
+    disagreement = next((event.disagreement for event in ends), "")
+    # An earlier empty dequeue does not show that the queue is empty, and one member's set is not the system's.
+    if disagreement or ("dequeue" in workload.operations and not any(event.final_read for event in ends)):
+        others = tuple(one for one in result.anomalies if one.kind != "lost")
+        result = structs.replace(result, anomalies=others, doubt=disagreement or result.doubt)
     if workload.command and any(EXTRA_OUTPUT in error for error in read_errors(record.histories[workload.name].splitlines())):
         return structs.replace(result, anomalies=(), doubt=f"{EXTRA_OUTPUT}, so the recorded outcomes cannot be trusted")
     reads = MODELS[workload.model].reads
@@ -105,6 +110,10 @@ def _find_missed_faults(record: Record, workload: Workload, operations: Sequence
     return ""
 
 
+def _is_everything_lost(result: HistoryResult) -> bool:
+    return any(one.kind == "lost" and len(one.affected) == result.acknowledged for one in result.anomalies)
+
+
 def _shortest_loss(lost: Anomaly) -> int:
     """Return the shortest time in ns within which the lost writes can have been sent. Without suspects, it is exact."""
     starts = sorted(one.start_ns or 0 for one in lost.suspects or lost.affected)
@@ -138,11 +147,11 @@ def _to_witness(operation: Operation) -> WitnessOperation:
 
 def _build_hint(record: Record, workload: Workload, result: HistoryResult, verdict: VerdictName) -> str:
     """Return the commonest errors if the history lacks evidence, and otherwise how to see the history of a failure."""
+    if _is_everything_lost(result):
+        return "the final read returned none of the values; check that the workload extracts them correctly"
     if verdict == "inconclusive":
         errors = Counter(read_errors(record.histories[workload.name].splitlines())).most_common(3)
         return "the most frequent errors: " + "; ".join(f"{error} ({count}×)" for error, count in errors) if errors else ""
-    if any(one.kind == "lost" and len(one.affected) == result.acknowledged for one in result.anomalies):
-        return "the final read returned none of the values; check that the workload extracts them correctly"
     if workload.model == "register" and result.anomalies and not result.values_read:
         return "no read returned a value; check that the workload extracts it correctly"
     command = f"meshkit-chaos export-history RUN --workload {workload.name}"

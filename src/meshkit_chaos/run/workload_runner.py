@@ -37,6 +37,8 @@ _EVENT_TYPES: Final[Mapping[str, Literal["ok", "fail", "info"]]] = {"ok": "ok", 
 _MAX_ERROR_LENGTH: Final = 160
 _RECENT_OPERATIONS: Final = 20_000
 _FINAL_READ_PAUSE_S: Final = 0.05
+_DISAGREEMENT_PAUSE_S: Final = 1.0
+"""The pause before members that disagree are read again. It is long because every read is stored with all its values."""
 _FINAL_READ_TIMEOUT: Final = Duration(5 * 10**9)
 """The least time that one attempt at the final read gets, because it may return every value of the run."""
 _EMPTY_QUEUE_PATIENCE: Final = Duration(5 * 10**9)
@@ -58,6 +60,7 @@ class _RunningWorkload:
         self.workload = workload
         self.lines: list[bytes] = []
         self.stopping = False
+        self.disagreement = ""
         self.redact: Callable[[str], str] = str
         self._environment, self._clock, self._seed = environment, clock, plan.seed
         self._members = tuple(member.name for member in plan.environment.members)
@@ -121,6 +124,8 @@ class _RunningWorkload:
         f = final_operation(self.workload)
         if not f:
             return self._acknowledged.is_set()
+        if self.workload.model == "set":
+            return await self._read_final_sets(within=within, aborted=aborted)
         client, members = self._open_client(), cycle(self._members)
         member, process, timeout = next(members), next(self._new_processes), max(self.workload.timeout, _FINAL_READ_TIMEOUT)
         patience = min(_EMPTY_QUEUE_PATIENCE.ns, within.ns // 2)
@@ -147,6 +152,40 @@ class _RunningWorkload:
         finally:
             await client.close()
         return True
+
+    async def _read_final_sets(self, *, within: Duration, aborted: Callable[[], bool]) -> bool:
+        """Read every set from all members, until those that answer agree. Return false if they do not within ``within``.
+
+        The first answer is not enough: a deposed primary can serve its own data for seconds after the fault has ended.
+        """
+        client = self._open_client()
+        try:
+            for key in self._keys:
+                deadline = self._clock.monotonic_ns() + within.ns
+                while len(set((held := await self._read_set_everywhere(client, key, aborted)).values())) != 1:
+                    if aborted() or self._clock.monotonic_ns() > deadline:
+                        sizes = ", ".join(f"{member} has {len(values):,}" for member, values in held.items())
+                        self.disagreement = sizes and f"the members still returned different values after {within}: {sizes}"
+                        return False
+                    await asyncio.sleep(_DISAGREEMENT_PAUSE_S if held else _FINAL_READ_PAUSE_S)
+        finally:
+            await client.close()
+        return True
+
+    async def _read_set_everywhere(
+        self, client: WorkloadClient, key: str, aborted: Callable[[], bool]
+    ) -> dict[str, frozenset[object]]:
+        """Return the values of a set on each member whose read succeeds, or nothing if the run is aborted."""
+        request, timeout = Request("read", key, None, f"{self._prefix}-final"), max(self.workload.timeout, _FINAL_READ_TIMEOUT)
+        held: dict[str, frozenset[object]] = {}
+        for member in self._members:
+            if aborted():
+                return {}
+            await client.prepare()
+            reply = await self._perform(client, next(self._new_processes), member, request, timeout)
+            if reply.outcome == "ok":
+                held[member] = frozenset(map(hashable, self._redact_value(reply.value) or ()))
+        return held
 
     async def _perform(
         self, client: WorkloadClient, process: int, member: str, request: Request, limit: Duration | None = None
@@ -282,7 +321,9 @@ class WorkloadRunner:
             was_read = False
         await self._flush(sink)
         if not self._unwritable:
-            sink.record(ev.WorkloadFinished(workload=name, final_read=was_read))
+            sink.record(
+                ev.WorkloadFinished(workload=name, final_read=was_read, disagreement=self._workloads[name].disagreement)
+            )
 
     async def cancel(self) -> None:
         """Stop the clients at once. Their operations in progress keep an unknown outcome."""

@@ -324,10 +324,14 @@ class OperationsFlushed(Event, frozen=True, kw_only=True, tag="operations.flushe
 
 
 class WorkloadFinished(Event, frozen=True, kw_only=True, tag="workload.finished"):
-    """A workload's clients have stopped, and its whole history is stored. ``final_read``: it read the final state."""
+    """A workload's clients have stopped, and its whole history is stored. ``final_read``: it read the final state.
+
+    ``disagreement``: how the members' final states differed, if that is why there is no final read.
+    """
 
     workload: str
     final_read: bool
+    disagreement: str = ""
 
 
 class SourceDescribed(Event, frozen=True, kw_only=True, tag="source.described"):
