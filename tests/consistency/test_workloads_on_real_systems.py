@@ -23,6 +23,7 @@ pytestmark = [
 RUNS = range(int(os.environ.get("MESHKIT_CHAOS_CONSISTENCY_RUNS", "1")))
 CLIENT = Path(__file__).parents[2] / "examples/workload-client/client.py"
 SECRET = "hunter2-very-secret"
+LONE_SURROGATE = "print(json.dumps({'type': 'info', 'error': chr(0xD800)}), flush=True); continue"
 
 
 @pytest.fixture
@@ -163,7 +164,7 @@ def test_an_attached_system_is_written_only_with_the_flag_and_keeps_its_secrets(
     assert SECRET not in json.dumps(exported(sandbox))
 
 
-@pytest.mark.parametrize("trouble", ["pass", "os._exit(1)", "time.sleep(60)", "print('debugging', flush=True)"])
+@pytest.mark.parametrize("trouble", ["pass", "os._exit(1)", "time.sleep(60)", "print('debugging', flush=True)", LONE_SURROGATE])
 def test_a_program_that_misbehaves_is_restarted(sandbox, attached_redis, trouble):
     """The operation during which it crashed, hung or printed something else is unknown, and no write counts as lost."""
     source = CLIENT.read_text().replace("import sys", "import os, sys, time")

@@ -162,3 +162,9 @@ def test_leaks_are_reported_by_file_and_secret_name(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(tmp_path / "logs" / "a.log")
     assert find_leaks(tmp_path, redactor) == [ev.SecretLeaked(secret="TOKEN", file="logs/a.log")]
     assert find_leaks(tmp_path, Redactor({})) == []
+
+
+@pytest.mark.parametrize("value", ["pässwörd-Kx7L", "пароль-123456", "café\tau-lait"])
+def test_a_secret_that_is_printed_as_bytes_is_redacted(value):
+    """A client program in Python easily prints the ``repr`` of a reply."""
+    assert Redactor({"A": value}).text(f"got {value.encode()!r}") == "got b'[secret A]'"

@@ -293,3 +293,14 @@ def test_missing_cluster_and_missing_nightly_are_both_reported(golden) -> None:
     assert world.sent()[0].message.title == golden
     assert world.sent()[-1].message.lead.startswith("eu2 started"), "the run that arrived last"
     assert describe_nightly_status(nightly, history=reader, deliveries=(), now=NOW) == golden
+
+
+def test_an_open_gate_is_reported_to_the_scenarios_former_owner() -> None:
+    """The channel that heard of the blocked gate hears that it opened, although its route no longer matches."""
+    failed = structs.replace(make_result("fail"), owner="ann")
+    world, found = NotifySimulator(make_routing(routes="[{id: ann, to: [chat], owners: [ann]}]")), []
+    for decision, result in ((BLOCKED, failed), (OPEN, structs.replace(failed, owner="bo"))):
+        actions = decide_gate(decision, history=make_history(result), deliveries=world.told, routing=world.routing, now=NOW)
+        world.take(actions)
+        found += occasions(actions)
+    assert found == ["gate-blocked", "gate-opened"]
