@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, product
-from pathlib import PurePath
 
 from msgspec import Struct, structs
 
@@ -146,7 +145,7 @@ def _find_environment_paths(evidence: Evidence, sources: ScenarioSources) -> dic
     for path, sample in {one.context.environment: one for one in results if one.runs and one.context.environment}.items():
         record = sources.recorded(sample.invocation) if not sources.in_build(path) else None
         used = record.environments.get(sample.scenario) if record is not None else None
-        if used is not None and PurePath(used.path).name == PurePath(path).name and sources.in_build(used.path):
+        if used is not None and used.path.split("/")[-1] == path.split("/")[-1] and sources.in_build(used.path):
             found[path] = used.path
     return found
 

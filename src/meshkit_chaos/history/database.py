@@ -273,12 +273,13 @@ def _enable_wal(connection: sqlite3.Connection) -> None:
 
     SQLite does not apply its busy timeout here: if two connections switch a new file at once, one of them fails immediately.
     """
-    deadline = time.monotonic() + _BUSY_TIMEOUT_MS / 1000
+    clock = SystemClock()
+    deadline = clock.monotonic_ns() + _BUSY_TIMEOUT_MS * 10**6
     while True:
         try:
             connection.execute("PRAGMA journal_mode = WAL").close()
         except sqlite3.OperationalError as error:
-            if not _is_busy(error) or time.monotonic() >= deadline:
+            if not _is_busy(error) or clock.monotonic_ns() >= deadline:
                 raise
             time.sleep(_WAL_RETRY_S)
         else:
