@@ -21,7 +21,7 @@ from meshkit_chaos.report.html_view_models import _summarise_untimed_finding
 from meshkit_chaos.scenario.scenario_test_loader import load_tests
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
-from meshkit_chaos.slo.workload import Reply
+from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply
 
 OPERATIONS = {
     "set": ["add", "read"],
@@ -535,3 +535,44 @@ def test_a_what_if_cannot_change_what_was_measured(change, code):
     write_scenarios(workload=make_workload("set"), indicators={"served": indicator | change}, objectives=objectives)
     ended = command("judge", "run", "--file", "chaos-scenarios.yaml")
     assert (ended.code, "changes what served measures" in ended.out) == (code, bool(code)), ended
+
+
+def test_an_allowed_loss_does_not_cover_a_key_that_is_gone(monkeypatch):
+    """Each key is checked separately."""
+    apply = WorkloadStore.apply
+
+    def drop_key(store, model, member, request, behaviour):
+        return (
+            Reply("ok")
+            if request.f == "read" and request.key.endswith("-1")
+            else apply(store, model, member, request, behaviour)
+        )
+
+    monkeypatch.setattr(WorkloadStore, "apply", drop_key)
+    write_scenarios({"consistent": "data", "lose": "10m"}, workload=make_workload("set") | {"keys": 3})
+    assert simulate("")["consistent-data"].verdict == "inconclusive"
+
+
+@pytest.mark.parametrize(("kind", "position"), [("register", 0), ("register", 30), ("set", 1)])
+def test_a_value_that_cannot_be_extracted_is_no_pass(monkeypatch, kind, position):
+    """It may be corrupt data, which must not be ignored like a read that timed out."""
+    apply, reads = WorkloadStore.apply, count()
+
+    def corrupt_one(store, model, member, request, behaviour):
+        corrupt = request.f == "read" and next(reads) == position
+        return Reply("unknown", error=f"{UNREADABLE_VALUE}: xx") if corrupt else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", corrupt_one)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "1 successful read returned" in finding.sentence) == ("inconclusive", True)
+
+
+@pytest.mark.parametrize("change", [{}, {"keys": 2}, {"every": "1s"}, make_workload("register")])
+def test_a_what_if_cannot_change_a_workload(change):
+    """The recorded history is no evidence for other requests."""
+    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    simulate("")
+    write_scenarios({"consistent": "data"}, workload=make_workload("set") | change)
+    ended = command("judge", "run", "--file", "chaos-scenarios.yaml", "--format", "json")
+    assert (ended.code, json.loads(ended.out)["what_if"]) == ((2, True) if change else (0, False))

@@ -17,6 +17,7 @@ from meshkit_chaos.consistency.set_checker import check_set
 from meshkit_chaos.slo.workload import ModelName
 
 ValueShape = Literal["any", "list", "pair", "token"]
+_MANY_WRITES: Final = 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +77,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     """The result of checking a history. ``acknowledged`` counts the model's successful writes.
 
     ``doubt`` says why a history without anomalies does not pass. ``values_read``: whether any ``read`` returned a value.
-    ``processes``: the number of process ids.
+    ``processes``: the number of process ids. ``emptied``: one key lost all of its many acknowledged writes.
     """
 
     model: ModelName
@@ -86,6 +87,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     doubt: str
     values_read: bool
     processes: int
+    emptied: bool
 
     @property
     def verdict(self) -> Literal["pass", "fail", "inconclusive"]:
@@ -143,8 +145,15 @@ def check_history(
         anomalies=anomalies,
         doubt=doubt,
         processes=len({one.process for one in operations}),
+        emptied=any(map(_is_emptied, by_key.values(), results)),
         values_read=any(one.f == "read" and one.value is not None for one in operations),
     )
+
+
+def _is_emptied(operations: Sequence[Operation], result: KeyResult) -> bool:
+    """Return whether one key lost all of its acknowledged writes, and they were too many to be a coincidence."""
+    lost = next((len(one.affected) for one in result.anomalies if one.kind == "lost"), 0)
+    return lost >= _MANY_WRITES and lost == sum(one.outcome == "ok" and one.f in ("add", "enqueue") for one in operations)
 
 
 def _check_key(operations: Sequence[Operation], model: ModelName, *, budget: int, witness: bool, minimise: bool) -> KeyResult:

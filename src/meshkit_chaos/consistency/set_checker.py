@@ -21,7 +21,8 @@ from meshkit_chaos.consistency.operations import (
 def check_set(operations: Sequence[Operation]) -> KeyResult:
     """Find the lost and the unexpected values of one set.
 
-    Only the last read shows a loss, because an earlier one may merely be stale. Reads that overlap with it count too.
+    Only the last read shows a loss, because an earlier one may merely be stale. Reads that overlap with it are just as final,
+    so a value is lost if all of them lack it, and in doubt if only some do.
     """
     reads = [one for one in operations if one.f == "read" and one.outcome == "ok"]
     adds = [one for one in operations if one.f == "add"]
@@ -30,15 +31,20 @@ def check_set(operations: Sequence[Operation]) -> KeyResult:
         return KeyResult(doubt="there is no final read" if acknowledged else "")
     lost: dict[int, Operation] = {}
     lacking: list[Operation] = []
-    doubt = ""
+    doubt, returned = "", set[Hashable]()
     for read in (one for one in reads if one.end > reads[-1].start):
         present = set(map(hashable, read.value or ()))
+        returned |= present
         missing = [one for one in acknowledged if hashable(one.value) not in present]
         if certain := {one.start: one for one in missing if one.end < read.start}:
             lost |= certain
             lacking.append(read)
         if read is reads[-1] and len(certain) < len(missing):
             doubt = "there is no final read: the last read began before the last write was acknowledged"
+    if disputed := [start for start, one in lost.items() if hashable(one.value) in returned]:
+        doubt = doubt or "the last reads overlap, and only some of them returned every acknowledged value"
+        for start in disputed:
+            del lost[start]
     anomalies = _find_unexpected(adds, reads)
     if lost:
         affected = in_order(lost.values())

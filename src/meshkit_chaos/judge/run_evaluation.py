@@ -102,7 +102,7 @@ def differs_for_evaluation(scenario: Scenario, recorded: Scenario) -> bool:
     """Return whether a scenario differs from the recorded one in any part that affects the verdict."""
     return any(
         getattr(scenario, part) != getattr(recorded, part)
-        for part in ("id", "objectives", "indicators", "steady_state", "rollback")
+        for part in ("id", "objectives", "indicators", "steady_state", "rollback", "workloads")
     )
 
 
@@ -146,17 +146,22 @@ def _collect_findings(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _judge_changed_probes(record: Record, scenario: Scenario) -> Iterator[Finding]:
-    """Yield an inconclusive finding if a what-if scenario changes what a probe asks, because only its answers are recorded."""
-    recorded = {one.name: one.probe for one in record.started.plan.scenario.indicators} if record.started else {}
-    for indicator in scenario.indicators:
-        if (before := recorded.get(indicator.name)) and indicator.probe and indicator.probe.check != before.check:
-            yield Finding(
-                about="assumption",
-                id=f"same-probe-{indicator.name}",
-                verdict="inconclusive",
-                sentence=f"the file changes what {indicator.name} measures, but its results here use the recorded samples",
-                hint="run the scenario again; only thresholds and limits can be changed afterwards",
-            )
+    """Yield an inconclusive finding for each probe or workload that a what-if changes, because only its answers are stored."""
+    recorded = record.started.plan.scenario if record.started else scenario
+    checks = {one.name: one.probe.check for one in recorded.indicators if one.probe}
+    workloads = {one.name: one for one in recorded.workloads}
+    changed = [
+        one.name for one in scenario.indicators if one.probe and checks.get(one.name, one.probe.check) != one.probe.check
+    ]
+    changed += (one.name for one in scenario.workloads if workloads.get(one.name, one) != one)
+    for name in dict.fromkeys(changed):
+        yield Finding(
+            about="assumption",
+            id=f"same-requests-{name}",
+            verdict="inconclusive",
+            sentence=f"the file changes what {name} measures, but its results here come from the recorded run",
+            hint="run the scenario again; only thresholds and limits can be changed afterwards",
+        )
 
 
 def _is_control_run(record: Record) -> bool:

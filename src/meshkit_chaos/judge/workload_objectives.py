@@ -16,8 +16,8 @@ from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts,
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
 from meshkit_chaos.slo import Objective
-from meshkit_chaos.slo.workload import EXTRA_OUTPUT, Workload
-from meshkit_chaos.text_formatting import format_duration, format_lower_bound, format_upper_bound
+from meshkit_chaos.slo.workload import EXTRA_OUTPUT, UNREADABLE_VALUE, Workload
+from meshkit_chaos.text_formatting import format_count, format_duration, format_lower_bound, format_upper_bound
 
 _SHORTEST_FAULT_NS: Final = 10**9
 """How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""
@@ -40,7 +40,7 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0
     if may_lose and _is_everything_lost(result):
-        doubt = doubt or "a loss by design leaves some values, and the final read returned none"
+        doubt = doubt or "a loss by design leaves some values, and the final read of a key returned none"
     verdict: VerdictName = "inconclusive" if doubt else "pass"
     if result.anomalies and not (only_loss and may_lose and lost_for <= may_lose):
         verdict = "fail"
@@ -80,8 +80,15 @@ def _check_workload(record: Record, workload: Workload) -> HistoryResult:
     if bare := next((one for one in operations if one.f in extracting and (one.outcome, one.value) == ("ok", None)), None):
         doubt = f"a successful {bare.f} returned no fencing token; check that its `value` matches the response"
         return structs.replace(result, doubt=doubt)
-    doubt = result.doubt or _find_missed_faults(record, workload, operations)
+    doubt = result.doubt or _find_unreadable_values(record, workload) or _find_missed_faults(record, workload, operations)
     return structs.replace(result, doubt=doubt or _find_untested_guarantee(workload, operations, result))
+
+
+def _find_unreadable_values(record: Record, workload: Workload) -> str:
+    """Return a doubt if successful reads had a value that could not be extracted, because it may be corrupt data."""
+    errors = read_errors(record.histories[workload.name].splitlines())
+    count = sum(error.startswith(f"read: {UNREADABLE_VALUE}") for error in errors)
+    return f"{format_count(count, 'successful read')} returned a value that could not be extracted" if count else ""
 
 
 def _find_untested_guarantee(workload: Workload, operations: Sequence[Operation], result: HistoryResult) -> str:
@@ -111,7 +118,8 @@ def _find_missed_faults(record: Record, workload: Workload, operations: Sequence
 
 
 def _is_everything_lost(result: HistoryResult) -> bool:
-    return any(one.kind == "lost" and len(one.affected) == result.acknowledged for one in result.anomalies)
+    """Return whether the final read lacks every acknowledged write, or every write to one key."""
+    return result.emptied or any(one.kind == "lost" and len(one.affected) == result.acknowledged for one in result.anomalies)
 
 
 def _shortest_loss(lost: Anomaly) -> int:

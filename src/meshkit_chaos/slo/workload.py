@@ -11,6 +11,7 @@ from meshkit_chaos.slo.quantities import Duration
 
 ModelName = Literal["set", "register", "queue", "lock"]
 MemberChoice = Literal["sticky", "random", "each"]
+UNREADABLE_VALUE: Final = "the value cannot be read from the response"
 EXTRA_OUTPUT: Final = "the program wrote more than one line for an operation"
 """The error which shows that a line of a client program may have been taken for the outcome of the wrong operation."""
 

@@ -16,7 +16,7 @@ from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.network.member_http_clients import SEND_ONCE_REQUEST
 from meshkit_chaos.network.namespace_control_client import Streams
 from meshkit_chaos.slo import HttpCheck, TcpCheck
-from meshkit_chaos.slo.workload import Reply, Request, RequestTemplate, Workload
+from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Request, RequestTemplate, Workload
 
 _MAX_RESPONSE_BYTES: Final = 32 * 1024 * 1024
 _CHUNK_BYTES: Final = 65536
@@ -70,7 +70,7 @@ class RequestClient:
         try:
             return Reply("ok", extract_value(source, response, many=many))
         except (ValueError, RecursionError) as error:
-            return Reply("unknown", error=f"the value cannot be read from the response: {error}")
+            return Reply("unknown", error=f"{UNREADABLE_VALUE}: {error}")
 
     async def _send_http(self, check: HttpCheck) -> tuple[bool, bool, bytes]:
         """Return whether the status is a real answer, whether the whole check succeeded, and the body."""
