@@ -164,9 +164,9 @@ def _compare_swapped(
     """Compare a run that used the build's environment file ``path`` with the file that the required scenario names instead.
 
     A build may change its settings, but not hide them by naming a second file with easier ones. Returns None if the required
-    scenario names ``path`` too, or if the build lacks the file that it names.
+    scenario names ``path`` too, perhaps under a later name, or if the build lacks the file that it names.
     """
-    if any(definition.environment == path for definition in defined):
+    if any(path in (definition.environment, definition.built_environment) for definition in defined):
         return None
     named = ((definition, sources.own_environment(definition.environment)) for definition in defined)
     comparisons = (_SettingsComparison(ran, own, (definition,), swapped=True) for definition, own in named if own is not None)

@@ -14,9 +14,9 @@ from msgspec import Struct, structs
 from meshkit_chaos.gate.decision_data_model import Comparison
 from meshkit_chaos.gate.exact_statistics import fisher_min_p_value
 from meshkit_chaos.gate.policy_data_model import MAX_BASELINE_RUNS, Regression
-from meshkit_chaos.gate.release_comparison import candidate_sample, compare_with_releases, group_releases
+from meshkit_chaos.gate.release_comparison import candidate_sample, compare_with_releases, find_objective, group_releases
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
-from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.history.injection_window_grouping import distinct_windows, filter_by_window
 from meshkit_chaos.history.result_grouping_by_cluster import group_by_cluster
 from meshkit_chaos.slo import Ratio
@@ -131,7 +131,7 @@ def _compare_by_window(
     The injection window is the period in which a run injects its fault at a random offset. Runs with a fixed offset are not
     compared. ``new`` holds results of a single class. ``prefix`` is prepended to the text of each comparison.
     """
-    old = _filter_by_class(earlier, new[0].environment_class)
+    old = _follow_objective_rename(_filter_by_class(earlier, new[0].environment_class), objective, new)
     windows = [window for window in distinct_windows(new) if window >= 0]
     found: list[Comparison] = []
     for window in windows:
@@ -139,6 +139,25 @@ def _compare_by_window(
         before = group_releases(filter_by_window(old, window), rules.baseline)
         found += compare_with_releases(objective, new=sample, earlier=before, rules=_split_false_alarms(rules, len(windows)))
     return [structs.replace(one, sentence=prefix + one.sentence) for one in found]
+
+
+def _follow_objective_rename(
+    earlier: Sequence[PastScenario], objective: str, new: Sequence[PastScenario]
+) -> list[PastScenario]:
+    """Give an objective its current id in earlier results, so that a rename does not discard the baseline.
+
+    An earlier objective is the same one if it is the only one on that indicator whose id is no longer in use.
+    """
+    current = next((run.objectives for result in new for run in result.runs if find_objective(run, objective)), ())
+    indicators = {one.name: one.indicator for one in current}
+
+    def rename(run: PastRun) -> PastRun:
+        gone = [one for one in run.objectives if one.name not in indicators and one.indicator == indicators.get(objective)]
+        if len(gone) != 1 or not gone[0].indicator or find_objective(run, objective):
+            return run
+        return structs.replace(run, objectives=(*run.objectives, structs.replace(gone[0], name=objective)))
+
+    return [structs.replace(result, runs=tuple(map(rename, result.runs))) for result in earlier]
 
 
 def _filter_by_class(results: Sequence[PastScenario], environment_class: str) -> list[PastScenario]:

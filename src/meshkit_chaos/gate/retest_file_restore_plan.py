@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from functools import cache
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -43,6 +44,7 @@ class RestorePlanner:
         )
         self._scripts = cache(self._changed_scripts)
         self._link_target = cache(find_link_target)
+        self._former_paths = cache(self._find_former_paths)
 
     def plan_restores(self, defined: Sequence[DefinedScenario]) -> tuple[DefinedScenario, ...]:
         """Return the required scenarios, each with the files that a suggested command must restore."""
@@ -55,9 +57,8 @@ class RestorePlanner:
             restore = self._differs_from_build(scenario) or any(
                 file == scenario.file and commit != scenario.commit for file, commit in restored
             )
-            files = (
-                {scenario.scenario.id: scenario.file} if (scenario.file, scenario.scenario.id) in self._same_file else in_build
-            )
+            same = self._find_in_same_file(scenario)
+            files = {scenario.scenario.id: same.file} if same is not None else in_build
             scenario = structs.replace(scenario, restore=restore, stricter=self._is_stricter(scenario), in_build=files)
             required, own = self._environment(scenario.environment, scenario.commit), self._find_build_environment(scenario)
             scenario = structs.replace(
@@ -99,7 +100,7 @@ class RestorePlanner:
 
         A tighter time limit alone does not matter, because it can be applied to the measured time.
         """
-        own = self._same_file.get((defined.file, defined.scenario.id)) or self._same_id.get(defined.scenario.id)
+        own = self._find_in_same_file(defined) or self._same_id.get(defined.scenario.id)
         if own is None or defined.commit == self._build:
             return False
         required, present = (self._environment(each.environment, each.commit) for each in (defined, own))
@@ -113,13 +114,44 @@ class RestorePlanner:
         if required is None:
             return ""
         earlier = (other.environment for other in self._built if other.scenario.id in (defined.scenario.id, defined.was))
-        if certain := next((path for path in (defined.environment, *earlier) if self._environment(path, self._build)), ""):
+        candidates = chain((defined.environment,), self._moved_environments(defined), earlier)
+        if certain := next((path for path in candidates if self._environment(path, self._build)), ""):
             return certain
         paths = dict.fromkeys(other.environment for other in self._built)
         others = {path: own for path in paths if (own := self._environment(path, self._build)) is not None}
         moved = [path for path in others if not self._environment(path, defined.commit)]
         alike = [path for path, own in others.items() if runs_same_programs(own, required)]
         return min((*moved, *alike), key=lambda path: len(find_environment_relaxations(required, others[path])), default="")
+
+    def _moved_environments(self, defined: DefinedScenario) -> Iterator[str]:
+        """Yield the build's paths of a scenario's environment file if it has moved, the most certain first.
+
+        The scenario file is the better guide, because git may confuse environment files that are nearly equal.
+        """
+        file = self._former_file(defined)
+        named = (one.environment for one in self._built if one.file == file)
+        yield from (path for path in named if not self._environment(path, defined.commit))
+        yield self._former_paths(defined.commit).get(defined.environment, "")
+
+    def _former_file(self, defined: DefinedScenario) -> str:
+        """Return the path that a scenario's file has in the build."""
+        if any(one.file == defined.file for one in self._built):
+            return defined.file
+        return self._former_paths(defined.commit).get(defined.file, defined.file)
+
+    def _find_in_same_file(self, defined: DefinedScenario) -> DefinedScenario | None:
+        """Return the build's version of a scenario in the same file, which may have moved since."""
+        return self._same_file.get((self._former_file(defined), defined.scenario.id))
+
+    def _find_former_paths(self, commit: str) -> dict[str, str]:
+        """Map each file that moved between the build and a commit to its path in the build."""
+        if self._build in ("", commit):
+            return {}
+        top = git_output(Path(), "rev-parse", "--show-toplevel")
+        options = ("--name-status", "--find-renames", "--no-relative", "--diff-filter=R", "-z")
+        words = git_output(Path(), "diff", *options, self._build, commit).split("\0")
+        old, new = ([os.path.relpath(Path(top, name)) for name in words[start::3]] for start in (1, 2))
+        return dict(zip(new, old, strict=False))
 
     def _with_environment_needs(self, defined: DefinedScenario, own_path: str) -> DefinedScenario:
         """Return a scenario with the environment files, keys and scripts that the build's checkout needs for it."""

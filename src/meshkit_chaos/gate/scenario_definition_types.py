@@ -142,10 +142,16 @@ def closest_definition(
     """Return the definition that a recorded scenario most resembles: by its content, and then by its environment file."""
     used = PurePath(environment.path if environment is not None else "")
 
-    def distance(definition: DefinedScenario) -> tuple[int, bool, bool, int]:
+    def distance(definition: DefinedScenario) -> tuple[int, bool, bool, bool, int]:
         """Return a sort key for how much a definition differs from the scenario that was run. The closest sorts first."""
         named = PurePath(definition.environment)
         weaker, stricter = find_relaxations(definition.scenario, ran), find_relaxations(ran, definition.scenario)
-        return len(weaker), named != used, named.name != used.name, len(stricter)
+        return (
+            len(weaker),
+            named != used,
+            PurePath(definition.built_environment) != used,
+            named.name != used.name,
+            len(stricter),
+        )
 
     return min(variants, key=distance)

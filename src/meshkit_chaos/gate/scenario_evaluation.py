@@ -423,7 +423,9 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
 
     def is_covered(wanted: DefinedScenario) -> bool:
         """Return whether a passing run was at least as strict as this version of the scenario."""
-        others = {one.environment for one in case.variants} - {wanted.environment}
+        named = {one.environment for one in case.variants}
+        own = {wanted.environment} | ({wanted.built_environment} - named)  # the build may have the file under an older path
+        others = (named | {one.built_environment for one in case.variants if one.built_environment}) - own
         alike = (one for one, context in ran if (context.environment or one.environment) not in others)
         return any(not find_relaxations(wanted.scenario, one.scenario) for one in alike)
 

@@ -1,0 +1,107 @@
+"""Tests of builds with two scenario files and two environments, which the default branch has since moved or renamed."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+from gate_repository import git
+from in_process_cli import command
+from life_model import FAST, LAX, MESH, POLICY, SLOW
+from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
+
+MOVES = {
+    "directory": [("chaos", "tests")],
+    "environment": [("chaos/tls-env.yaml", "chaos/secure-env.yaml")],
+    "both files": [("chaos/tls-env.yaml", "chaos/secure-env.yaml"), ("chaos/tls.yaml", "chaos/secure.yaml")],
+}
+
+
+def write_file(name, *ids):
+    file = Path(f"chaos/{name}.yaml")
+    write_scenarios(*ids, file=str(file))
+    file.write_text(file.read_text().replace("../mesh.yaml", f"{name}-env.yaml"))
+
+
+def start_two_environments(folder, monkeypatch, *, first, tls_takes, tls_id):
+    """Commit two scenario files with an environment each, run only the first, and return the build."""
+    start_repository(folder, monkeypatch)
+    git("rm", "-q", "chaos-scenarios.yaml", "mesh.yaml")
+    for name, scenario, takes in ((first, "a", FAST), ("tls", tls_id, tls_takes)):
+        write_file(name, scenario)
+        Path(f"chaos/{name}-env.yaml").write_text((MESH % takes).replace("200ms", f"{len(name)}00ms"))
+    build = commit_and_push()
+    imported_run("--file", f"chaos/{first}.yaml")
+    return build
+
+
+def move(how):
+    if how != "directory":
+        file = Path("chaos/tls.yaml")
+        file.write_text(file.read_text().replace("tls-env", "secure-env"))
+    git("add", "-A")
+    for old, new in MOVES[how]:
+        git("mv", old, new)
+    commit_and_push()
+
+
+def follow_advice(build):
+    """Run the suggested commands in a checkout of the build."""
+    lines = [line for item in gate_decision(build)["items"] for line in item["commands"]]
+    git("checkout", "-q", "--detach", build)
+    for number, line in enumerate(lines):
+        for program, *words in map(shlex.split, line.split(" && ")):
+            if program == "git":
+                git(*words)
+            else:
+                assert command(*words, "--out", f"results/again-{number}").code in (0, 1), line
+                command("history", "import", f"results/again-{number}")
+    git("clean", "-fdq", "--", "chaos", "tests")
+    git("checkout", "-qf", "main")
+
+
+@pytest.mark.parametrize("how", MOVES)
+@pytest.mark.parametrize(("first", "tls_id", "added"), [("plain", "a", ()), ("zone", "a", ()), ("plain", "b", ("c",))])
+@pytest.mark.parametrize(("takes", "codes"), [(FAST, set()), (SLOW, {"failed"})])
+def test_the_advice_uses_the_scenarios_own_environment(tmp_path, monkeypatch, how, first, tls_id, added, takes, codes):
+    """A scenario that the build has not run is tested with the build's version of its own environment, not the other one."""
+    build = start_two_environments(tmp_path, monkeypatch, first=first, tls_takes=takes, tls_id=tls_id)
+    write_file("tls", tls_id, *added)
+    move(how)
+    follow_advice(build)
+    blocking = blocking_codes(build)
+    assert (set(blocking.values()), all(name in blocking for name in added)) == (codes, bool(codes) or not added)
+
+
+@pytest.mark.parametrize("how", MOVES)
+def test_a_fully_tested_build_stays_open(tmp_path, monkeypatch, how):
+    """Moving files on the default branch takes no evidence away."""
+    build = start_two_environments(tmp_path, monkeypatch, first="plain", tls_takes=FAST, tls_id="a")
+    imported_run("--file", "chaos/tls.yaml")
+    move(how)
+    assert blocking_codes(build) == {}
+
+
+def test_a_run_in_the_other_files_former_environment_does_not_count(tmp_path, monkeypatch):
+    """The second file needs its own environment, under whichever path the build has it."""
+    build = start_two_environments(tmp_path, monkeypatch, first="plain", tls_takes=SLOW, tls_id="a")
+    imported_run("--file", "chaos/tls.yaml", "--env", "chaos/plain-env.yaml")
+    move("directory")
+    assert blocking_codes(build) == {"a": "missing"}
+
+
+def test_a_renamed_objective_keeps_its_baseline(tmp_path, monkeypatch):
+    """Earlier releases have the objective under its old id, and the regression is still found."""
+    start_repository(tmp_path, monkeypatch)
+    rules = "regression: {baseline: {subject: {branch: main}, lag: 0s}, until_baseline: absolute-only}\n"
+    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], regression: on, runs: 5') + rules)
+    write_scenarios("a", limit=LAX)
+    commit_and_push()
+    imported_run("--repeat", "12")
+    file = Path("chaos-scenarios.yaml")
+    file.write_text(file.read_text().replace("{converge:", "{id: election, converge:"))
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    commit_and_push()
+    imported_run("--repeat", "5")
+    assert blocking_codes() == {"a": "regression"}
