@@ -565,7 +565,7 @@ def test_a_value_that_cannot_be_extracted_is_no_pass(monkeypatch, kind, position
     monkeypatch.setattr(WorkloadStore, "apply", corrupt_one)
     write_scenarios({"consistent": "data"}, workload=make_workload(kind))
     finding = simulate("")["consistent-data"]
-    assert (finding.verdict, "1 successful read returned" in finding.sentence) == ("inconclusive", True)
+    assert (finding.verdict, "1 successful operation returned" in finding.sentence) == ("inconclusive", True)
 
 
 @pytest.mark.parametrize("change", [{}, {"keys": 2}, {"every": "1s"}, make_workload("register")])
@@ -576,3 +576,20 @@ def test_a_what_if_cannot_change_a_workload(change):
     write_scenarios({"consistent": "data"}, workload=make_workload("set") | change)
     ended = command("judge", "run", "--file", "chaos-scenarios.yaml", "--format", "json")
     assert (ended.code, json.loads(ended.out)["what_if"]) == ((2, True) if change else (0, False))
+
+
+@pytest.mark.parametrize(
+    ("kind", "f", "value"), [("lock", "acquire", "none"), ("lock", "acquire", ""), ("claims", "claim", "x"), ("set", "read", 7)]
+)
+def test_a_success_with_a_value_of_the_wrong_type_is_no_pass(monkeypatch, kind, f, value):
+    """A grant with an unusable token may be the one that overlaps with another."""
+    apply, successes = WorkloadStore.apply, count()
+
+    def corrupt_one(store, model, member, request, behaviour):
+        reply = apply(store, model, member, request, behaviour)
+        return Reply("ok", value) if (request.f, reply.outcome) == (f, "ok") and next(successes) == 1 else reply
+
+    monkeypatch.setattr(WorkloadStore, "apply", corrupt_one)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "could not be extracted" in finding.sentence) == ("inconclusive", True)

@@ -80,15 +80,15 @@ def _check_workload(record: Record, workload: Workload) -> HistoryResult:
     if bare := next((one for one in operations if one.f in extracting and (one.outcome, one.value) == ("ok", None)), None):
         doubt = f"a successful {bare.f} returned no fencing token; check that its `value` matches the response"
         return structs.replace(result, doubt=doubt)
-    doubt = result.doubt or _find_unreadable_values(record, workload) or _find_missed_faults(record, workload, operations)
+    doubt = _find_unreadable_values(record, workload) or result.doubt or _find_missed_faults(record, workload, operations)
     return structs.replace(result, doubt=doubt or _find_untested_guarantee(workload, operations, result))
 
 
 def _find_unreadable_values(record: Record, workload: Workload) -> str:
-    """Return a doubt if successful reads had a value that could not be extracted, because it may be corrupt data."""
+    """Return a doubt if successful operations had a value that could not be extracted, because it may be corrupt data."""
     errors = read_errors(record.histories[workload.name].splitlines())
-    count = sum(error.startswith(f"read: {UNREADABLE_VALUE}") for error in errors)
-    return f"{format_count(count, 'successful read')} returned a value that could not be extracted" if count else ""
+    count = sum(error.partition(": ")[2].startswith(UNREADABLE_VALUE) for error in errors)
+    return f"{format_count(count, 'successful operation')} returned a value that could not be extracted" if count else ""
 
 
 def _find_untested_guarantee(workload: Workload, operations: Sequence[Operation], result: HistoryResult) -> str:

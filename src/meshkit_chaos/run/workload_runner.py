@@ -30,7 +30,7 @@ from meshkit_chaos.run.workload_operations import OperationChooser, final_operat
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Band, CheckResult, Duration, Probe
 from meshkit_chaos.slo.probe import WorkloadCheck
-from meshkit_chaos.slo.workload import Reply, Request, Workload
+from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Request, Workload
 
 _WITHOUT_EFFECT: Final = frozenset({"read", "claim"})
 _EVENT_TYPES: Final[Mapping[str, Literal["ok", "fail", "info"]]] = {"ok": "ok", "fail": "fail", "unknown": "info"}
@@ -218,7 +218,7 @@ class _RunningWorkload:
         """Apply the rules that hold for every kind of client."""
         shape = MODELS[self.workload.model].reads.get(f, "any")
         if reply.outcome == "ok" and not fits_shape(reply.value, shape):
-            reply = Reply("unknown", error=f"the value is not a {'list' if shape == 'list' else 'number'}")
+            reply = Reply("unknown", error=f"{UNREADABLE_VALUE}: it is not a {'list' if shape == 'list' else 'number'}")
         if reply.outcome == "unknown" and f in _WITHOUT_EFFECT:
             return Reply("fail", error=reply.error)
         if reply.outcome == "fail" and f == "release":  # the client no longer uses the lock, and a lease may expire
