@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import html
+import io
 import json
 import re
 from collections.abc import Callable
@@ -22,6 +23,7 @@ from meshkit_chaos.environments.secret_resolution_and_redaction import (
     read_secret,
     with_absolute_paths,
 )
+from meshkit_chaos.environments.subprocess_with_timeout import describe_last_output
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription, SecretSource
@@ -168,3 +170,13 @@ def test_leaks_are_reported_by_file_and_secret_name(tmp_path: Path) -> None:
 def test_a_secret_that_is_printed_as_bytes_is_redacted(value):
     """A client program in Python easily prints the ``repr`` of a reply."""
     assert Redactor({"A": value}).text(f"got {value.encode()!r}") == "got b'[secret A]'"
+
+
+@pytest.mark.parametrize(
+    ("secret", "separator"), [("Zq9sEcReTvAlUe77", " "), ("Zq9s EcReT vAlUe77", "\n"), ("Zq9svAlUe77", "")]
+)
+def test_the_tail_of_a_commands_output_never_starts_inside_a_secret(secret, separator):
+    """Only a whole secret can be redacted."""
+    for padding in range(1970, 2005):
+        output = io.BytesIO(f"{'start ' * 9}{secret}{separator}{'x' * padding}".encode())
+        assert "Ue77" not in Redactor({"A": secret}).text(describe_last_output(output))

@@ -201,8 +201,11 @@ def describe_last_output(*files: IO[bytes]) -> str:
     """Describe the end of a command's output files, in the given order, for an error message."""
     parts = []
     for file in files:
-        file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
-        parts.append(file.read().decode(errors="replace").strip())
+        start = file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
+        text = file.read().decode(errors="replace").strip()
+        if start:  # the cut may be inside a secret, whose rest would not be redacted
+            text = "… " + text.partition("\n" if "\n" in text else " ")[2]
+        parts.append(text)
     output = "\n".join(part for part in parts if part)
     return f"last output: {output}" if output else "it printed nothing"
 
