@@ -115,8 +115,10 @@ def portable_path(path: str) -> str:
     file = Path(path)
     if not (file.is_absolute() or os.pardir in file.parts) or not file.is_file():
         return path
-    folder, here = file.parent.resolve(), Path.cwd()
-    return str(folder.relative_to(here) / file.name) if folder.is_relative_to(here) else path
+    try:
+        return str(file.parent.resolve().relative_to(Path.cwd()) / file.name)
+    except (ValueError, OSError):  # the file is elsewhere, or the working directory was deleted
+        return path
 
 
 @contextmanager
