@@ -67,7 +67,7 @@ def explain_route(routing: Routing, channel: Channel, event: RoutedEvent) -> str
 def explain_reply_route(routing: Routing, channel: Channel, event: RoutedEvent, *, opened_by: Occasion) -> str:
     """Explain the route of an event that ends a thread, which the occasion ``opened_by`` opened on the channel.
 
-    The scenario's owner or labels may have changed since, and those who were told of a problem must still hear that it ended.
+    A channel that was notified of a problem must also get its resolution, even if the scenario's owner or labels have changed.
     """
     if why := explain_route(routing, channel, event):
         return why
