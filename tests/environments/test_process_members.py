@@ -8,6 +8,7 @@ import os
 import shutil
 import signal
 import subprocess
+import threading
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -299,6 +300,24 @@ def test_shared_binary_is_hashed_once(tmp_path: Path) -> None:
         for process in running:
             process.kill()
             process.wait()
+
+
+@pytest.mark.parametrize("method", ["members", "observe", "observe_each"])
+def test_binaries_are_not_hashed_on_the_event_loop(run, monkeypatch, method):
+    """A runner that did not deploy the members hashes their binaries during its baseline, while probes must stay on time."""
+    file_digest, threads = hashlib.file_digest, []
+
+    def note_thread(*arguments):
+        threads.append(threading.current_thread())
+        return file_digest(*arguments)
+
+    async def work(environment):
+        monkeypatch.setattr(process_lookup_by_marker, "_DIGESTS", {})
+        monkeypatch.setattr(hashlib, "file_digest", note_thread)
+        await getattr(environment, method)()
+        assert [thread is threading.current_thread() for thread in threads] == [False]
+
+    run(work)
 
 
 ERASE_ENVIRON_PROGRAM = (

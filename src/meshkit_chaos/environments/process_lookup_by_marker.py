@@ -8,6 +8,7 @@ contains the marker.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import hashlib
 import os
@@ -304,18 +305,34 @@ def _is_alive(process: MarkedProcess) -> bool:
 def binary_digest(pid: int) -> str:
     """Return the SHA-256 of the file that a process executes, even if it was replaced on disk; empty if unreadable.
 
-    Each file is read once, however many processes execute it, because hashing a large file delays other scheduled work.
+    Each file is read once, however many processes execute it. On an event loop, call ``hash_new_binaries`` first.
     """
-    path = Path(f"/proc/{pid}/exe")
     try:
-        stat = path.stat()  # follows the magic link to the open file itself
-        version = (stat.st_dev, stat.st_ino, stat.st_mtime_ns, stat.st_ctime_ns, stat.st_size)
-        if version not in _DIGESTS:
-            with path.open("rb") as file:
+        if (version := _binary_version(pid)) not in _DIGESTS:
+            with Path(f"/proc/{pid}/exe").open("rb") as file:
                 _DIGESTS[version] = hashlib.file_digest(file, "sha256").hexdigest()
     except OSError:
         return ""
     return _DIGESTS[version]
+
+
+async def hash_new_binaries(pids: Iterable[int]) -> bool:
+    """Fill the cache of ``binary_digest`` in a thread, and return whether there was anything to hash.
+
+    Hashing a large binary on the event loop would leave a gap in the samples, and so make the run inconclusive.
+    """
+    hashed = False
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            if _binary_version(pid) not in _DIGESTS:
+                await asyncio.to_thread(binary_digest, pid)
+                hashed = True
+    return hashed
+
+
+def _binary_version(pid: int) -> tuple[int, int, int, int, int]:
+    stat = Path(f"/proc/{pid}/exe").stat()  # follows the magic link to the open file itself
+    return stat.st_dev, stat.st_ino, stat.st_mtime_ns, stat.st_ctime_ns, stat.st_size
 
 
 def configuration_digest(pid: int) -> str:

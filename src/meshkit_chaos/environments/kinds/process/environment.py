@@ -46,7 +46,7 @@ from meshkit_chaos.environments.kinds.process.startup_order import StartSteps, s
 from meshkit_chaos.environments.kinds.process.verified_binaries import install_binary, verify_running_binaries
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
-from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, log_name
+from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, MarkedProcess, hash_new_binaries, log_name
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
@@ -252,8 +252,14 @@ class ProcessEnvironment:
             process, _ = await self._network.start(network, variables=marker_variables(self.marker, SWITCH))
             self._processes.add(process)
 
-    async def members(self) -> tuple[MemberUp, ...]:
+    async def _running_with_digests(self) -> dict[str, tuple[MarkedProcess, ...]]:
+        """Return each member's processes, after the digests of their binaries have been cached."""
         running = self._processes.running()
+        waited = await hash_new_binaries(found[0].pid for found in running.values())
+        return self._processes.running() if waited else running
+
+    async def members(self) -> tuple[MemberUp, ...]:
+        running = await self._running_with_digests()
         return tuple(
             build_member_up(spec, running.get(name), self._launches, self.state.binaries)
             for name, spec in self._long_running.items()
@@ -356,7 +362,7 @@ class ProcessEnvironment:
         Raises EnvironmentProblem if a member is running but cannot be inspected.
         """
         link_layers = await fetch_link_layers(self._network, lambda: SWITCH in self._processes.running())
-        running = self._processes.running()
+        running = await self._running_with_digests()
         self._processes.require_inspectable(running.keys() ^ self._long_running.keys())
         self._processes.shared_memory.record_new(process.pid for found in running.values() for process in found)
         names = (*self._long_running, *(() if self._network is None else (SWITCH,)))
@@ -376,7 +382,7 @@ class ProcessEnvironment:
 
         A failure to read either of these does not belong to any one member.
         """
-        running = self._processes.running()
+        running = await self._running_with_digests()
 
         def observe_member(name: str) -> MemberState | EnvironmentProblem:
             try:
