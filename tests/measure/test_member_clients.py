@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from meshkit_chaos.environments.http_tcp_command_checks import run_check
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.metric_collection.metrics_page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
+from meshkit_chaos.network.http_connection_pool import _Stream
 from meshkit_chaos.network.member_http_clients import member_client, require_usable_certificates
 from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment
@@ -174,3 +176,20 @@ def test_untrusted_certificate_is_reported_as_scrape_failure(certificates: Path)
     found = asyncio.run(work())
     assert isinstance(found, ScrapeFailure)
     assert "certificate verify failed" in found.cause
+
+
+def test_a_connection_can_be_closed_again_after_a_cancelled_close():
+    """A probe's timeout may interrupt the first close. The second, at the end of the run, must not cancel the runner."""
+
+    async def close_twice(ours):
+        stream = _Stream(*await asyncio.open_connection(sock=ours))
+        first = asyncio.create_task(stream.aclose())
+        await asyncio.sleep(0)
+        first.cancel()
+        await asyncio.wait([first])
+        await stream.aclose()
+
+    ours, theirs = socket.socketpair()
+    with theirs:
+        asyncio.run(close_twice(ours))
+        assert theirs.recv(1) == b""

@@ -72,7 +72,8 @@ class _Stream(httpcore2.AsyncNetworkStream):
     async def aclose(self) -> None:
         self._writer.transport.abort()  # an orderly TLS shutdown would wait for a member that is frozen
         with contextlib.suppress(OSError):
-            await self._writer.wait_closed()
+            # All callers await one future. If a timeout cancelled it, every later close would raise CancelledError.
+            await asyncio.shield(self._writer.wait_closed())
 
     async def start_tls(
         self,
