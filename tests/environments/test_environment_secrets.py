@@ -180,3 +180,25 @@ def test_the_tail_of_a_commands_output_never_starts_inside_a_secret(secret, sepa
     for padding in range(1970, 2005):
         output = io.BytesIO(f"{'start ' * 9}{secret}{separator}{'x' * padding}".encode())
         assert "Ue77" not in Redactor({"A": secret}).text(describe_last_output(output))
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+@pytest.mark.parametrize(
+    ("value", "leaks"),
+    [
+        (9912345600, False),
+        (0.1234567, False),
+        ([1, 123456], False),
+        ("123456", True),
+        ("pin: 123456,", True),
+        ("u1123456", True),
+    ],
+)
+def test_a_secret_of_digits_is_not_found_in_our_own_numbers(tmp_path, value, leaks, indent):
+    """A timestamp that contains it by chance neither makes the run invalid nor breaks a JSON report. Other text is redacted."""
+    redactor, data = Redactor({"pin": "123456"}), json.dumps({"t": value}, indent=indent).encode()
+    (tmp_path / "journal.jsonl").write_bytes(data)
+    (tmp_path / "member.log").write_bytes(data)
+    assert [leak.file for leak in find_leaks(tmp_path, redactor)] == ["journal.jsonl"] * leaks + ["member.log"]
+    assert (json.loads(redactor.data(data, keep_numbers=True)) != {"t": value}) == leaks
+    assert b"123456" not in redactor.data(data)

@@ -185,7 +185,7 @@ class MembershipClient:
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, ExceptionGroup) as error:
             raise _RequestFailed(self._secrets.redactor.text(str(error) or type(error).__name__)) from None
         if not response.is_success:
-            excerpt = self._secrets.redactor.text(response.text[:_MAX_QUOTED_LENGTH])
+            excerpt = self._secrets.redactor.text(response.text)[:_MAX_QUOTED_LENGTH]
             raise _RequestFailed(f"status {response.status_code}: {excerpt}")
         try:
             return json.loads(response.content)

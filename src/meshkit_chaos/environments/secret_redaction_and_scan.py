@@ -16,7 +16,7 @@ import msgspec
 from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.json_codec import convert, encode, to_plain_data
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import SAMPLES, EventRedactor
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, SAMPLES, EventRedactor
 from meshkit_chaos.run_journal.sample_block_codec import MAX_UNPACKED_BYTES
 
 _CHUNK_BYTES: Final = 8 * 1024 * 1024
@@ -75,8 +75,9 @@ def find_leaks(folder: Path, redactor: Redactor) -> list[ev.SecretLeaked]:
 def _find_secrets_in_file(path: Path, redactor: Redactor) -> tuple[str, ...]:
     """Return the names of the secrets whose values occur in a file."""
     found: set[str] = set()
+    is_record = path.parent.name == SAMPLES or path.name == JOURNAL
     for chunk in _read_decompressed(path) if path.parent.name == SAMPLES else _read_chunks(path, redactor.longest):
-        found.update(redactor.find_secrets(chunk))
+        found.update(redactor.find_secrets(chunk, skip_numbers=is_record))
     return tuple(sorted(found))
 
 

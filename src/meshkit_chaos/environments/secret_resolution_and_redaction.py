@@ -21,6 +21,9 @@ from meshkit_chaos.secret_encodings import MIN_SECRET_LENGTH, secret_forms
 from meshkit_chaos.text_files import single_value
 
 _MAX_FILE_BYTES: Final = 64 * 1024
+_NUMBER_START: Final = re.compile(rb'(?:":|[\[,])\s*[-0-9.]{0,40}\Z')
+_NUMBER_END: Final = re.compile(rb"[-+0-9.e]{1,40}(?=\s*[,}\]])")
+_LOOK_BACK_BYTES: Final = 100
 _REFERENCE: Final = re.compile(r"\$\{secret\.([A-Za-z_][A-Za-z0-9_]*)\}")
 
 
@@ -159,11 +162,18 @@ class Redactor:
     def __bool__(self) -> bool:
         return self._pattern is not None
 
-    def data(self, data: bytes) -> bytes:
-        """Replace every secret value in ``data`` with ``[secret NAME]``."""
+    def data(self, data: bytes, *, keep_numbers: bool = False) -> bytes:
+        """Replace every secret value in ``data`` with ``[secret NAME]``.
+
+        Set ``keep_numbers`` for JSON that meshkit-chaos wrote. Its timestamps contain a secret made of digits only by chance.
+        """
         if self._pattern is None or not self.find_secrets(data):  # substring searches are much faster than the regex
             return data
-        return self._pattern.sub(lambda found: f"[secret {self._names[found[0]]}]".encode(), data)
+
+        def replace(found: re.Match[bytes]) -> bytes:
+            return found[0] if keep_numbers and _is_in_json_number(found) else f"[secret {self._names[found[0]]}]".encode()
+
+        return self._pattern.sub(replace, data)
 
     def text(self, text: str) -> str:
         """Replace every secret value in ``text`` with ``[secret NAME]``."""
@@ -171,9 +181,19 @@ class Redactor:
             return text
         return self.data(text.encode(errors="surrogatepass")).decode(errors="surrogatepass")
 
-    def find_secrets(self, data: bytes) -> tuple[str, ...]:
-        """Return the sorted names of the secrets whose values occur in ``data``."""
-        return tuple(sorted({name for form, name in self._names.items() if form in data}))
+    def find_secrets(self, data: bytes, *, skip_numbers: bool = False) -> tuple[str, ...]:
+        """Return the sorted names of the secrets whose values occur in ``data``, optionally except in JSON numbers."""
+        forms = [form for form in self._names if form in data]
+        if skip_numbers:
+            forms = [form for form in forms if not all(map(_is_in_json_number, re.finditer(re.escape(form), data)))]
+        return tuple(sorted({self._names[form] for form in forms}))
+
+
+def _is_in_json_number(found: re.Match[bytes]) -> bool:
+    """Return whether a match lies inside a number that is an item of a JSON array or object."""
+    data, start = found.string, found.start()
+    rest = _NUMBER_END.match(data, start)
+    return bool(rest and rest.end() >= found.end() and _NUMBER_START.search(data, max(0, start - _LOOK_BACK_BYTES), start))
 
 
 NULL_REDACTOR: Final = Redactor({})

@@ -69,7 +69,7 @@ def write_reports(
     written = []
     for name, render in build_report_renderers(results, recover_command=recover_command).items():
         try:
-            write_derived(out / name, redactor.data(render()))
+            write_derived(out / name, redactor.data(render(), keep_numbers=True))
         except OSError as error:
             logger.warning(
                 f"{out / name} could not be written: {error.strerror}; run `meshkit-chaos report {out}` to write it again"
