@@ -86,3 +86,29 @@ def test_a_malformed_line_is_named(line, golden):
 def test_unreadable_and_empty_files():
     """A missing file or a directory is an error, and an empty history is no pass."""
     assert [check(name)[0] for name in ("missing", ".", write([]))] == [4, 4, 2]
+
+
+@pytest.mark.parametrize(
+    ("f", "invoked", "completed"),
+    [
+        ("read", {"key": "a"}, {"key": "b", "value": 1}),
+        ("read", {}, {"key": "b", "value": 1}),
+        ("read", {"value": ["a", None]}, {"value": ["b", 1]}),
+        ("write", {"value": ["a", 1]}, {"value": ["b", 1]}),
+    ],
+)
+def test_a_completion_must_have_the_key_of_its_invocation(f, invoked, completed):
+    """Otherwise the operation would be checked against the wrong register."""
+    events = [{"type": "invoke", "f": f} | invoked, {"type": "ok", "f": f} | completed]
+    events.append({"type": "invoke", "f": "read", "value": ["a", None]})
+    code, (history,) = check(write([event | {"process": 0} for event in events]))
+    assert (code, history["sentence"].partition(" ")[0]) == (4, "h.jsonl:2:")
+
+
+@pytest.mark.parametrize(("final", "code"), [("[1,2]", 0), ("[1]", 1)])
+def test_an_added_value_may_be_only_in_the_completion(final, code):
+    """Some clients let the system choose the value."""
+    events = [
+        one | {"value": None} if one["type"] == "invoke" else one for one in events_of(f"0 add 1; 0 add 2; 1 read {final}")
+    ]
+    assert check(write(events), model="set")[0] == code

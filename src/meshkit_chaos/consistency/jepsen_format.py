@@ -85,6 +85,7 @@ def pair_events(events: Iterable[tuple[int, Event]], model: ModelName, *, name: 
     operations: list[Operation] = []
     pending: dict[int | str, Operation] = {}
     keyed_reads = plain_reads = False
+    changed_pair: UsageError | None = None  # an error only if the pairs turn out to be keys with values
     for number, event in events:
         operation, value = pending.pop(event.process, None), None if event.value is msgspec.UNSET else event.value
         if event.f not in names:
@@ -98,9 +99,20 @@ def pair_events(events: Iterable[tuple[int, Event]], model: ModelName, *, name: 
                 keyed_reads, plain_reads = (True, plain_reads) if _is_pair(value) else (keyed_reads, True)
         elif operation is None or event.type == "invoke" or operation.f != event.f:
             raise _unpaired_event(event, operation, f"{name}:{number}")
+        elif event.key is not None and hashable(event.key) != operation.key:
+            raise _changed_key(event.key, operation, f"{name}:{number}")
         else:
+            if (
+                not changed_pair
+                and _is_pair(value)
+                and _is_pair(operation.value)
+                and operation.value[0] not in (None, event.value[0])
+            ):
+                changed_pair = _changed_key(event.value[0], operation, f"{name}:{number}")
             _complete(operation, event, number, rules, f"{name}:{number}" if event.value is msgspec.UNSET else "")
     if keyed_reads and not plain_reads:
+        if changed_pair:
+            raise changed_pair
         _split_keys(operations, name)
     _check_shapes(operations, rules, name)
     return operations
@@ -121,6 +133,15 @@ def _complete(operation: Operation, event: Event, number: int, rules: Model, val
                 f"{valueless_at}: the {operation.f} has no `value`", hint='write "value": null if it found nothing'
             )
         operation.value = None if valueless_at else event.value
+    elif operation.value is None and not valueless_at and operation.f in ("add", "enqueue"):
+        operation.value = event.value  # the client chose the value after it had logged the invocation
+
+
+def _changed_key(key: Any, operation: Operation, place: str) -> UsageError:
+    return UsageError(
+        f"{place}: the key is {format_value(key)}; expected the key of its invocation in line {operation.start}",
+        hint="give both events the same key, and give concurrent operations different process ids",
+    )
 
 
 def _unknown_operation(f: str, model: ModelName, place: str) -> UsageError:
