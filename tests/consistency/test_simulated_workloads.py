@@ -493,24 +493,25 @@ def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives, fail
     assert "never had not recovered" in failure
 
 
-@pytest.mark.parametrize("deposed", [0, 1, 2])
+@pytest.mark.parametrize("kind", ["set", "log"])
+@pytest.mark.parametrize("deposed", [0, 2])
 @pytest.mark.parametrize(
     ("deposed_has", "stale_reads", "verdict"),
     [("more", 8, "fail"), ("less", 8, "pass"), ("more", 10**6, "inconclusive"), ("less", 10**6, "inconclusive")],
 )
-def test_the_final_read_waits_until_members_agree(monkeypatch, deposed, deposed_has, stale_reads, verdict):
+def test_the_final_read_waits_until_members_agree(monkeypatch, kind, deposed, deposed_has, stale_reads, verdict):
     """A deposed primary that still answers neither hides a loss nor feigns one, whichever member is asked first."""
     apply, reads = WorkloadStore.apply, count()
 
     def answer_with_own_data(store, model, member, request, behaviour):
-        reply = apply(store, model, member, request, behaviour)
-        if request.f != "read":
+        reply = apply(store, "set", member, request, behaviour)  # reading a log removes nothing
+        if request.f not in ("read", "drain"):
             return reply
         is_stale = member.endswith(str(deposed + 1)) and next(reads) < stale_reads
         return Reply("ok", value=list(reply.value)[: -5 if is_stale == (deposed_has == "less") else None])
 
     monkeypatch.setattr(WorkloadStore, "apply", answer_with_own_data)
-    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
     finding = simulate("")["consistent-data"]
     assert (finding.verdict, "still returned different values" in finding.sentence) == (verdict, verdict == "inconclusive")
 
@@ -593,3 +594,61 @@ def test_a_success_with_a_value_of_the_wrong_type_is_no_pass(monkeypatch, kind, 
     write_scenarios({"consistent": "data"}, workload=make_workload(kind))
     finding = simulate("")["consistent-data"]
     assert (finding.verdict, "could not be extracted" in finding.sentence) == ("inconclusive", True)
+
+
+@pytest.mark.parametrize(("kind", "own", "verdict"), [("queue", 0, "pass"), ("log", 0, "pass"), ("log", 5, "inconclusive")])
+def test_a_queue_is_not_read_from_one_member_only(monkeypatch, kind, own, verdict):
+    """The first member has its own queue, with none or a few of the messages. The rest are not lost."""
+    apply, deposed = WorkloadStore.apply, WorkloadStore()
+
+    def answer_from_own_queue(store, model, member, request, behaviour):
+        if not request.client.endswith("final"):
+            return Reply("ok") if request.f == "dequeue" else apply(store, model, member, request, behaviour)
+        if member.endswith("1"):
+            deposed.values[request.key] = store.values.get(request.key, [])[:own]
+        return apply(deposed if member.endswith("1") else store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", answer_from_own_queue)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, finding.history.anomalies) == (verdict, {})
+
+
+@pytest.mark.parametrize(("kind", "removes"), [("set", False), ("log", False), ("log", True)])
+@pytest.mark.parametrize(("delay_s", "anomalies"), [(2, set()), (9, {"lost"})])
+def test_the_final_read_waits_for_writes_that_become_visible_late(monkeypatch, kind, removes, delay_s, anomalies):
+    """A system that applies its writes asynchronously has not lost the last ones."""
+    apply = WorkloadStore.apply
+
+    def apply_later(store, model, member, request, behaviour):
+        if request.value is None:
+            return apply(store, model if removes else "set", member, request, behaviour)
+        asyncio.get_running_loop().call_later(delay_s, apply, store, model, member, request, behaviour)
+        return Reply("ok")
+
+    monkeypatch.setattr(WorkloadStore, "apply", apply_later)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, set(finding.history.anomalies)) == ("fail" if anomalies else "pass", anomalies)
+
+
+@pytest.mark.parametrize(
+    ("kind", "keys", "dropped", "verdict"),
+    [
+        ("set", 1, range(40), "inconclusive"),
+        ("log", 1, range(3), "inconclusive"),
+        ("set", 3, range(15), "inconclusive"),
+        ("set", 1, range(5, 40), "pass"),
+    ],
+)
+def test_an_allowed_loss_does_not_cover_a_wipe(monkeypatch, kind, keys, dropped, verdict):
+    """If no older write survived, the period of the loss only shows how short the baseline was."""
+    apply, writes = WorkloadStore.apply, count()
+
+    def drop_some(store, model, member, request, behaviour):
+        drops = request.value is not None and request.key.endswith("-0") and next(writes) in dropped
+        return Reply("ok") if drops else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", drop_some)
+    write_scenarios({"consistent": "data", "lose": "11s"}, workload=make_workload(kind) | {"keys": keys})
+    assert simulate("")["consistent-data"].verdict == verdict

@@ -162,6 +162,10 @@ def test_an_attached_system_is_written_only_with_the_flag_and_keeps_its_secrets(
     file.write_text(file.read_text() + "defaults: {rollback: {within: 1s}}\n")
     assert run(sandbox, file, "--allow-writes")["consistent-data"]["verdict"] == "fail"
     assert SECRET not in json.dumps(exported(sandbox))
+    sandbox.extra["WORD"] = "483920"
+    file.write_text(file.read_text().replace("(h", "(4"))
+    assert run(sandbox, file, "--allow-writes")["consistent-data"]["verdict"] == "fail"
+    assert {event["value"] for event in exported(sandbox) if event["type"] == "ok"} == {"[secret word]"}
 
 
 @pytest.mark.parametrize("trouble", ["pass", "os._exit(1)", "time.sleep(60)", "print('debugging', flush=True)", LONE_SURROGATE])

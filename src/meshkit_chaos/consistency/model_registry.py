@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final, Literal, assert_never
 
 from msgspec import Struct
@@ -78,6 +79,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
 
     ``doubt`` says why a history without anomalies does not pass. ``values_read``: whether any ``read`` returned a value.
     ``processes``: the number of process ids. ``emptied``: one key lost all of its many acknowledged writes.
+    ``oldest_lost``: the loss begins with the first write of the history, or with many of the first writes of one key.
     """
 
     model: ModelName
@@ -88,6 +90,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     values_read: bool
     processes: int
     emptied: bool
+    oldest_lost: bool
 
     @property
     def verdict(self) -> Literal["pass", "fail", "inconclusive"]:
@@ -146,6 +149,11 @@ def check_history(
         doubt=doubt,
         processes=len({one.process for one in operations}),
         emptied=any(map(_is_emptied, by_key.values(), results)),
+        oldest_lost=_lost_oldest(operations, anomalies, count=1)
+        or any(
+            _lost_oldest(of_key, one.anomalies, count=_MANY_WRITES)
+            for of_key, one in zip(by_key.values(), results, strict=True)
+        ),
         values_read=any(one.f == "read" and one.value is not None for one in operations),
     )
 
@@ -154,6 +162,13 @@ def _is_emptied(operations: Sequence[Operation], result: KeyResult) -> bool:
     """Return whether one key lost all of its acknowledged writes, and they were too many to be a coincidence."""
     lost = next((len(one.affected) for one in result.anomalies if one.kind == "lost"), 0)
     return lost >= _MANY_WRITES and lost == sum(one.outcome == "ok" and one.f in ("add", "enqueue") for one in operations)
+
+
+def _lost_oldest(operations: Sequence[Operation], anomalies: Sequence[Anomaly], *, count: int) -> bool:
+    """Return whether the first ``count`` acknowledged writes were all lost."""
+    lost = next((one.affected[:count] for one in anomalies if one.kind == "lost"), ())
+    writes = (one for one in operations if one.outcome == "ok" and one.f in ("add", "enqueue"))
+    return len(lost) == count and lost == tuple(islice(writes, count))
 
 
 def _check_key(operations: Sequence[Operation], model: ModelName, *, budget: int, witness: bool, minimise: bool) -> KeyResult:

@@ -41,6 +41,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0
     if may_lose and _is_everything_lost(result):
         doubt = doubt or "a loss by design leaves some values, and the final read of a key returned none"
+    elif may_lose and result.oldest_lost:
+        doubt = doubt or "the oldest writes are among them, so older data may be lost too; make the baseline longer than `lose`"
     verdict: VerdictName = "inconclusive" if doubt else "pass"
     if result.anomalies and not (only_loss and may_lose and lost_for <= may_lose):
         verdict = "fail"
@@ -69,7 +71,7 @@ def _check_workload(record: Record, workload: Workload) -> HistoryResult:
     result = check_history(operations, workload.model)
     ends = [event for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name]
     disagreement = next((event.disagreement for event in ends), "")
-    # An earlier empty dequeue does not show that the queue is empty, and one member's set is not the system's.
+    # An earlier empty dequeue does not show that the queue is empty, and one member's data is not the system's.
     if disagreement or ("dequeue" in workload.operations and not any(event.final_read for event in ends)):
         others = tuple(one for one in result.anomalies if one.kind != "lost")
         result = structs.replace(result, anomalies=others, doubt=disagreement or result.doubt)

@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import zlib
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import count, cycle
+from itertools import count
 from random import Random
 from typing import Any, Final, Literal
+
+from msgspec import structs
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.consistency.jepsen_format import Event, fits_shape
@@ -26,6 +28,7 @@ from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.sample_collection import SampleSink
+from meshkit_chaos.run.workload_final_read import RETRY_PAUSE_S, FinalRead, IncompleteRead, RecordEvent
 from meshkit_chaos.run.workload_operations import OperationChooser, final_operation
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Band, CheckResult, Duration, Probe
@@ -33,16 +36,12 @@ from meshkit_chaos.slo.probe import WorkloadCheck
 from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Request, Workload
 
 _WITHOUT_EFFECT: Final = frozenset({"read", "claim"})
+_INSERTIONS: Final = frozenset({"add", "enqueue"})
 _EVENT_TYPES: Final[Mapping[str, Literal["ok", "fail", "info"]]] = {"ok": "ok", "fail": "fail", "unknown": "info"}
 _MAX_ERROR_LENGTH: Final = 160
 _RECENT_OPERATIONS: Final = 20_000
-_FINAL_READ_PAUSE_S: Final = 0.05
-_DISAGREEMENT_PAUSE_S: Final = 1.0
-"""The pause before members that disagree are read again. It is long because every read is stored with all its values."""
 _FINAL_READ_TIMEOUT: Final = Duration(5 * 10**9)
 """The least time that one attempt at the final read gets, because it may return every value of the run."""
-_EMPTY_QUEUE_PATIENCE: Final = Duration(5 * 10**9)
-"""How long a queue that owes messages must stay empty at the end, because one empty ``dequeue`` may only be too early."""
 
 
 @dataclass(slots=True)
@@ -66,17 +65,23 @@ class _RunningWorkload:
         self._members = tuple(member.name for member in plan.environment.members)
         self._prefix = f"chaos-{run.lower()}-{workload.name}"
         self._keys = tuple(f"{self._prefix}-{number}" for number in range(workload.keys))
-        self._numbers = count(1)
+        self._last_number = 0
+        self._numbers = self._issue_numbers()
         self.client_count = len(self._members) if workload.members == "each" else workload.clients
         self._new_processes = count(self.client_count)
-        self._undelivered: dict[str, set[object]] = {key: set() for key in self._keys}
-        """For each queue, the messages that were acknowledged or are being sent, and have not been received."""
+        self._expected: dict[str, set[Hashable]] = {key: set() for key in self._keys}
+        """For each set or queue, the values that were acknowledged or are being sent, and have not been dequeued."""
         self._recent: deque[_Timing] = deque(maxlen=_RECENT_OPERATIONS)
         self._in_progress: set[asyncio.Future[float | None]] = set()
         self._starting = set(range(self.client_count))
         self.under_way = asyncio.Event()
         """Set when a write or a lock request is acknowledged after every client has completed an operation."""
         self._acknowledged = asyncio.Event()
+
+    def _issue_numbers(self) -> Iterator[int]:
+        while True:
+            self._last_number += 1
+            yield self._last_number
 
     def _open_client(self) -> WorkloadClient:
         if not isinstance(self._environment, RunsWorkloads):
@@ -95,8 +100,8 @@ class _RunningWorkload:
                 due = max(due + round(workload.every.ns * rng.uniform(0.5, 1.5)), self._clock.monotonic_ns())
                 await asyncio.sleep((due - self._clock.monotonic_ns()) / 1e9)
                 position = rng.randrange(len(self._members)) if workload.members == "random" else position
-                request = chooser.next_request()
-                reply = await self._perform(client, process, self._members[position % len(self._members)], request)
+                member, request = self._members[position % len(self._members)], chooser.next_request()
+                reply = await self._perform(client, process, member, request, limit=workload.timeout, record=self._record)
                 chooser.observe(request, reply)
                 self._starting.discard(number)
                 if reply.outcome == "ok" and request.f in MODELS[workload.model].evidence:
@@ -117,99 +122,62 @@ class _RunningWorkload:
         deadline = self._clock.monotonic_ns() + within.ns
         while not (self._acknowledged.is_set() or aborted() or self._clock.monotonic_ns() > deadline):
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._acknowledged.wait(), _FINAL_READ_PAUSE_S)
+                await asyncio.wait_for(self._acknowledged.wait(), RETRY_PAUSE_S)
 
     async def read_final_state(self, *, within: Duration, aborted: Callable[[], bool]) -> bool:
-        """Read every key, trying the members in turn. Return false if one key yields nothing for the time ``within``."""
+        """Read every key. Return false if the state of one key is still unknown after the time ``within``."""
         f = final_operation(self.workload)
         if not f:
             return self._acknowledged.is_set()
-        if self.workload.model == "set":
-            return await self._read_final_sets(within=within, aborted=aborted)
-        client, members = self._open_client(), cycle(self._members)
-        member, process, timeout = next(members), next(self._new_processes), max(self.workload.timeout, _FINAL_READ_TIMEOUT)
-        patience = min(_EMPTY_QUEUE_PATIENCE.ns, within.ns // 2)
-        try:
-            for key in self._keys:
-                delivered_at = self._clock.monotonic_ns()
-                deadline = delivered_at + within.ns
-                while True:
-                    if aborted() or self._clock.monotonic_ns() > deadline:
-                        return False
-                    await client.prepare()
-                    reply = await self._perform(
-                        client, process, member, Request(f, key, None, f"{self._prefix}-final"), timeout
-                    )
-                    now = self._clock.monotonic_ns()
-                    if reply.outcome != "ok":
-                        member, process = next(members), next(self._new_processes)
-                    elif f == "dequeue" and reply.value is not None:
-                        delivered_at = now
-                        continue
-                    elif f != "dequeue" or not self._undelivered[key] or now - delivered_at >= patience:
-                        break
-                    await asyncio.sleep(_FINAL_READ_PAUSE_S)
-        finally:
-            await client.close()
-        return True
+        client, timeout = self._open_client(), max(self.workload.timeout, _FINAL_READ_TIMEOUT)
 
-    async def _read_final_sets(self, *, within: Duration, aborted: Callable[[], bool]) -> bool:
-        """Read every set from all members, until those that answer agree. Return false if they do not within ``within``.
-
-        The first answer is not enough: a deposed primary can serve its own data for seconds after the fault has ended.
-        """
-        client = self._open_client()
-        try:
-            for key in self._keys:
-                deadline = self._clock.monotonic_ns() + within.ns
-                while len(set((held := await self._read_set_everywhere(client, key, aborted)).values())) != 1:
-                    if aborted() or self._clock.monotonic_ns() > deadline:
-                        sizes = ", ".join(f"{member} has {len(values):,}" for member, values in held.items())
-                        self.disagreement = sizes and f"the members still returned different values after {within}: {sizes}"
-                        return False
-                    await asyncio.sleep(_DISAGREEMENT_PAUSE_S if held else _FINAL_READ_PAUSE_S)
-        finally:
-            await client.close()
-        return True
-
-    async def _read_set_everywhere(
-        self, client: WorkloadClient, key: str, aborted: Callable[[], bool]
-    ) -> dict[str, frozenset[object]]:
-        """Return the values of a set on each member whose read succeeds, or nothing if the run is aborted."""
-        request, timeout = Request("read", key, None, f"{self._prefix}-final"), max(self.workload.timeout, _FINAL_READ_TIMEOUT)
-        held: dict[str, frozenset[object]] = {}
-        for member in self._members:
-            if aborted():
-                return {}
+        async def send(member: str, key: str, record: RecordEvent) -> Reply:
             await client.prepare()
-            reply = await self._perform(client, next(self._new_processes), member, request, timeout)
-            if reply.outcome == "ok":
-                held[member] = frozenset(map(hashable, self._redact_value(reply.value) or ()))
-        return held
+            request = Request(f, key, None, f"{self._prefix}-final")
+            return await self._perform(client, next(self._new_processes), member, request, limit=timeout, record=record)
+
+        try:
+            await FinalRead(
+                workload=self.workload,
+                members=self._members,
+                expected=self._expected,
+                send=send,
+                record=self._record,
+                clock=self._clock,
+                within=within,
+                aborted=aborted,
+            ).run()
+        except IncompleteRead as incomplete:
+            self.disagreement = str(incomplete)
+            return False
+        finally:
+            await client.close()
+        return True
 
     async def _perform(
-        self, client: WorkloadClient, process: int, member: str, request: Request, limit: Duration | None = None
+        self, client: WorkloadClient, process: int, member: str, request: Request, *, limit: Duration, record: RecordEvent
     ) -> Reply:
-        """Send one operation, and record its invocation and completion."""
-        limit, timing = limit or self.workload.timeout, _Timing(self._clock.monotonic_ns(), asyncio.Future())
+        """Send one operation, and pass its invocation and completion to ``record``."""
+        timing = _Timing(self._clock.monotonic_ns(), asyncio.Future())
         self._recent.append(timing)
         self._in_progress.add(timing.took)
-        if request.f == "enqueue" and final_operation(self.workload) == "dequeue":
-            self._undelivered[request.key].add(request.value)
-        self._record(Event(process, "invoke", request.f, request.value, request.key, timing.start, member))
+        if request.f in _INSERTIONS:
+            self._expected[request.key].add(request.value)
+        record(Event(process, "invoke", request.f, request.value, request.key, timing.start, member))
         try:
             async with asyncio.timeout(limit.seconds):
-                reply = self._correct_outcome(request.f, await client.send(member, request))
+                reply = await client.send(member, request)
         except TimeoutError:
-            reply = self._correct_outcome(request.f, Reply("unknown", error=f"no response within {limit}"))
+            reply = Reply("unknown", error=f"no response within {limit}")
         now = self._clock.monotonic_ns()
-        value = self._redact_value(reply.value) if request.f in MODELS[self.workload.model].reads else request.value
+        reply = self._correct_outcome(request.f, structs.replace(reply, value=self._redact_value(reply.value)))
+        value = reply.value if request.f in MODELS[self.workload.model].reads else request.value
         error = None if reply.declined else " ".join(self.redact(reply.error).split())[:_MAX_ERROR_LENGTH] or None
-        self._record(Event(process, _EVENT_TYPES[reply.outcome], request.f, value, request.key, now, member, error))
-        if request.f == "enqueue" and reply.outcome != "ok":
-            self._undelivered[request.key].discard(request.value)
+        record(Event(process, _EVENT_TYPES[reply.outcome], request.f, value, request.key, now, member, error))
+        if request.f in _INSERTIONS and reply.outcome != "ok":
+            self._expected[request.key].discard(request.value)
         elif request.f == "dequeue":
-            self._undelivered[request.key].discard(hashable(reply.value))
+            self._expected[request.key].discard(hashable(reply.value))
         self._in_progress.discard(timing.took)
         timing.took.set_result((now - timing.start) / 1e9 if reply.outcome == "ok" or reply.declined else None)
         return reply
@@ -229,7 +197,12 @@ class _RunningWorkload:
         """Redact secrets from a value that the system returned. Workloads write only numbers, so anything else becomes text."""
         if isinstance(value, list):
             return [self._redact_value(one if isinstance(one, int | float | str) else repr(one)) for one in value]
-        return value if value is None or isinstance(value, int | float) else self.redact(str(value))
+        if not isinstance(value, int | float):
+            return value if value is None else self.redact(str(value))
+        if 0 < value <= self._last_number:
+            return value
+        text = self.redact(str(value))  # a fencing token may contain the digits of a secret by chance
+        return text if text.startswith("[") and text.endswith("]") else value
 
     def _record(self, event: Event) -> None:
         self.lines.append(encode(event) + b"\n")
