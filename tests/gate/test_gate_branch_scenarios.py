@@ -91,7 +91,9 @@ def test_backtest_requires_the_scenarios_of_each_date() -> None:
     past = make_history(
         branch_result("main", "m0", "a", 9), branch_result("main", "m0", "old", 9), branch_result("main", "m1", "a", 2)
     )
-    found = run_backtest(past, make_policy(POLICY_TEMPLATE % '"*"'), since=None, before=None, sources=FULL_RUN_SOURCES)
+    found = run_backtest(
+        past, make_policy(POLICY_TEMPLATE % '"*"'), since=None, before=None, locate=lambda build: [(build, FULL_RUN_SOURCES)]
+    )
     assert (len(found.replayed), found.blocked) == (2, ())
 
 

@@ -14,7 +14,7 @@ from meshkit_chaos.cli.history_options import HISTORY, add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, parse_key_values, should_use_colour
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.policy_and_override_reading import build_scenario_sources, read_policy
+from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import POLICY
@@ -164,13 +164,13 @@ def backtest_command(policy: Path, history: str, last: str | None, form: str) ->
 
     Exits with code 0, or with code 2 if the history has nothing to replay.
     """
-    from meshkit_chaos.gate.backtest import run_backtest  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.backtest import build_locator, run_backtest  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
 
     rules = read_policy(policy, None)
     since = SystemClock().wall_ns() - parse_duration_option(last, option="--last").ns if last else None
     with open_history(history) as reader:
-        found = run_backtest(reader, rules, since=since, before=None, sources=build_scenario_sources(reader, rules, None))
+        found = run_backtest(reader, rules, since=since, before=None, locate=build_locator(reader, rules))
     if form == "json":
         blocked = [to_plain_data(one) for one in found.blocked]
         click.echo(format_json({"sentence": found.sentence, "replayed": len(found.replayed), "blocked": blocked}))

@@ -1,22 +1,28 @@
-"""Backtesting of a policy: its decision after each past invocation, from the results known at the time."""
+"""Backtesting of a policy: its decision after each past pipeline, from the results known at the time."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable
+from pathlib import Path
 
 from msgspec import Struct
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.commit_name_resolution import full_hash
 from meshkit_chaos.gate.decision_data_model import BLOCKED, Decision
-from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.gate.scenario_filter_by_branch import restrict_to_branch
+from meshkit_chaos.gate.release_check_workflow import locate_build
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, ResultQuery
 from meshkit_chaos.history.in_memory import HistoryAsOf
 from meshkit_chaos.history.result_grouping_by_cluster import build_labels, cluster_of, is_same_fanout
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.text_formatting import format_count
+
+LocateBuild = Callable[[Subject], Iterable[tuple[Subject, ScenarioSources | None]]]
+"""Yields a build with its details from git, once for each source of scenario definitions that may apply to it."""
 
 
 class ReplayedDecision(Struct, frozen=True, kw_only=True):
@@ -58,57 +64,75 @@ class Backtest(Struct, frozen=True, kw_only=True):
 
 
 def run_backtest(
-    reader: HistoryReader, policy: Policy, *, since: int | None, before: int | None, sources: ScenarioSources | None = None
+    reader: HistoryReader, policy: Policy, *, since: int | None, before: int | None, locate: LocateBuild | None = None
 ) -> Backtest:
-    """Compute what a gate policy would have decided after each past invocation in a time range, without overrides.
+    """Compute what a gate policy would have decided after each past pipeline in a time range, without overrides.
 
-    ``sources`` shows which scenarios each branch had at the time.
+    A build counts as blocked only if it is blocked with all the scenario definitions that ``locate`` yields.
     """
     replayed, unknown = [], 0
-    for invocation in reversed(_last_of_each_fanout(reader.invocations(since=since, before=before))):
-        subject = _invocation_subject(reader, invocation)
+    for pipeline in reversed(_group_into_pipelines(reader, policy, reader.invocations(since=since, before=before))):
+        last = pipeline.last
+        subject = Subject(pairs=last.subject, digests=tuple(sorted(set[str]().union(*pipeline.digests.values()))))
         if not subject.known(policy.match):
             unknown += 1
             continue
         # Results carry the start time of their invocation, so all of them are visible one nanosecond later.
-        now = invocation.at + 1
-        past_reader = HistoryAsOf(reader, now)
-        evidence = gather_evidence(past_reader, policy, subject, now=now)
-        decision = decide(policy, evidence, subject=subject, now=now)
-        if sources is not None and not decision.open:  # read records only when needed
-            evidence = restrict_to_branch(evidence, past_reader, policy, subject, sources)
-            decision = decide(policy, evidence, subject=subject, now=now)
-        replayed.append(
-            ReplayedDecision(invocation=invocation.invocation, at=invocation.at, subject=invocation.subject, decision=decision)
+        now = last.at + 1
+        decisions = (
+            evaluate_gate(HistoryAsOf(reader, now), policy, build, now, Overrides(), sources=sources)
+            for build, sources in (locate(subject) if locate else [(subject, None)])
         )
+        first = next(decisions)
+        decision = first if first.open else next((one for one in decisions if one.open), first)
+        replayed.append(ReplayedDecision(invocation=last.invocation, at=last.at, subject=last.subject, decision=decision))
     return Backtest(replayed=tuple(replayed), unknown=unknown)
 
 
-def _last_of_each_fanout(invocations: Iterable[PastInvocation]) -> list[PastInvocation]:
-    """Keep only the last invocation of each build that fanned out to several clusters.
+def build_locator(history: History, policy: Policy) -> LocateBuild:
+    """Return a lookup of a past build's own scenarios in git, and then of those on the default branch today.
 
-    The gate is checked once, after the last cluster has run. Input and output are newest first.
+    Neither is enough alone. The default branch has scenarios that did not exist then, and the build lacks later renames.
+    """
+    refs = (f"{remote}{branch}" for remote in ("origin/", "") for branch in policy.default_branches)
+    trunk = next((ref for ref in refs if full_hash(ref, Path(policy.folder))), None)
+    return lambda subject: (locate_build(history, policy, ref, subject) for ref in dict.fromkeys((None, trunk)))
+
+
+class _Pipeline(Struct):
+    """The invocations that tested one build together. ``digests``: the deployed binaries, by cluster and scenario."""
+
+    last: PastInvocation
+    digests: dict[tuple[str, str], set[str]]
+
+
+def _group_into_pipelines(reader: HistoryReader, policy: Policy, invocations: Iterable[PastInvocation]) -> list[_Pipeline]:
+    """Group the clusters, shards and retries of each build, because the gate is checked once, after the last of them.
+
+    Input and output are newest first.
     """
     found = []
-    last: dict[frozenset[tuple[str, str]], PastInvocation] = {}
+    by_build: dict[Hashable, _Pipeline] = {}
     for invocation in invocations:
-        build = frozenset(build_labels(invocation).items())
-        later = last.get(build)
-        if later is None or cluster_of(invocation) in ("", cluster_of(later)) or not is_same_fanout(invocation, later):
-            last[build] = invocation
-            found.append(invocation)
+        labels = build_labels(invocation)
+        build = (labels["commit"], labels.get("branch")) if "commit" in labels else frozenset(labels.items())
+        later, digests = by_build.get(build), _deployed_digests(reader, invocation)
+        rebuilt = later is not None and any(later.digests.get(key, own) != own for key, own in digests.items())
+        identified = not rebuilt if policy.match == "digest" else "commit" in labels
+        if later is not None and identified and is_same_fanout(invocation, later.last):
+            later.digests = digests | later.digests
+        else:
+            by_build[build] = _Pipeline(invocation, digests)
+            found.append(by_build[build])
     return found
 
 
-def _invocation_subject(reader: HistoryReader, invocation: PastInvocation) -> Subject:
-    """Return the build that an invocation tested: its labels, such as the commit, and the digests of its binaries."""
-    return Subject(pairs=invocation.subject, digests=tuple(sorted(set(_deployed_digests(reader, invocation)))))
-
-
-def _deployed_digests(reader: HistoryReader, invocation: PastInvocation) -> Iterator[str]:
-    """Yield the digests of the binaries that an invocation's runs deployed."""
+def _deployed_digests(reader: HistoryReader, invocation: PastInvocation) -> dict[tuple[str, str], set[str]]:
+    """Return the digests of the binaries that an invocation's runs deployed, by cluster and scenario."""
     query = ResultQuery(scenarios=invocation.announced, since=invocation.at, before=invocation.at + 1)
-    for result in reader.results(query):
-        if result.invocation == invocation.invocation:
-            for run in result.runs:
-                yield from run.binaries.values()
+    return {
+        (cluster_of(result), result.scenario): digests
+        for result in reader.results(query)
+        if result.invocation == invocation.invocation
+        and (digests := {digest for run in result.runs for digest in run.binaries.values()})
+    }

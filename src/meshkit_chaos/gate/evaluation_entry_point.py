@@ -10,12 +10,14 @@ from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.deployed_settings_check import check_run_settings
 from meshkit_chaos.gate.evidence_collection import gather_evidence, tested_branches
-from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
+from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures, without_withdrawn_digest_matches
 from meshkit_chaos.gate.moved_scenario_files import with_moved_files
 from meshkit_chaos.gate.override_data_model import Overrides, SignatureCheck
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.recorded_run_details import with_environment_files, with_verdict_reasons
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, add_relaxations
+from meshkit_chaos.gate.renamed_scenario_results import merge_renamed_results, with_merged_ids
 from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
 from meshkit_chaos.history.data_model import HistoryReader
 
@@ -42,9 +44,14 @@ def evaluate_gate(
         if (files := sources.files(next(iter(candidate_branches(evidence, policy, subject)), ""))) is not None:
             # The first pass found the build's branch.
             evidence = gather_evidence(reader, policy, subject, now=now, files=files, later_labels=sources.later_labels)
+        evidence = with_environment_files(evidence, sources)
         evidence = check_run_settings(evidence, policy, sources)
+        evidence = without_withdrawn_digest_matches(evidence, policy, subject, sources)
         evidence = restrict_to_branch(evidence, reader, policy, subject, sources)
+        evidence = merge_renamed_results(evidence, reader, policy, subject, sources)
+        sources = with_merged_ids(sources, evidence.merged_ids)
         evidence = with_moved_files(evidence, sources)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
         evidence = add_identical_build_failures(evidence, reader, policy, subject, sources)
+        evidence = with_verdict_reasons(evidence, sources)
     return decide(policy, evidence, subject=subject, now=now, overrides=overrides, checked=checked)

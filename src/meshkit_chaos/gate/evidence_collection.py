@@ -104,6 +104,10 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """The scenario files that define what is required, if git knows them."""
     stands_for: dict[str, str] = {}
     """For a scenario that the build ran under another id, its id in ``files``."""
+    merged_ids: dict[str, str] = {}
+    """If the build ran a scenario under several ids: for each further id, the id that holds its results in ``tested``."""
+    failures: tuple[PastScenario, ...] = ()
+    """Failures of any build. They include this build's, whether or not the policy selects them."""
     lost_shards: tuple[str, ...] = ()
     """Shards of scenario files outside git, such as those of a submodule, that have no result although another shard has."""
     foreign_environments: frozenset[str] = frozenset()
@@ -156,9 +160,8 @@ def gather_evidence(
         for one in policy.requirements
     )
     scenarios = tuple(dict.fromkeys(name for one in selections for name in one.scenarios))
-    scenarios = (
-        _with_other_ids(scenarios, renamed) if files else scenarios
-    )  # the build may have run a scenario under another id
+    if files:  # the build may have run a scenario under another id
+        scenarios = _with_other_ids(scenarios, renamed)
     names = {name: renamed[name] for name in scenarios if name in renamed}
     failing = _load_failures(reader, policy, _with_other_ids(scenarios, names))
     found = _load_build_results(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now)
@@ -185,6 +188,7 @@ def gather_evidence(
         nights=_load_recent_nights(reader, selections, names, now=now),
         names=names,
         files=files,
+        failures=(*failures, *failing, *_load_unselected_failures(reader, policy, known, scenarios)),
         lost_shards=_find_lost_shards(by_commit, files),
         unpinned={one.scenario: one for one in by_name if one.verdict == "pass" and subject.matches_movable_name(one)},
     )
@@ -358,6 +362,14 @@ def _load_failures(reader: HistoryReader, policy: Policy, scenarios: tuple[str, 
     return reader.results(
         ResultQuery(scenarios=scenarios, verdicts=("fail",), newest=MAX_FAILURES * policy.cluster_count, invalidated=True)
     )
+
+
+def _load_unselected_failures(
+    reader: HistoryReader, policy: Policy, known: Iterable[PastScenario], selected: tuple[str, ...]
+) -> tuple[PastScenario, ...]:
+    """Load the failures that may match the build by digest, for the scenarios that the policy does not select."""
+    unselected = tuple(one.scenario for one in known if one.scenario not in selected)
+    return _load_failures(reader, policy, unselected) if policy.match == "digest" else ()
 
 
 def _find_unknown_scenarios(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:

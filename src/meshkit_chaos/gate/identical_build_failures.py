@@ -8,9 +8,9 @@ configuration files that it names, must be the same too.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from fnmatch import fnmatchcase
-from typing import Final
+from typing import Final, TypeVar
 
 from msgspec import structs
 
@@ -19,12 +19,13 @@ from meshkit_chaos.gate.evidence_collection import LOOKBACK, MAX_FAILURES, Evide
 from meshkit_chaos.gate.hidden_failure_detection import same_binary_failure, with_former_id
 from meshkit_chaos.gate.intermittent_fix_confirmation import would_pass
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, no_committed_scenario
 from meshkit_chaos.gate.scenario_strictness import has_gentler_steps
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
 from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import Scenario
 
+_T = TypeVar("_T")
 _INTERPRETERS: Final = re.compile(
     r"(python|pypy|java|node|deno|bun|ruby|perl|php|lua|dotnet|mono|erl|beam|julia|pwsh|bash|dash|zsh|sh|busybox|env)[\d.]*"
 )
@@ -60,27 +61,61 @@ def add_identical_build_failures(
     return _without_withdrawn_tests(structs.replace(evidence, against=against), sources)
 
 
-def _without_withdrawn_tests(evidence: Evidence, sources: ScenarioSources) -> Evidence:
-    """Remove from the gate's evidence the failures of other commits that come from a since relaxed scenario.
+def without_withdrawn_digest_matches(
+    evidence: Evidence, policy: Policy, subject: Subject, sources: ScenarioSources
+) -> Evidence:
+    """Remove the failures that match the build only by digest, and that ran a stricter scenario than the build must pass.
 
-    Such a failure occurred only under a time limit or a fault that the protected branch no longer requires.
+    This must precede the strictness check, which examines the newest result that remains.
     """
-    if not evidence.held_to_git or (files := evidence.files) is None:
+    if policy.match != "digest" or sources.committed is no_committed_scenario:
         return evidence
-    against = {}
-    for name, failures in evidence.against.items():
-        required = [one.scenario for one in files.defined if one.scenario.id == evidence.stands_for.get(name, name)]
-        withdrawn = (one for one in failures if one.of_other_commit and required)
-        dropped = [
-            one for one in withdrawn if all(_is_withdrawn(one.result, scenario, evidence, sources) for scenario in required)
-        ]
-        if kept := tuple(one for one in failures if one not in dropped):
-            against[name] = kept
+
+    def on_other_unprotected_branch(result: PastScenario) -> bool:
+        branch = result.subject.get("branch", "")
+        return branch not in ("", subject.pairs.get("branch")) and not policy.protects(branch)
+
+    def counts(result: PastScenario) -> bool:
+        if subject.commit and result.subject.get("commit"):
+            of_other_commit = not subject.tested_by(result, "commit")
+        else:
+            of_other_commit = on_other_unprotected_branch(result)
+        return not (result.verdict == "fail" and of_other_commit and _is_withdrawn(result, evidence, sources))
+
+    return structs.replace(
+        evidence,
+        tested=_filter_groups(evidence.tested, counts),
+        against=_filter_groups(evidence.against, lambda failure: counts(failure.result)),
+        nights=_filter_groups(evidence.nights, lambda result: not on_other_unprotected_branch(result) or counts(result)),
+    )
+
+
+def _without_withdrawn_tests(evidence: Evidence, sources: ScenarioSources) -> Evidence:
+    """Remove from the gate's evidence the failures of other commits that come from a since relaxed scenario."""
+    if not evidence.held_to_git:
+        return evidence
+    against = _filter_groups(
+        evidence.against, lambda failure: not (failure.of_other_commit and _is_withdrawn(failure.result, evidence, sources))
+    )
     return structs.replace(evidence, against=against)
 
 
-def _is_withdrawn(failed: PastScenario, required: Scenario, evidence: Evidence, sources: ScenarioSources) -> bool:
-    """Return whether a past failure occurred only under a time limit or fault that the scenario no longer has."""
+def _filter_groups(groups: Mapping[str, tuple[_T, ...]], keep: Callable[[_T], bool]) -> dict[str, tuple[_T, ...]]:
+    """Filter the values of each group, and drop the groups that become empty."""
+    return {name: kept for name, values in groups.items() if (kept := tuple(filter(keep, values)))}
+
+
+def _is_withdrawn(failed: PastScenario, evidence: Evidence, sources: ScenarioSources) -> bool:
+    """Return whether a failure occurred only under a time limit or fault that the protected branch does not require."""
+    if (files := evidence.files) is None:
+        return False
+    renamed = (one for name in evidence.names.get(failed.scenario, ()) for one in files.variants(name))
+    required = files.variants(failed.scenario) or tuple(renamed)
+    return bool(required) and all(_was_harder_than(failed, one.scenario, evidence, sources) for one in required)
+
+
+def _was_harder_than(failed: PastScenario, required: Scenario, evidence: Evidence, sources: ScenarioSources) -> bool:
+    """Return whether a failed result met the time limits of ``required``, or injected a harder or different fault."""
     if would_pass(failed, {one.id: one.within.ns for one in required.objectives if one.within is not None}):
         return True
     record = sources.recorded(failed.invocation)

@@ -45,9 +45,12 @@ def apply_current_limits(nights: Iterable[PastScenario], build_results: Sequence
 
 
 def would_pass(result: PastScenario, limits: Mapping[str, int]) -> bool:
-    """Return whether a failed result would have passed with other recovery time ``limits`` (ns by objective)."""
+    """Return whether a failed result would have passed with other recovery time ``limits`` (ns by objective).
+
+    A run that met its own limit failed for another reason, such as a check after the rollback, which no limit changes.
+    """
     missed = [one for run in result.runs if run.verdict == "fail" for one in run.objectives if one.verdict == "fail"]
-    met = [one.limit is not None and one.hi is not None and one.hi <= limits.get(one.name, 0) for one in missed]
+    met = [one.limit is not None and one.hi is not None and one.limit < one.hi <= limits.get(one.name, 0) for one in missed]
     return result.verdict == "fail" and bool(met) and all(met)
 
 

@@ -49,17 +49,19 @@ def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
     remedy = "fix the cause, and wait for enough passing nightly runs"
     commands: list[str] = []
     if case.requirement.failures is None:
-        weakest = ((_weakest_fix_evidence(one, policy, limit), one) for one in _split_by_failing_file(case, failed))
-        (passed, window, cluster), where_failed = min(weakest, key=lambda one: one[0][0])
-        if passed >= REQUIRED_PASSES:
+        unconfirmed = [
+            (*found, one) for one in _split_by_failing_file(case, failed) for found in _unconfirmed_fixes(one, policy, limit)
+        ]
+        if not unconfirmed:
             return None
+        passed, _, cluster, _ = min(unconfirmed, key=lambda one: one[0])
         where = f" in {cluster}" if cluster else ""
         allowed = (
             f"so far, {format_count(passed, 'run')} at random injection offsets passed{where}, and {REQUIRED_PASSES} are "
             "needed to show that this build does not have that failure"
         )
-        command = spread_rerun_command(where_failed, REQUIRED_PASSES, window, cluster=cluster)
-        commands.append(command)
+        commands += (spread_rerun_command(one, REQUIRED_PASSES, window, cluster=name) for _, window, name, one in unconfirmed)
+        command = "; and ".join(commands)
         remedy = (
             f"if it is fixed, test this build at more injection offsets: start the generated chaos-on-demand "
             f"pipeline with {REQUIRED_PASSES} repeats and keep the results, or run this and import the results: {command}"
@@ -87,22 +89,25 @@ def _split_by_failing_file(case: RequiredScenario, failed: Sequence[PastScenario
     return [replace(case, own=own.get(file, ()), nights=every[file], defined=variants[file]) for file in failing] or [case]
 
 
-def _weakest_fix_evidence(case: RequiredScenario, policy: Policy, limit: FailureLimit) -> tuple[int, int, str]:
-    """Return how well the fix of a scenario's nightly failure is confirmed, in the cluster with the least evidence.
+def _unconfirmed_fixes(case: RequiredScenario, policy: Policy, limit: FailureLimit) -> list[tuple[int, int, str]]:
+    """Return an entry for each cluster in which too few runs have confirmed the fix of a scenario's nightly failure.
 
-    The result is the number of fault injections that have passed since the failure, the period in ns over which their injection
-    times must be spread, and the cluster. The cluster is empty unless it must pass separately.
+    An entry holds the number of fault injections that have passed since the failure, the period in ns over which their
+    injection times must be spread, and the cluster. The cluster is empty unless it must pass separately.
     """
     relevant, since = _relevant_nightly_results(case, policy), first_night_start(limit, now=case.now)
     failing = {cluster_of(one) for one in relevant if one.verdict == "fail" and one.at >= since}
     required = case.defined.scenario.spread.ns if case.defined is not None else 0  # `--spread` cannot widen it
-    found = []
+    found: list[tuple[int, int, str]] = []
     for cluster in (*sorted(failing.intersection(case.requirement.clusters)), ""):
         own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (case.own, relevant))
         window = min(last_failure_window(every), required) if required else last_failure_window(every)
         related = _results_leading_to(case.subject, case.without_weaker_runs(every))
-        found.append((count_passes_since_failure(case.without_weaker_runs(own), related, window), window, cluster))
-    return min(found, key=lambda one: one[0])
+        passed = count_passes_since_failure(case.without_weaker_runs(own), related, window)
+        covered = not cluster and any(wider >= window for _, wider, _ in found)  # a cluster's runs count for the total too
+        if passed < REQUIRED_PASSES and not covered:
+            found.append((passed, window, cluster))
+    return found
 
 
 def _results_leading_to(subject: Subject, results: Sequence[PastScenario]) -> Sequence[PastScenario]:

@@ -158,13 +158,15 @@ def build_scenario_sources(
     ``ref``, the build's own commit determines which scenarios are required, and the history determines their objectives.
     """
     from meshkit_chaos.gate.git_scenario_loader import GitScenarios  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.recorded_run_details import load_findings  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.trusted_scenario_commit import unfetched_commit  # noqa: PLC0415  # starts git
     from meshkit_chaos.history.recorded_scenarios import load_recorded_scenarios  # noqa: PLC0415  # start-up time
 
     as_run = partial(load_recorded_scenarios, history, history.store)
+    findings = partial(load_findings, history, history.store)
     if policy is None or not (ref or commit):
-        return ScenarioSources(as_run)
+        return ScenarioSources(as_run, findings=findings)
     unfetched = None
     if ref and given_commit and not commit:
         tested = dict.fromkeys(invocation.subject.get("commit", "") for invocation in history.invocations())
@@ -179,6 +181,7 @@ def build_scenario_sources(
         versions=in_git.environment_versions,
         with_env_option=in_git.with_env_option,
         deleted=in_git.find_deleted,
+        findings=findings,
     )
     if ref is None:
         return of_build

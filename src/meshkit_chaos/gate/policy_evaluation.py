@@ -44,7 +44,7 @@ from meshkit_chaos.gate.override_validation import (
 from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, build_required_scenario
 from meshkit_chaos.gate.scenario_evaluation import evaluate_scenario
-from meshkit_chaos.gate.scenario_selection import selects_by_filter
+from meshkit_chaos.gate.scenario_selection import in_required_class, is_simulated_result, selects_by_filter
 from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.history.rerun_command_line import format_run_command, subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
@@ -105,6 +105,7 @@ def decide(
             *_limit_source_notes(evidence),
             *evidence.other_settings,
             *_skipped_check_notes(evidence),
+            *_unselected_failure_notes(policy, evidence, subject),
             *_false_alarm_notes(policy, items),
         ),
         limits=evidence.files.where if evidence.files and evidence.held_to_git else "",
@@ -142,7 +143,7 @@ class _OverrideTracker:
         nightly: dict[str, Override] = {}
         failed, _ = find_failed_nights(case, policy)
         for entry in self.file.entries:
-            if entry.scenario != case.scenario or not self._is_relevant(entry, case):
+            if entry.scenario not in (case.scenario, *case.merged_ids) or not self._is_relevant(entry, case):
                 continue
             general = check_override(entry, self.file, self.subject, now=self.now, checked=self.checked)
             why = general or check_results_accepted(entry, case.every, repeated=case.repeated_run_ids)
@@ -346,15 +347,16 @@ def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) 
     where = f" in {format_list(evidence.nightly_silent)}" if evidence.nightly_silent else ""
     sentence = f"the nightly run is missing{where}: {when}, and none has reported since"
     clusters = evidence.nightly_silent or nightly.clusters
-    labels = nightly.subject | ({"cluster": clusters[0]} if clusters else {})
-    labels = {"commit": "HEAD"} | ({"branch": policy.own_branch} if policy.own_branch else {}) | labels
+    labels = {"commit": "HEAD"} | ({"branch": policy.own_branch} if policy.own_branch else {}) | nightly.subject
     branch = labels.get("branch", "the default branch")
     on_trunk = labels.get("branch", "") in ("", policy.own_branch, *policy.default_branches)
-    command = format_run_command("", _nightly_run_context(evidence, labels, on_trunk=on_trunk), subject_options(labels))
-    each = f", starting with the cluster {clusters[0]}" if len(clusters) > 1 else ""
-    by_hand = f"run it in a checkout of {branch} and import the results{each}"
-    remedy = f"find out why it did not start, and wait for the next one; or {by_hand}: {command}"
-    return structs.replace(_policy_item("nightly-missing", sentence, remedy=remedy), commands=(command,))
+    commands = tuple(
+        format_run_command("", _nightly_run_context(evidence, of_run, on_trunk=on_trunk), subject_options(of_run))
+        for of_run in [labels | {"cluster": cluster} for cluster in clusters] or [labels]
+    )
+    by_hand = f"run it in a checkout of {branch} and import the results"
+    remedy = f"find out why it did not start, and wait for the next one; or {by_hand}: {'; and '.join(commands)}"
+    return structs.replace(_policy_item("nightly-missing", sentence, remedy=remedy), commands=commands)
 
 
 def _nightly_run_context(evidence: Evidence, labels: Mapping[str, str], *, on_trunk: bool) -> RunContext:
@@ -455,6 +457,24 @@ def _skipped_check_notes(evidence: Evidence) -> Iterable[str]:
             f"the objectives of {names} were not checked, because the evidence bundle cannot be read; pass its location "
             "with --artifacts"
         )
+
+
+def _unselected_failure_notes(policy: Policy, evidence: Evidence, subject: Subject) -> Iterable[str]:
+    """Yield a remark that names the build's failures whose scenario or environment class no requirement selects."""
+    unselected = set()
+    for failure in evidence.failures:
+        if not subject.tested_by(failure, policy.match) or (is_simulated_result(failure) and not policy.simulated):
+            continue
+        selecting = [
+            selection.requirement
+            for selection in evidence.selections
+            if any(failure.scenario in (name, *evidence.names.get(name, ())) for name in selection.scenarios)
+        ]
+        if not any(in_required_class(requirement, failure) for requirement in selecting):
+            where = f" in the environment class {failure.environment_class}" if selecting else ""
+            unselected.add(failure.scenario + where)
+    if unselected:
+        yield f"failures of this build that the policy does not select, and that do not count: {', '.join(sorted(unselected))}"
 
 
 def _false_alarm_notes(policy: Policy, items: Iterable[Item]) -> tuple[str, ...]:

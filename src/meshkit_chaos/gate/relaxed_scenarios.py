@@ -25,6 +25,7 @@ from meshkit_chaos.gate.scenario_strictness import Relaxation, RelaxedScenario, 
 from meshkit_chaos.history.data_model import HistoryReader, PastRun, PastScenario, RecordedScenarios, ResultQuery
 from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET, distinct_windows, injection_window
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, prefix_with_cluster
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Objective
@@ -81,6 +82,8 @@ class ScenarioSources:
     with_env_option: Callable[[DefinedScenario, str], DefinedScenario] = lambda one, _: one
     deleted: Callable[[str, str], DefinedScenario | None] = lambda _scenario, _file: None
     later_labels: LaterLabels = no_later_labels
+    findings: Callable[[str], Mapping[str, tuple[Finding, ...]]] = lambda _: {}
+    """The findings of an invocation's runs, by run id."""
 
 
 def add_relaxations(
@@ -287,7 +290,7 @@ def _group_by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenari
         for name in selection.scenarios:
             groups: dict[str, list[PastScenario]] = {cluster: [] for cluster in selection.requirement.clusters}
             for result in evidence.tested.get(name, ()):
-                if result.runs and cluster_of(result) in groups:
+                if result.runs and cluster_of(result) in groups and in_required_class(selection.requirement, result):
                     groups[cluster_of(result)].append(result)
             yield from (tuple(results) for results in groups.values() if results and _may_count(results[0]))
 

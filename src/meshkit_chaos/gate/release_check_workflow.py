@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.decision_data_model import Decision
     from meshkit_chaos.gate.override_data_model import Overrides
     from meshkit_chaos.gate.policy_data_model import Policy
+    from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
     from meshkit_chaos.history.data_model import HistoryReader
     from meshkit_chaos.history.file_store import Store
     from meshkit_chaos.history.result_import_and_storage import History
@@ -66,12 +67,10 @@ class Gate(Struct, frozen=True, kw_only=True):
         ``reader`` reads the same history. ``file`` holds the overrides as they were read, and their review status is determined
         here from git and the log. The gate stays closed if its log was altered.
         """
-        from meshkit_chaos.gate.commit_name_resolution import with_git_details  # noqa: PLC0415  # starts git
         from meshkit_chaos.gate.decision_data_model import UNPROVEN  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.override_signatures import check_signatures  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.releasable_commit_advice import with_releasable_commit  # noqa: PLC0415  # starts git
-        from meshkit_chaos.gate.trusted_scenario_commit import locate_in_branches  # noqa: PLC0415  # starts git
         from meshkit_chaos.gate.unindexed_results_check import apply_unindexed_files, find_unindexed_files  # noqa: PLC0415  # start-up time
 
         log, missing = self._verify_log(), find_unindexed_files(history, history.store)
@@ -80,11 +79,7 @@ class Gate(Struct, frozen=True, kw_only=True):
 
         def decide_for(build: Subject) -> Decision:
             """Return the gate's decision for one build, after resolving its commit with git."""
-            known = with_git_details(build, Path())
-            known = locate_in_branches(known, policy, self.policy_ref) if self.policy_ref else known
-            scenarios = build_scenario_sources(
-                history, policy, self.policy_ref, commit=next(iter(known.aliases), ""), given_commit=known.commit
-            )
+            known, scenarios = locate_build(history, policy, self.policy_ref, build)
             found = evaluate_gate(reader, policy, known, now, overrides, checked=checked, sources=scenarios)
             return apply_unindexed_files(missing, found, policy, known, history.store)
 
@@ -117,6 +112,19 @@ class Gate(Struct, frozen=True, kw_only=True):
         overrides = structs.replace(overrides, revoked=ended | overrides.revoked)
         past = (used, snapshots_from_log(log.entries, detect_project()) if log.entries else ())
         return with_review_status(overrides, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
+
+
+def locate_build(
+    history: History | ReadOnlyHistory, policy: Policy, policy_ref: str | None, build: Subject
+) -> tuple[Subject, ScenarioSources]:
+    """Return a build with its details from git, and the lookups for the scenario definitions that apply to it."""
+    from meshkit_chaos.gate.commit_name_resolution import with_git_details  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.trusted_scenario_commit import locate_in_branches  # noqa: PLC0415  # starts git
+
+    known = with_git_details(build, Path())
+    known = locate_in_branches(known, policy, policy_ref) if policy_ref else known
+    commit = next(iter(known.aliases), "")
+    return known, build_scenario_sources(history, policy, policy_ref, commit=commit, given_commit=known.commit)
 
 
 def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str, artifacts: str | None) -> Decision:

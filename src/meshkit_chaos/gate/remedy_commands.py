@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 from typing import Final
 
 from msgspec import structs
@@ -107,6 +108,25 @@ def rerun_command(case: RequiredScenario, *extra: str, cluster: str = "", runs: 
 def restore_and_run_command(case: RequiredScenario, cluster: str = "") -> str:
     """Return the shell command that restores the required version of a scenario's files from git, and then runs it."""
     return " && ".join([*_restore_commands(_restore_plan_for(case, cluster)), _format_run_command(case, (), cluster, 0)])
+
+
+def further_run_commands(suggested: Iterable[str], candidates: Iterable[str]) -> list[str]:
+    """Return the ``run`` commands among ``candidates`` for each cluster and scenario file that ``suggested`` does not cover."""
+    covered = {None, *map(_run_target, suggested)}
+    further = []
+    for command in candidates:
+        if (target := _run_target(command)) not in covered:
+            covered.add(target)
+            further.append(command)
+    return further
+
+
+def _run_target(command: str) -> frozenset[str] | None:
+    """Return the scenario file and the cluster label that a suggested command names, or None if it runs no scenario."""
+    pairs = list(pairwise(shlex.split(command)))
+    if ("meshkit-chaos", "run") not in pairs:
+        return None
+    return frozenset(value for option, value in pairs if option == "--file" or value.startswith("cluster="))
 
 
 def with_environment_step(item: Item, case: RequiredScenario) -> Item:

@@ -75,6 +75,8 @@ class RequiredScenario:
     """See ``Evidence``."""
     with_env_option: dict[tuple[str, str], dict[str, DefinedScenario]] = field(default_factory=dict)
     """See ``Evidence``."""
+    merged_ids: tuple[str, ...] = ()
+    """The scenario's other ids under which some of ``own`` were recorded."""
     misplaced: str = ""
     """Why a pass that was recorded for the build tested another commit's settings."""
 
@@ -178,6 +180,7 @@ def build_required_scenario(
         branch_remedy=evidence.branch_remedies.get(scenario, ""),
         defined=defined,
         variants=variants,
+        merged_ids=tuple(other for other, name in evidence.merged_ids.items() if name == scenario),
         unpinned=evidence.unpinned.get(scenario),
         siblings=_find_siblings(scenario, defined, evidence),
         weaker=frozenset(invocation for invocation, name in evidence.weaker if name == scenario),

@@ -8,7 +8,7 @@ enough runs must have passed, and no announced result may be missing from the hi
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import Final
@@ -27,6 +27,7 @@ from meshkit_chaos.gate.override_validation import find_runs_to_accept, has_late
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.remedy_commands import (
+    further_run_commands,
     override_commands,
     rerun_command,
     restore_and_run_command,
@@ -62,30 +63,55 @@ _RERUN_REMEDY: Final = "run it for this build, and import the results"
 
 def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
     """Run all of the release gate's checks on one required scenario, and return the outcome with its explanation."""
-    item = (
-        (_check_failures(case) if case.attributed else None)
-        or _check_missing_result(case)
-        or _check_failures(case)
-        or _check_newest_result(case)
-    )
-    item = (
-        item
-        or _check_age_and_run_count(case)
-        or _check_strictness(case)
-        or _check_untested_variant(case)
-        or _check_each_file(case)
-    )
+    item = (_check_failures(case) if case.attributed else None) or _check_missing_result(case) or _check_failures(case)
+    unpassed = _find_clusters_without_pass(case) if case.own else {}
+    if item is None and (item := _check_newest_result(case) or _check_age_and_run_count(case)):
+        cluster = cluster_of(case.own[0])
+        if cluster in unpassed:  # each cluster needs its own number of runs
+            item = structs.replace(item, remedy=unpassed[cluster].remedy, commands=unpassed[cluster].commands)
+    item = item or _check_strictness(case) or _check_untested_variant(case) or _check_each_file(case)
     item = item or check_failure_rate(case, policy)
-    if item is None and (unpassed := _find_clusters_without_pass(case)):
-        item = _missing_clusters_item(case, unpassed)
-        case = replace(case, trail=tuple(group_by_cluster(case.trail).get(next(iter(unpassed)), ())))
-    item = item or _check_each_file_per_cluster(case)
-    if item is None:
+    trail = case.trail
+    if item is None and unpassed:
+        first, *others = unpassed
+        item = _with_remaining_runs(_missing_clusters_item(case, unpassed), case, {name: unpassed[name] for name in others})
+        trail = tuple(group_by_cluster(trail).get(first, ()))
+    elif item := item or next(_check_each_file_per_cluster(case), None):
+        item = _with_remaining_runs(item, case, unpassed) if item.commands else item
+    else:
         item = apply_nightly_overrides(_check_regression(case, evidence, policy), case)
     item = with_environment_step(item, case)
-    first_bad, last_good = find_streak_bounds(case, item.code)
+    first_bad, last_good = find_streak_bounds(replace(case, trail=trail), item.code)
     newest = case.newest
     return _with_result_details(item, case, newest, first_bad=first_bad, last_good=last_good)
+
+
+def _with_remaining_runs(item: Item, case: RequiredScenario, unpassed: dict[str, Item]) -> Item:
+    """Extend a check's advice with the runs that the required clusters still need, so that one round opens the gate.
+
+    ``unpassed`` holds the checks of the clusters that have no sufficient pass.
+    """
+    if not case.own or not case.requirement.clusters:
+        return item
+    # A cluster's failure needs an override, not another run.
+    failed = {name for name, results in group_by_cluster(case.own).items() if _is_unaccepted_failure(case, results[0])}
+    checks = (
+        _check_strictness(case),
+        *(check for name, check in unpassed.items() if name not in failed),
+        *(() if failed else _check_each_file_per_cluster(case)),
+    )
+    commands = further_run_commands(item.commands, (line for check in checks if check for line in check.commands))
+    remedy = item.remedy
+    if commands:
+        remedy += f"; this build also needs the results of: {'; and '.join(commands)}"
+    if new := [name for name in unpassed if not was_run_in(case, name)]:
+        remedy += f"; also run it in {', '.join(new)}, with that cluster's --env and --subject cluster=NAME"
+    return structs.replace(item, remedy=remedy, commands=(*item.commands, *commands))
+
+
+def _is_unaccepted_failure(case: RequiredScenario, result: PastScenario) -> bool:
+    """Return whether a result is a recent failure that no override accepts yet."""
+    return result.verdict == "fail" and _is_fresh(case, result) and not meets_requirement(case, result)
 
 
 def _with_result_details(
@@ -150,7 +176,7 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
         tested_build = ", ".join(f"{key}={value}" for key, value in last.subject.items()) or "another build"
         tested_build += " in a simulated environment" if last.simulated and not case.requirement.simulated else ""
         if case.subject.digests or case.subject.members:
-            remedy = f"deploy the binaries that are to be released, {_RERUN_REMEDY}"
+            remedy = f"deploy the binaries that are to be released, {_RERUN_REMEDY}{_each_cluster(case)}"
             remedy = f"pass a --digest for every member; or {remedy}" if case.subject.members else remedy
             remedy += "; for a launcher script, pass the --digest of the program that it starts"
             sentence = (
@@ -167,6 +193,12 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
     return _first_run_item(case, "missing", f"{where}the history has no result for it", remedy)
 
 
+def _each_cluster(case: RequiredScenario) -> str:
+    """Return a suffix that names the required clusters, for advice without commands."""
+    names = ", ".join(case.requirement.clusters)
+    return f", once for each cluster ({names}), with --subject cluster=NAME" if names else ""
+
+
 def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
     """Return a blocking gate check if a pass was recorded for the build, but may have tested another build.
 
@@ -180,6 +212,8 @@ def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
         return None
     name = case.unpinned.subject["commit"]
     sentence = f"its pass is stored as commit={name}, and that name may have pointed to another commit then"
+    if case.requirement.clusters:
+        return _first_run_item(case, "other-subject", sentence, _RERUN_REMEDY)
     return _rerun_item(case, "other-subject", sentence)
 
 
@@ -196,7 +230,8 @@ def _wrong_class_item(case: RequiredScenario, sentence: str, *, lacks_suffix: bo
         return _first_run_item(case, "other-class", sentence, _RERUN_REMEDY)
     build = shlex.join(subject_options(case.subject.pairs))
     remedy = (
-        f"run it with the --env of an environment whose `class` matches {wanted}, and with {build}; then import the results. "
+        f"run it with the --env of an environment whose `class` matches {wanted}, and with {build}; then import the results"
+        f"{_each_cluster(case)}. "
         "If the class was only renamed, use a copy of the build's own environment file with the new `class`"
     )
     return make_item(case, "other-class", sentence, remedy=remedy)
@@ -211,11 +246,8 @@ def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remed
         return make_item(case, code, sentence, remedy=case.branch_remedy)
     commands = [restore_and_run_command(case, name) for name in case.requirement.clusters if was_run_in(case, name)]
     if new := [name for name in case.requirement.clusters if not was_run_in(case, name)]:
-        remedy = (
-            f"run it for this build in {format_list(new)}, with that cluster's --env and --subject cluster=NAME, and import "
-            "the "
-            "results"
-        )
+        remedy = f"run it for this build in {', '.join(new)}, with that cluster's --env and --subject cluster=NAME"
+        remedy += ", and import the results"
         remedy += "; and in the other clusters" if commands else ""
     item = make_item(
         case, code, sentence, remedy=remedy, commands=commands if commands or new else [restore_and_run_command(case)]
@@ -379,6 +411,7 @@ def _check_newest_result(case: RequiredScenario) -> Item | None:
     codes: dict[VerdictName, ItemCode] = {"invalid": "invalid", "not-run": "not-run"}
     found = (find_objective(run, name) for run in result.runs for name in case.counted_objectives(result))
     why = next((f": {one.sentence}" for one in found if one is not None and one.verdict == verdict and one.sentence), "")
+    why = "" if why in result.sentence else why
     return _rerun_item(case, codes.get(verdict, "inconclusive"), f"{result.sentence or verdict}{why}", verdict=verdict)
 
 
@@ -436,7 +469,12 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
         return None
     sentence = f"{lacking.file} has a different scenario or environment with this id, which did not run"
     variant = replace(case, scenario=lacking.scenario.id, defined=lacking)
-    item = make_item(case, "missing", sentence, remedy=_RERUN_REMEDY, commands=[restore_and_run_command(variant)])
+    sharing = (
+        result for one in case.variants if one.environment == lacking.environment for result in filter(one.produced, passed)
+    )
+    clusters = sorted(set(map(cluster_of, sharing)).intersection(case.requirement.clusters))
+    commands = [restore_and_run_command(variant, cluster) for cluster in clusters or [""]]
+    item = make_item(case, "missing", sentence, remedy=_RERUN_REMEDY, commands=commands)
     note = f"if {lacking.file} is not meant for releases, list only the other files in the policy's `files`"
     return with_environment_step(_replace_item(item, notes=(note,)), variant)
 
@@ -456,13 +494,13 @@ def _check_each_file(case: RequiredScenario) -> Item | None:
     return None
 
 
-def _check_each_file_per_cluster(case: RequiredScenario) -> Item | None:
-    """Return a blocking gate check if a required cluster did not pass the scenario of every file that defines its id.
+def _check_each_file_per_cluster(case: RequiredScenario) -> Iterator[Item]:
+    """Yield a blocking gate check for each required cluster and each file with the scenario's id that did not pass there.
 
     Clusters that each have a file of their own are exempt from the other files.
     """
     if case.scenario in explicit_scenarios(case.requirement):
-        return None
+        return
     variants = {one.file: one for one in case.variants}
     for file, results in group_by_file(case.own, case.variants).items():
         for cluster in case.requirement.clusters:
@@ -471,14 +509,13 @@ def _check_each_file_per_cluster(case: RequiredScenario) -> Item | None:
             own = tuple(one for one in results if cluster_of(one) == cluster)
             of_file = replace(case, own=own, defined=variants[file])
             if own and (item := _check_newest_result(of_file) or _check_age_and_run_count(of_file)):
-                return _replace_item(item, sentence=f"cluster {cluster}: {file}: {item.sentence}")
+                yield _replace_item(item, sentence=f"cluster {cluster}: {file}: {item.sentence}")
             alike = [one for one in ran if one.environment == variants[file].environment]
             if alike and all(find_relaxations(variants[file].scenario, one.scenario) for one in alike):
                 sentence = f"cluster {cluster}: {file} has a different scenario with this id, which did not run there"
                 variant, remedy = replace(case, defined=variants[file]), "run it there, and import the results"
                 item = make_item(case, "missing", sentence, remedy=remedy, commands=[restore_and_run_command(variant, cluster)])
-                return with_environment_step(item, variant)
-    return None
+                yield with_environment_step(item, variant)
 
 
 def _find_clusters_without_pass(case: RequiredScenario) -> dict[str, Item]:

@@ -44,7 +44,7 @@ def restrict_to_branch(
     ran_as = _find_tested_ids(evidence, renames)
     absent -= set(ran_as.values())
     selection = tuple(
-        _remove_absent(_rename_scenarios(_rename_scenarios(one, renames), ran_as), absent) for one in evidence.selections
+        _remove_absent(rename_scenarios(rename_scenarios(one, renames), ran_as), absent) for one in evidence.selections
     )
     left = {name for one in selection for name in one.scenarios}
     where = branches[0] if branches else "the protected branch"
@@ -85,7 +85,7 @@ def _find_id_on_branch(scenario: str, evidence: Evidence, lookup: BranchScenario
     return next((one for one in others if lookup.exists_on_any(one, branches)), "")
 
 
-def _rename_scenarios(selection: SelectedScenarios, renames: dict[str, str]) -> SelectedScenarios:
+def rename_scenarios(selection: SelectedScenarios, renames: dict[str, str]) -> SelectedScenarios:
     """Return the selection with its scenario ids replaced according to ``renames``."""
     names = dict.fromkeys(renames.get(one, one) for one in selection.scenarios)
     return structs.replace(selection, scenarios=tuple(names))

@@ -1,0 +1,120 @@
+"""Details for the gate's messages that the history's index lacks, read from the records of the runs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import cache
+from itertools import chain, pairwise
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+from msgspec import structs
+
+from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.gate.evidence_collection import Evidence
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, group_by_cluster
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+
+if TYPE_CHECKING:
+    from meshkit_chaos.history.file_store import Store
+    from meshkit_chaos.history.index_reader import IndexReader
+
+
+def with_environment_files(evidence: Evidence, sources: ScenarioSources) -> Evidence:
+    """Replace each ``--env ID`` in the results' options with the file that ``env up`` deployed.
+
+    Suggested commands copy these options. By then, that environment may be gone, or may be running another build.
+    """
+    deployed: dict[tuple[str, str, str], EnvironmentDescription | None] = {}
+
+    def resolve(result: PastScenario) -> PastScenario:
+        name = result.context.environment
+        if not name or {"/", "."} & set(name):  # `run` treats such a value as a path
+            return result
+        key = (name, cluster_of(result), result.context.settings)
+        if deployed.get(key) is None and (record := sources.recorded(result.invocation)):
+            deployed[key] = record.environments.get(result.scenario)
+        return structs.replace(result, context=_with_environment_file(result.context, deployed.get(key)))
+
+    return _map_results(evidence, resolve)
+
+
+def _with_environment_file(context: RunContext, deployed: EnvironmentDescription | None) -> RunContext:
+    """Return run options that deploy an environment as ``env up`` did, with a placeholder if its file is unknown."""
+    if deployed is None or not deployed.path:
+        return context.with_paths({context.environment: "…"})
+    context = context.with_paths({context.environment: deployed.path})
+    given = {value.partition("=")[0] for option, value in pairwise(context.options) if option == "--var"}
+    variables = (("--var", f"{name}={deployed.vars[name]}") for name in deployed.given if name not in given)
+    was_built = any(binary.build and binary.digest for binary in deployed.binaries.values())
+    return structs.replace(
+        context,
+        options=(*context.options, *chain.from_iterable(variables)),
+        built_from=deployed.path if was_built else context.built_from,
+    )
+
+
+def with_verdict_reasons(evidence: Evidence, sources: ScenarioSources) -> Evidence:
+    """Make the sentence of each objective that the gate may quote explain that objective's verdict.
+
+    The index lowers an objective's verdict if another check of the run did not pass, but keeps the objective's own sentence.
+    """
+    findings = cache(sources.findings)
+    newest = (group[0] for results in evidence.tested.values() for group in group_by_cluster(results).values())
+    undecided = {(one.invocation, one.scenario) for one in newest if one.verdict in ("inconclusive", "invalid")}
+    own = {result.invocation for results in evidence.tested.values() for result in results}
+
+    def explain(result: PastScenario) -> PastScenario:
+        misleading = any(one.verdict == result.verdict and _met_limit(one) for run in result.runs for one in run.objectives)
+        if result.verdict == "pass" or result.invocation not in own:
+            return result
+        if not misleading and (result.invocation, result.scenario) not in undecided:  # evaluating a record takes time
+            return result
+        runs = (_with_reasons(run, findings(result.invocation).get(run.run, ())) for run in result.runs)
+        return structs.replace(result, runs=tuple(runs))
+
+    return _map_results(evidence, explain)
+
+
+def _with_reasons(run: PastRun, findings: tuple[Finding, ...]) -> PastRun:
+    """Give each objective of a run the sentence of the finding that caused its verdict."""
+
+    def reason(objective: PastObjective) -> str:
+        causes = [one for one in findings if one.verdict == objective.verdict and not one.informational]
+        if objective.verdict == "pass" or any((one.about, one.id) == ("objective", objective.name) for one in causes):
+            return objective.sentence
+        fallback = "" if findings or _met_limit(objective) else objective.sentence
+        return next((one.sentence for one in causes if one.about != "objective"), fallback)
+
+    return structs.replace(run, objectives=tuple(structs.replace(one, sentence=reason(one)) for one in run.objectives))
+
+
+def _met_limit(objective: PastObjective) -> bool:
+    return objective.hi is not None and objective.limit is not None and objective.hi <= objective.limit
+
+
+def load_findings(index: IndexReader, store: Store, invocation: str) -> Mapping[str, tuple[Finding, ...]]:
+    """Evaluate the records of a past invocation, and return the findings by run id. Empty if the records are unreadable."""
+    from meshkit_chaos.campaign.result_loader import read_results  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence  # noqa: PLC0415  # start-up time
+
+    if (name := index.bundle_of(invocation)) is None:
+        return {}
+    try:
+        with TemporaryDirectory(prefix="meshkit-chaos-") as folder:
+            write_evidence(unpack_bundle(name, store.read(name)), Path(folder))
+            return {run.run: run.findings for run in read_results(Path(folder)).verdict.runs}
+    except (ChaosError, OSError):
+        return {}
+
+
+def _map_results(evidence: Evidence, change: Callable[[PastScenario], PastScenario]) -> Evidence:
+    """Apply a change to the build's results, and to the earlier results that the gate reports with them."""
+    tested, trail = (
+        {name: tuple(map(change, results)) for name, results in held.items()} for held in (evidence.tested, evidence.trail)
+    )
+    return structs.replace(evidence, tested=tested, trail=trail)

@@ -1,0 +1,236 @@
+"""Tests of decisions and advice that combine results from several branches, scenario ids, clusters and jobs."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+from gate_builders import HOUR, NOW, SECOND, SUBJECT, make_history, make_overrides, make_policy, make_result, make_run
+from in_process_cli import command
+from life_model import FAST, MESH, POLICY, SCENARIO, SCENARIOS
+from life_oracle import Scenario
+from msgspec import structs
+from real_repository import commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
+
+from meshkit_chaos.clock import format_iso
+from meshkit_chaos.gate.backtest import run_backtest
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario, ScenarioSources
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
+from meshkit_chaos.history.data_model import RecordedScenarios, RunContext
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+
+FILE = "chaos-scenarios.yaml"
+CLUSTERS = "scenarios: ['*'], clusters: [eu, us]"
+OVERRIDE = f"""version: 1
+overrides:
+  - {{id: o, scenario: old, objective: converge-one-leader, subject: {{commit: c0ffee}}, accept: {{within: 9s}}, reason: r,
+     ticket: T-1, author: ann, approver: bo, created: "{format_iso(NOW - HOUR)}", expires: "{format_iso(NOW + HOUR)}"}}
+"""
+
+
+def scenario(name, limit):
+    return load_scenarios((SCENARIOS + SCENARIO.format(one=Scenario(0, name, limit))).encode(), path=FILE).value.scenarios[0]
+
+
+def result(verdict, hours, cluster="", name="a", *, commit="c0ffee", branch="main", **changes):
+    labels = {"commit": commit, "branch": branch} | ({"cluster": cluster} if cluster else {})
+    return make_result(verdict, hours=hours, scenario=name, subject=labels, **changes)
+
+
+def policy(select="scenarios: [a]", match="commit", more=""):
+    return make_policy(f"version: 1\nmatch: {match}\nrequirements: [{{id: all, {select}}}]\n{more}")
+
+
+def check(rules, *results, limit=5, lax=(), subject=SUBJECT, overrides=None, environment=None, findings=()):
+    """Decide as if main defined the scenario ``a``, which was ``old``. The results in ``lax`` ran with a higher limit."""
+    required = scenario("a", limit)
+    records = {
+        one.invocation: RecordedScenarios(
+            file=FILE,
+            scenarios={one.scenario: scenario(one.scenario, 20 if one in lax else limit)},
+            environments={one.scenario: environment} if environment else {},
+        )
+        for one in results
+    }
+    defined = DefinedScenario(scenario=required, file=FILE, commit="1" * 40, was="old", environment="mesh.yaml", restore=False)
+    sources = ScenarioSources(
+        records.get,
+        committed=lambda *_: CommittedScenario(where="main", scenario=required),
+        holds=lambda _file, name, _branch: name == "a",
+        files=lambda _: ScenarioFiles(where="main", defined=(defined,)),
+        findings=lambda _: {"R1": findings},
+    )
+    return evaluate_gate(make_history(*results), rules, subject, NOW, overrides or Overrides(), sources=sources)
+
+
+@pytest.mark.parametrize(
+    ("failure", "limit", "labels", "exit_code"),
+    [
+        ({}, 9, SUBJECT.pairs, 0),
+        ({}, 9, {}, 0),
+        ({"name": "old"}, 9, SUBJECT.pairs, 0),
+        ({"runs": (make_run("fail", invalidated="noise"),)}, 9, SUBJECT.pairs, 0),
+        ({}, 7, SUBJECT.pairs, 1),
+        ({}, 9, {"commit": "other"}, 1),
+        ({"branch": "main"}, 9, {}, 1),
+        ({"runs": (make_run("fail", time=(SECOND, SECOND)),)}, 9, SUBJECT.pairs, 1),
+    ],
+)
+def test_stricter_limit_of_another_commit_does_not_block_by_digest(failure, limit, labels, exit_code):
+    """A time of 8 s, over a branch's limit of 5 s, blocks other commits only if it is over main's limit too."""
+    failed = result("fail", 1, **{"commit": "other", "branch": "feature"} | failure)
+    rules = policy(match="digest", more="failures: {at_most: 0, nights: 10}")
+    subject = structs.replace(SUBJECT, pairs=labels)
+    assert check(rules, result("pass", 2), failed, limit=limit, subject=subject).exit_code == exit_code
+
+
+@pytest.mark.parametrize("select", [CLUSTERS, "scenarios: [old], clusters: [eu, us]", "scenarios: [a], runs: 2"])
+def test_results_under_both_ids_of_a_scenario_are_combined(select):
+    """A pass under the old id still counts after a run under the new id, unless it was less strict."""
+    old, new = result("pass", 3, "eu", "old"), result("pass", 2, "us")
+    assert check(policy(select), old, new).open
+    slow = result("pass", 3, "eu", "old", runs=(make_run("pass", time=(8 * SECOND, 8 * SECOND)),))
+    assert check(policy(select), slow, new, lax=[slow]).exit_code == 2
+
+
+def test_override_under_the_old_id_survives_a_run_under_the_new_id():
+    """The failure under the old id blocks the build, and its override still applies."""
+    results = result("fail", 3, "eu", "old"), result("pass", 2, "us")
+    assert check(policy(CLUSTERS), *results).exit_code == 1
+    assert check(policy(CLUSTERS), *results, overrides=make_overrides(OVERRIDE)).open
+
+
+def test_strict_run_in_another_class_does_not_hide_a_relaxed_cluster():
+    """Only a result in the required environment class shows which limits a cluster passed."""
+    lax = result("pass", 3, "eu")
+    other = result("pass", 2, "eu", environment_class="dev-1", runs=(make_run("pass", environment_class="dev-1"),))
+    assert not check(policy(f"{CLUSTERS}, environment_class: lab-*"), lax, other, result("pass", 1, "us"), lax=[lax]).open
+
+
+def spread_failure(hours, cluster):
+    return result("fail", hours, cluster, commit="other", runs=(make_run("fail", moment=1, spread=SECOND),))
+
+
+@pytest.mark.parametrize(
+    ("results", "more", "lax"),
+    [
+        ([result("inconclusive", 2, "eu")], "", False),
+        ([result("pass", 2)], "", False),
+        ([result("pass", 2, "eu")], "", True),
+        ([result("pass", 50, "eu"), result("pass", 51, "us")], "", False),
+        ([result("pass", 2, "eu"), result("pass", 3, "us")], "runs: 3", False),
+        ([result("pass", 2, "eu"), result("pass", 3, "us"), spread_failure(30, "eu"), spread_failure(31, "us")], "", False),
+    ],
+)
+def test_one_round_of_advice_covers_every_cluster(results, more, lax):
+    """The gate suggests one run for each cluster, and opens once those have passed."""
+    rules, relaxed = policy(f"{CLUSTERS}, {more}"), results if lax else ()
+    results = [*results, result("pass", 90, "eu", commit="other"), result("pass", 91, "us", commit="other")]
+    (item,) = check(rules, *results, lax=relaxed).items
+    lines = [line for line in item.commands if " run " in line and line in item.remedy]
+    assert len(lines) == 2
+    for number, line in enumerate(lines):
+        repeats = int(found[1]) if (found := re.search(r"--repeat (\d+)", line)) else 1
+        runs = tuple(make_run("pass", one, moment=one + 1, spread=SECOND) for one in range(repeats))
+        results.append(result("pass", 1 - number / 2, re.search(r"cluster=(\w+)", line)[1], runs=runs))
+    assert check(rules, *results, lax=relaxed).open
+
+
+def test_advice_for_a_failure_and_a_missing_night_names_every_cluster():
+    """A cluster that never ran is named beside the override, and each cluster has a command for its nightly run."""
+    rules = policy(CLUSTERS, more='nightly: {cron: "0 2 * * *", grace: 4h, clusters: [eu, us]}')
+    failed, nightly = check(rules, result("fail", 20, "eu")).items
+    assert (len(failed.commands), "in us" in failed.remedy) == (1, True)
+    assert [line.rpartition("=")[2] for line in nightly.commands] == ["eu", "us"]
+    assert "eu, us" in check(rules, result("pass", 2, commit="other")).items[0].remedy
+
+
+@pytest.mark.parametrize(
+    ("commit", "changes", "options"),
+    [
+        ("c0ffee", {}, "--env lab.yaml --subject"),
+        ("c0ffee", {"vars": {"ttl": "2"}, "given": ("ttl",)}, "--env lab.yaml --var ttl=2"),
+        ("other", {"vars": {"ttl": "2"}, "given": ("ttl",)}, "--env lab.yaml --var ttl=…"),
+        ("other", {"path": ""}, "--env …"),
+    ],
+)
+def test_advice_names_the_file_of_a_temporary_environment(commit, changes, options):
+    """An id from ``env up`` is replaced with the file and variables that were deployed."""
+    environment = structs.replace(load_environment((MESH % FAST).encode(), path="lab.yaml").value, **changes)
+    stale = result("pass", 50, commit=commit, context=RunContext(options=("--env", "job-17")))
+    (line,) = check(policy(), stale, subject=structs.replace(SUBJECT, digests=()), environment=environment).items[0].commands
+    assert options in " ".join(shlex.split(line))
+
+
+@pytest.mark.parametrize(
+    ("verdict", "time", "about", "reason"),
+    [
+        ("inconclusive", SECOND, "assumption", "the cause"),
+        ("inconclusive", None, "assumption", "the cause"),
+        ("invalid", SECOND, "assumption", "the cause"),
+        ("fail", SECOND, "assumption", "the cause"),
+        ("inconclusive", None, "objective", "not measured"),
+        ("inconclusive", SECOND, "", "the run is inconclusive"),
+    ],
+)
+def test_reason_is_the_check_that_did_not_pass(verdict, time, about, reason):
+    """The gate quotes an objective only if that objective caused the verdict."""
+    findings = (Finding(about=about, id="converge-one-leader", verdict=verdict, sentence="the cause"),) if about else ()
+    ran = result(verdict, 2, runs=(make_run(verdict, time=(time, time)),))
+    assert check(policy(), ran, findings=findings).items[0].sentence.endswith(reason)
+
+
+def with_binary(verdict, hours, name, digest):
+    return result(verdict, hours, name=name, runs=(make_run(verdict, binaries={"node-1": digest}),))
+
+
+@pytest.mark.parametrize(
+    ("select", "match", "results", "opens"),
+    [
+        ("[a, b]", "commit", [result("pass", 3), result("pass", 2, name="b")], [True]),
+        ("[a]", "commit", [result("inconclusive", 3), result("pass", 2)], [True]),
+        ("[a]", "commit", [result("fail", 3), result("pass", 2)], [False]),
+        ("[a, b]", "digest", [with_binary("pass", 3, "a", "aaa"), with_binary("pass", 2, "b", "bbb")], [True]),
+        ("[a]", "digest", [with_binary("fail", 3, "a", "aaa"), with_binary("pass", 2, "a", "bbb")], [False, True]),
+    ],
+)
+def test_backtest_decides_after_the_last_job_of_a_build(select, match, results, opens):
+    """Shards and retries are one pipeline, but rebuilt binaries are another build."""
+    found = run_backtest(make_history(*results), policy(f"scenarios: {select}", match), since=None, before=None)
+    assert [one.decision.open for one in found.replayed] == opens
+
+
+def test_backtest_follows_a_later_rename(tmp_path, monkeypatch):
+    """Like ``gate check``, the backtest reads from git that the policy's id is the new id of the scenario that passed."""
+    build = start_repository(tmp_path, monkeypatch)
+    imported_run()
+    write_scenarios("b", more="    was: a\n")
+    Path("chaos-gate.yaml").write_text(POLICY.replace('"*"', "b"))
+    commit_and_push()
+    assert gate_decision(build)["open"]
+    assert command("gate", "backtest", "--format", "json").data["blocked"] == []
+
+
+@pytest.mark.parametrize("match", ["commit", "digest"])
+@pytest.mark.parametrize(
+    ("failure", "named"),
+    [
+        (result("fail", 3, name="gone"), ["gone"]),
+        (
+            result("fail", 3, environment_class="dev-1", runs=(make_run("fail", environment_class="dev-1"),)),
+            ["a in the environment class dev-1"],
+        ),
+        (result("fail", 3, name="old"), []),
+        (result("fail", 3, name="gone", commit="other", runs=(make_run("fail", binaries={"node-1": "bbb"}),)), []),
+    ],
+)
+def test_note_names_failures_that_the_policy_does_not_select(match, failure, named):
+    """The note lists only this build's failures, and only those that do not count."""
+    subject = SUBJECT if match == "commit" else structs.replace(SUBJECT, pairs={})
+    decision = check(policy("scenarios: [a], environment_class: lab-*", match), failure, result("pass", 2), subject=subject)
+    assert [note.rpartition(": ")[2] for note in decision.notes if "does not select" in note] == named
