@@ -596,9 +596,12 @@ def test_a_success_with_a_value_of_the_wrong_type_is_no_pass(monkeypatch, kind, 
     assert (finding.verdict, "could not be extracted" in finding.sentence) == ("inconclusive", True)
 
 
-@pytest.mark.parametrize(("kind", "own", "verdict"), [("queue", 0, "pass"), ("log", 0, "pass"), ("log", 5, "inconclusive")])
+@pytest.mark.parametrize(
+    ("kind", "own", "verdict"),
+    [("queue", 0, "pass"), ("log", 0, "pass"), ("log", 5, "inconclusive"), ("log", None, "inconclusive")],
+)
 def test_a_queue_is_not_read_from_one_member_only(monkeypatch, kind, own, verdict):
-    """The first member has its own queue, with none or a few of the messages. The rest are not lost."""
+    """The first member has its own queue, with none, a few or all of the messages. The rest are not lost."""
     apply, deposed = WorkloadStore.apply, WorkloadStore()
 
     def answer_from_own_queue(store, model, member, request, behaviour):
@@ -639,10 +642,13 @@ def test_the_final_read_waits_for_writes_that_become_visible_late(monkeypatch, k
         ("log", 1, range(3), "inconclusive"),
         ("set", 3, range(15), "inconclusive"),
         ("set", 1, range(5, 40), "pass"),
+        ("set", 1, range(100, 10**6), "inconclusive"),
+        ("log", 1, range(100, 10**6, 3), "inconclusive"),
+        ("queue", 2, range(50, 10**6), "inconclusive"),
     ],
 )
-def test_an_allowed_loss_does_not_cover_a_wipe(monkeypatch, kind, keys, dropped, verdict):
-    """If no older write survived, the period of the loss only shows how short the baseline was."""
+def test_an_allowed_loss_needs_a_beginning_and_an_end(monkeypatch, kind, keys, dropped, verdict):
+    """If no older or no newer write survived, the period of the loss only shows how short the run was."""
     apply, writes = WorkloadStore.apply, count()
 
     def drop_some(store, model, member, request, behaviour):
@@ -650,5 +656,62 @@ def test_an_allowed_loss_does_not_cover_a_wipe(monkeypatch, kind, keys, dropped,
         return Reply("ok") if drops else apply(store, model, member, request, behaviour)
 
     monkeypatch.setattr(WorkloadStore, "apply", drop_some)
-    write_scenarios({"consistent": "data", "lose": "11s"}, workload=make_workload(kind) | {"keys": keys})
+    write_scenarios({"consistent": "data", "lose": "1m"}, workload=make_workload(kind) | {"keys": keys})
     assert simulate("")["consistent-data"].verdict == verdict
+
+
+@pytest.mark.parametrize("kind", ["set", "log"])
+@pytest.mark.parametrize(
+    ("kept", "errors", "verdict"), [(50, {2}, "inconclusive"), (0, {1, 2}, "inconclusive"), (50, range(2, 999), "pass")]
+)
+def test_an_error_does_not_end_a_disagreement_at_once(monkeypatch, kind, kept, errors, verdict):
+    """A member that lacks values is asked again. Only one that keeps refusing, as a demoted primary does, stops counting."""
+    apply, reads = WorkloadStore.apply, count()
+
+    def answer_with_less(store, model, member, request, behaviour):
+        reply = apply(store, "set", member, request, behaviour)
+        if request.value is not None or not member.endswith("3"):
+            return reply
+        return Reply("unknown", error="busy") if next(reads) in errors else Reply("ok", reply.value[:kept])
+
+    monkeypatch.setattr(WorkloadStore, "apply", answer_with_less)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "extracts" in finding.hint) == (verdict, False)
+
+
+def test_a_refused_read_of_a_log_has_taken_no_message(monkeypatch):
+    """The replicas' unclassified errors do not excuse a loss."""
+    apply = WorkloadStore.apply
+
+    def refuse_on_replicas(store, model, member, request, behaviour):
+        refuses = request.f == "drain" and not member.endswith("3")
+        return Reply("unknown") if refuses else apply(store, "set", member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", refuse_on_replicas)
+    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
+    assert simulate("writes are lost: {from: 3s, for: 1s}")["consistent-data"].verdict == "fail"
+
+
+@pytest.mark.parametrize(
+    ("outcome", "times", "verdict"), [("unknown", 10**6, "inconclusive"), ("unknown", 3, "pass"), ("fail", 10**6, "pass")]
+)
+def test_every_member_must_answer_claims(monkeypatch, outcome, times, verdict):
+    """A member whose answers all time out may be a second leader."""
+    apply, claims = WorkloadStore.apply, count()
+
+    def stay_silent(store, model, member, request, behaviour):
+        silent = member.endswith("3") and next(claims) < times
+        return Reply(outcome, error="trouble") if silent else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", stay_silent)
+    write_scenarios(workload=make_workload("claims"), steps=[{"wait": "2s"}], objectives=[{"consistent": "data"}])
+    assert simulate("")["consistent-data"].verdict == verdict
+
+
+@pytest.mark.parametrize("members", ["sticky", "each", "random"])
+def test_a_pass_names_the_faulted_members_that_clients_avoided(members):
+    """Whatever such a member did after its restart was not checked."""
+    write_scenarios({"consistent": "data"}, workload=make_workload("register") | {"members": members})
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "no client returned to" in finding.sentence) == ("pass", members == "sticky")

@@ -80,6 +80,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     ``doubt`` says why a history without anomalies does not pass. ``values_read``: whether any ``read`` returned a value.
     ``processes``: the number of process ids. ``emptied``: one key lost all of its many acknowledged writes.
     ``oldest_lost``: the loss begins with the first write of the history, or with many of the first writes of one key.
+    ``newest_lost``: one of the last few acknowledged writes was lost.
     """
 
     model: ModelName
@@ -91,6 +92,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     processes: int
     emptied: bool
     oldest_lost: bool
+    newest_lost: bool
 
     @property
     def verdict(self) -> Literal["pass", "fail", "inconclusive"]:
@@ -154,6 +156,7 @@ def check_history(
             _lost_oldest(of_key, one.anomalies, count=_MANY_WRITES)
             for of_key, one in zip(by_key.values(), results, strict=True)
         ),
+        newest_lost=_lost_newest(operations, anomalies, count=min(_MANY_WRITES, 1 + acknowledged // _MANY_WRITES)),
         values_read=any(one.f == "read" and one.value is not None for one in operations),
     )
 
@@ -161,14 +164,23 @@ def check_history(
 def _is_emptied(operations: Sequence[Operation], result: KeyResult) -> bool:
     """Return whether one key lost all of its acknowledged writes, and they were too many to be a coincidence."""
     lost = next((len(one.affected) for one in result.anomalies if one.kind == "lost"), 0)
-    return lost >= _MANY_WRITES and lost == sum(one.outcome == "ok" and one.f in ("add", "enqueue") for one in operations)
+    return lost >= _MANY_WRITES and lost == sum(map(_is_acknowledged_insertion, operations))
 
 
 def _lost_oldest(operations: Sequence[Operation], anomalies: Sequence[Anomaly], *, count: int) -> bool:
     """Return whether the first ``count`` acknowledged writes were all lost."""
     lost = next((one.affected[:count] for one in anomalies if one.kind == "lost"), ())
-    writes = (one for one in operations if one.outcome == "ok" and one.f in ("add", "enqueue"))
-    return len(lost) == count and lost == tuple(islice(writes, count))
+    return len(lost) == count and lost == tuple(islice(filter(_is_acknowledged_insertion, operations), count))
+
+
+def _lost_newest(operations: Sequence[Operation], anomalies: Sequence[Anomaly], *, count: int) -> bool:
+    """Return whether one of the last ``count`` acknowledged writes was lost."""
+    last = next((one.affected[-1] for one in anomalies if one.kind == "lost"), None)
+    return last is not None and last in islice(filter(_is_acknowledged_insertion, reversed(operations)), count)
+
+
+def _is_acknowledged_insertion(operation: Operation) -> bool:
+    return operation.outcome == "ok" and operation.f in ("add", "enqueue")
 
 
 def _check_key(operations: Sequence[Operation], model: ModelName, *, budget: int, witness: bool, minimise: bool) -> KeyResult:

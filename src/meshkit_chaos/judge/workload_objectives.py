@@ -11,13 +11,13 @@ from msgspec import structs
 
 from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
 from meshkit_chaos.consistency.model_registry import MODELS, HistoryResult, check_history
-from meshkit_chaos.consistency.operations import Anomaly, Operation, format_value
+from meshkit_chaos.consistency.operations import NEVER, Anomaly, Operation, format_value
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
 from meshkit_chaos.slo import Objective
 from meshkit_chaos.slo.workload import EXTRA_OUTPUT, UNREADABLE_VALUE, Workload
-from meshkit_chaos.text_formatting import format_count, format_duration, format_lower_bound, format_upper_bound
+from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_lower_bound, format_upper_bound
 
 _SHORTEST_FAULT_NS: Final = 10**9
 """How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""
@@ -32,17 +32,15 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     workload = next((one for one in recorded if one.name == name), None)
     if workload is None or name not in record.histories:
         return build(verdict="inconclusive", sentence=f"the run has no history of the workload {name}")
-    result = record.cached(f"history of {name}", lambda: _check_workload(record, workload))
+    result, coverage = record.cached(f"history of {name}", lambda: _evaluate_history(record, workload))
     ends = [(entry.seq, event.final_read) for entry, event in record.of(ev.WorkloadFinished) if event.workload == name]
     unread = "no lock request succeeded after the rollback" if workload.model == "lock" else "there is no final read"
     doubt = result.doubt or ("" if any(read for _, read in ends) else unread)
     lost = next((one for one in result.anomalies if one.kind == "lost"), None)
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0
-    if may_lose and _is_everything_lost(result):
-        doubt = doubt or "a loss by design leaves some values, and the final read of a key returned none"
-    elif may_lose and result.oldest_lost:
-        doubt = doubt or "the oldest writes are among them, so older data may be lost too; make the baseline longer than `lose`"
+    if may_lose and lost:
+        doubt = doubt or _find_unbounded_loss(result)
     verdict: VerdictName = "inconclusive" if doubt else "pass"
     if result.anomalies and not (only_loss and may_lose and lost_for <= may_lose):
         verdict = "fail"
@@ -52,6 +50,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         sentence += f" ({period} of writes; {format_duration(may_lose)} allowed)"
     if verdict == "inconclusive":
         sentence = f"{sentence}; but {doubt}" if sentence else doubt
+    elif verdict == "pass":
+        sentence += coverage
     facts = HistoryFacts(
         operations=result.operations,
         acknowledged=result.acknowledged,
@@ -66,15 +66,20 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     )
 
 
-def _check_workload(record: Record, workload: Workload) -> HistoryResult:
+def _evaluate_history(record: Record, workload: Workload) -> tuple[HistoryResult, str]:
+    """Return the result for a workload's history, and a clause on what a pass does not cover."""
     operations = read_history(record.histories[workload.name].splitlines(), workload.model, name=workload.name)
+    return _check_workload(record, workload, operations), _describe_avoided_members(record, workload, operations)
+
+
+def _check_workload(record: Record, workload: Workload, operations: Sequence[Operation]) -> HistoryResult:
     result = check_history(operations, workload.model)
     ends = [event for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name]
     disagreement = next((event.disagreement for event in ends), "")
     # An earlier empty dequeue does not show that the queue is empty, and one member's data is not the system's.
     if disagreement or ("dequeue" in workload.operations and not any(event.final_read for event in ends)):
         others = tuple(one for one in result.anomalies if one.kind != "lost")
-        result = structs.replace(result, anomalies=others, doubt=disagreement or result.doubt)
+        result = structs.replace(result, anomalies=others, emptied=False, doubt=disagreement or result.doubt)
     if workload.command and any(EXTRA_OUTPUT in error for error in read_errors(record.histories[workload.name].splitlines())):
         return structs.replace(result, anomalies=(), doubt=f"{EXTRA_OUTPUT}, so the recorded outcomes cannot be trusted")
     reads = MODELS[workload.model].reads
@@ -83,7 +88,8 @@ def _check_workload(record: Record, workload: Workload) -> HistoryResult:
         doubt = f"a successful {bare.f} returned no fencing token; check that its `value` matches the response"
         return structs.replace(result, doubt=doubt)
     doubt = _find_unreadable_values(record, workload) or result.doubt or _find_missed_faults(record, workload, operations)
-    return structs.replace(result, doubt=doubt or _find_untested_guarantee(workload, operations, result))
+    doubt = doubt or _find_silent_members(record, operations) or _find_untested_guarantee(workload, operations, result)
+    return structs.replace(result, doubt=doubt)
 
 
 def _find_unreadable_values(record: Record, workload: Workload) -> str:
@@ -117,6 +123,33 @@ def _find_missed_faults(record: Record, workload: Workload, operations: Sequence
     if not any((one.start_ns or 0) <= ended and (one.end_ns is None or one.end_ns >= began) for one in operations):
         return "no operation was sent during the faults; lower the workload's `every`, or hold the faults longer"
     return ""
+
+
+def _find_silent_members(record: Record, operations: Sequence[Operation]) -> str:
+    """Return a doubt if a member did not say whether it holds the lock even before the first fault, and never claimed it."""
+    began = min((one.intended for one in fault_windows(record)), default=NEVER)
+    claims = [one for one in operations if one.f == "claim" and (one.outcome == "ok" or (one.end_ns or NEVER) < began)]
+    silent = {one.member or "" for one in claims} - {one.member for one in claims if one.outcome != "unknown"}
+    return f"{format_list(sorted(silent))} gave no usable answer to `claim`, and may have held the lock too" if silent else ""
+
+
+def _describe_avoided_members(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:
+    """Return a clause that names the members which ``sticky`` clients did not use after a fault on them, or ""."""
+    if workload.members != "sticky":
+        return ""
+    last_used = {one.member: one.start_ns or 0 for one in operations if one.f in MODELS[workload.model].evidence}
+    reverted = {member: one.reverted for one in fault_windows(record) if one.reverted for member in one.members}
+    avoided = sorted(member for member, at in reverted.items() if last_used.get(member, at) < at)
+    return f"; no client returned to {format_list(avoided)} after the fault (see `members: each`)" if avoided else ""
+
+
+def _find_unbounded_loss(result: HistoryResult) -> str:
+    """Return why the period of a loss shows only how long the run was, or an empty string."""
+    if _is_everything_lost(result):
+        return "a loss by design leaves some values, and the final read of a key returned none"
+    if result.oldest_lost:
+        return "the oldest writes are among them, so older data may be lost too; make the baseline longer than `lose`"
+    return "the loss had not ended when the clients stopped; add a `wait` step after the fault" if result.newest_lost else ""
 
 
 def _is_everything_lost(result: HistoryResult) -> bool:

@@ -6,9 +6,12 @@ One member's answer is not enough: a deposed primary can serve its own data for 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence, Set
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Final
+
+from msgspec import structs
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.consistency.jepsen_format import Event
@@ -16,11 +19,13 @@ from meshkit_chaos.consistency.operations import hashable
 from meshkit_chaos.run.workload_operations import final_operation
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.workload import Reply, Workload
+from meshkit_chaos.text_formatting import format_count
 
 RecordEvent = Callable[[Event], None]
 RETRY_PAUSE_S: Final = 0.05
 _DISAGREEMENT_PAUSE_S: Final = 1.0
 """The pause before members that disagree are read again. It is long because every read of a set is stored with its values."""
+_ROUNDS_REMEMBERED: Final = 3
 _PATIENCE_NS: Final = 5 * 10**9
 """How long to wait for acknowledged values that are missing, because they may only be late."""
 
@@ -35,6 +40,30 @@ class _Drain:
 
     messages: tuple[Hashable, ...]
     events: Sequence[Event]
+
+    def repeats(self, earlier: _Drain) -> bool:
+        """Return whether this drain returned all messages of an earlier one again."""
+        return bool(earlier.messages) and set(earlier.messages) <= set(self.messages)
+
+
+class _RecentAnswers:
+    """Each member's newest answer. It expires after a few rounds, because a demoted primary stops answering for good."""
+
+    def __init__(self) -> None:
+        self._rounds: deque[Mapping[str, Collection[Hashable]]] = deque(maxlen=_ROUNDS_REMEMBERED)
+
+    def add_round(self, answers: Mapping[str, Collection[Hashable]]) -> None:
+        self._rounds.append(answers)
+
+    @property
+    def by_member(self) -> dict[str, Collection[Hashable]]:
+        return {member: values for answers in self._rounds for member, values in answers.items()}
+
+    @property
+    def agreed(self) -> Collection[Hashable] | None:
+        """The values of the last round, or None if it has no answer or the members differ."""
+        distinct = set(self.by_member.values())
+        return distinct.pop() if len(distinct) == 1 and self._rounds[-1] else None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -115,66 +144,64 @@ class FinalRead:
         self._position += 1
         return False
 
-    async def _wait_for_late_values(self, *, read_at: int) -> bool:
-        """Wait until late values should be visible. Return false if they already were at the time ``read_at``."""
+    async def _is_final(self, key: str, values: Collection[Hashable], *, read_at: int) -> bool:
+        """Return whether the values that were read at ``read_at`` are final. If some may be late, first wait for those."""
         visible_at = self._began + self._patience_ns
+        if read_at >= visible_at or self.expected[key] <= set(values):
+            return True
         while self.clock.monotonic_ns() < visible_at and not self.aborted():  # noqa: ASYNC110  # an abort sets no event
             await asyncio.sleep(RETRY_PAUSE_S)
-        return read_at < visible_at
+        return False
 
-    async def _wait_for_agreement(self, sizes: Mapping[str, int]) -> None:
-        """Pause before the members are read again. ``sizes`` has the number of values of each member that answered."""
+    async def _wait_for_agreement(self, answers: _RecentAnswers) -> None:
+        """Pause before the members are read again. Raises IncompleteRead if there is no time left."""
+        differ = len(set(answers.by_member.values())) > 1
         if self.aborted() or self.clock.monotonic_ns() > self._deadline:
-            problem = f"the members still returned different values after {self.within}: {_format_sizes(sizes)}"
-            raise IncompleteRead(problem if sizes else "")
-        await asyncio.sleep(_DISAGREEMENT_PAUSE_S if sizes else RETRY_PAUSE_S)
+            sizes = ", ".join(f"{member} has {len(values):,}" for member, values in answers.by_member.items())
+            raise IncompleteRead(f"the members still returned different values after {self.within}: {sizes}" if differ else "")
+        await asyncio.sleep(_DISAGREEMENT_PAUSE_S if differ else RETRY_PAUSE_S)
 
     async def _read_set(self, key: str) -> None:
         """Read a set from all members, until those that answer agree."""
+        answers = _RecentAnswers()
         while True:
             read_at = self.clock.monotonic_ns()
             replies = {member: await self._ask(member, key, self.record) for member in self.members}
-            held = {member: frozenset(_values_of(reply)) for member, reply in replies.items() if reply.outcome == "ok"}
-            if len(answers := set(held.values())) != 1:
-                await self._wait_for_agreement({member: len(values) for member, values in held.items()})
-            elif self.expected[key] <= answers.pop() or not await self._wait_for_late_values(read_at=read_at):
+            answers.add_round({member: frozenset(_values_of(one)) for member, one in replies.items() if one.outcome == "ok"})
+            if (values := answers.agreed) is None:
+                await self._wait_for_agreement(answers)
+            elif await self._is_final(key, values, read_at=read_at):
                 return
 
     async def _drain_queue(self, key: str) -> None:
-        """Drain a queue on all members, and record each message that they agree on once.
+        """Drain a queue on all members, at least twice.
 
-        A drain may remove its messages or leave them, as reading a log does. A repeated answer is therefore not a second
-        delivery, and an answer that overlaps with an earlier one replaces it in the history.
+        A drain may remove its messages, or leave them as reading a log does. If an answer is repeated, it leaves them: the
+        members must then agree as for a set, only one answer is recorded, and a drain without an answer has taken nothing.
         """
+        answers, is_log = _RecentAnswers(), False
         unsuccessful: list[Event] = []
+        earlier: list[_Drain] = []
         kept: list[_Drain] = []
         try:
             while True:
-                read_at = self.clock.monotonic_ns()
-                drain = await self._drain_until_agreed(key, unsuccessful)
-                if not any(drain.messages in ((), one.messages) for one in kept):
-                    kept = [one for one in kept if set(one.messages).isdisjoint(drain.messages)] + [drain]
-                delivered = {message for one in kept for message in one.messages}
-                if self.expected[key] <= delivered or not await self._wait_for_late_values(read_at=read_at):
-                    return
+                read_at, is_first = self.clock.monotonic_ns(), not earlier
+                drains = await self._drain_each_member(key, unsuccessful)
+                answers.add_round({member: one.messages for member, one in drains.items()})
+                is_log = is_log or any(new.repeats(old) for new in drains.values() for old in earlier)
+                earlier = [*drains.values()] if is_log else [*earlier, *drains.values()]
+                if not drains or (is_log and answers.agreed is None):
+                    await self._wait_for_agreement(answers)
+                elif is_log or not (is_first or any(one.messages for one in drains.values())):
+                    kept = earlier[:1] if is_log else _distinct_deliveries(earlier)
+                    if await self._is_final(key, [message for one in kept for message in one.messages], read_at=read_at):
+                        return
+                elif not is_first and self.clock.monotonic_ns() > self._deadline:
+                    raise IncompleteRead(f"the drains still returned new messages after {self.within}")
         finally:
             events = [*unsuccessful, *(event for one in kept for event in one.events)]
             for event in sorted(events, key=lambda event: event.process):  # each operation has the next process id
-                self.record(event)
-
-    async def _drain_until_agreed(self, key: str, unsuccessful: list[Event]) -> _Drain:
-        """Return the first drain with the messages on which the members agree. An empty answer agrees with any other."""
-        disputed: dict[str, tuple[Hashable, ...]] = {}
-        while True:
-            drains = await self._drain_each_member(key, unsuccessful)
-            held = {member: one.messages for member, one in drains.items() if one.messages}
-            if drains and disputed and set().union(*disputed.values()).isdisjoint(set().union(*held.values())):
-                sizes = _format_sizes({member: len(messages) for member, messages in disputed.items()})
-                raise IncompleteRead(f"the members returned different messages, which cannot be read again: {sizes}")
-            if drains and len(set(held.values())) <= 1:
-                return drains[next(iter(held or drains))]
-            disputed = held or disputed
-            await self._wait_for_agreement({member: len(messages) for member, messages in disputed.items()})
+                self.record(structs.replace(event, type="fail") if is_log and event.type == "info" else event)
 
     async def _drain_each_member(self, key: str, unsuccessful: list[Event]) -> dict[str, _Drain]:
         """Return each member's successful drain, and add the events of the other drains to ``unsuccessful``."""
@@ -193,5 +220,12 @@ def _values_of(reply: Reply) -> tuple[Hashable, ...]:
     return tuple(map(hashable, reply.value)) if isinstance(reply.value, list) else ()
 
 
-def _format_sizes(sizes: Mapping[str, int]) -> str:
-    return ", ".join(f"{member} has {size:,}" for member, size in sizes.items())
+def _distinct_deliveries(drains: Sequence[_Drain]) -> list[_Drain]:
+    """Return the drains that removed messages, or else the first. Raises IncompleteRead if two returned the same message.
+
+    That may be a second delivery, but also a client that keeps a position in the queue for each member.
+    """
+    counts = Counter(message for one in drains for message in set(one.messages))
+    if repeated := sum(count > 1 for count in counts.values()):
+        raise IncompleteRead(f"more than one final drain removed the same {format_count(repeated, 'message')}")
+    return [one for one in drains if one.messages] or [drains[0]]

@@ -35,7 +35,6 @@ from meshkit_chaos.slo import Band, CheckResult, Duration, Probe
 from meshkit_chaos.slo.probe import WorkloadCheck
 from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Request, Workload
 
-_WITHOUT_EFFECT: Final = frozenset({"read", "claim"})
 _INSERTIONS: Final = frozenset({"add", "enqueue"})
 _EVENT_TYPES: Final[Mapping[str, Literal["ok", "fail", "info"]]] = {"ok": "ok", "fail": "fail", "unknown": "info"}
 _MAX_ERROR_LENGTH: Final = 160
@@ -187,7 +186,7 @@ class _RunningWorkload:
         shape = MODELS[self.workload.model].reads.get(f, "any")
         if reply.outcome == "ok" and not fits_shape(reply.value, shape):
             reply = Reply("unknown", error=f"{UNREADABLE_VALUE}: it is not a {'list' if shape == 'list' else 'number'}")
-        if reply.outcome == "unknown" and f in _WITHOUT_EFFECT:
+        if reply.outcome == "unknown" and f == "read":  # it has no effect
             return Reply("fail", error=reply.error)
         if reply.outcome == "fail" and f == "release":  # the client no longer uses the lock, and a lease may expire
             return Reply("unknown", error=reply.error)

@@ -24,6 +24,8 @@ _QUOTED_BYTES: Final = 4096
 """How much of a response becomes the error. It is shortened further only after secrets have been redacted."""
 _DECLINING_STATUSES: Final = frozenset({404, 409, 412, 423})
 """The HTTP statuses with which a working system answers no: Not Found, Conflict, Precondition Failed and Locked."""
+_BROKEN_REQUEST: Final = tuple(b"status %d:" % status for status in (400, 401, 403, 405, 500))
+"""The HTTP errors that do not show whether a member holds a lock. Followers use others, such as 307 and 503, to say no."""
 
 
 class _NotSent(Exception):
@@ -58,9 +60,11 @@ class RequestClient:
         if succeeded:
             return self._read_result(request, template, response)
         text = response[:_QUOTED_BYTES].decode(errors="replace").strip() or "an empty response"
-        if request.f == "claim" or (template.fail and compile_pattern(template.fail).search(response)):
+        denies_claim = request.f == "claim" and (answered if isinstance(check, HttpCheck) else not template.fail)
+        if denies_claim or (template.fail and compile_pattern(template.fail).search(response)):
             return Reply("fail", error=text, declined=answered and request.f in ("cas", "acquire", "claim"))
-        return Reply("unknown", error=text)
+        is_standby = request.f == "claim" and not (answered or template.fail or response.startswith(_BROKEN_REQUEST))
+        return Reply("fail" if is_standby else "unknown", error=text)
 
     def _read_result(self, request: Request, template: RequestTemplate, response: bytes) -> Reply:
         if template.value is None:
