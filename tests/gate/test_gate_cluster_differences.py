@@ -151,7 +151,9 @@ def test_override_also_limits_a_pass_with_a_raised_limit(ms: int, refusal: str) 
 def test_many_later_failures_do_not_hide_one_of_these_binaries() -> None:
     """A three-week-old failure of these binaries blocks, despite many failures of other builds and a passing retry."""
     other = (make_run("fail", binaries={"node-1": "bbb"}),)
-    since = [in_cluster("us", make_result("fail", hours=50 + hour, commit="other", runs=other)) for hour in range(MAX_FAILURES)]
+    since = [
+        in_cluster("us", make_result("fail", hours=50 + hour, commit="other", runs=other)) for hour in range(5 * MAX_FAILURES)
+    ]
     past = make_history(
         in_cluster("eu", make_result("fail", hours=500, commit="old")),
         *since,

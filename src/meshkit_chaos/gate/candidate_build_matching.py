@@ -32,7 +32,8 @@ class Subject(Struct, frozen=True, kw_only=True):
     ``pairs``: the subject labels as given. ``members``: the binary's SHA-256 by member. ``digests``: the digests of files that
     any member may have run. ``aliases``: the commit's full hash, if git knows it. ``movable``: names that point to the commit
     now, such as tags. ``committed``: the commit's date in ns, or 0. ``ancestors``: the commit and its recent first parents,
-    newest first. ``shallow``: the clone may lack some of them.
+    newest first. ``shallow``: the clone may lack some of them. ``merged``: for each commit that was merged into them, the
+    index of the one that merged it.
 
     ``branches``: the branches on which the build was tested. ``lines``: the release branches on which the commit was made.
     ``forked``: the date of its newest ancestor on the default branch, or 0. ``branch``: the branch that the build belongs to,
@@ -50,6 +51,7 @@ class Subject(Struct, frozen=True, kw_only=True):
     merged_into: str = ""
     unmerged: bool = False
     ancestors: tuple[str, ...] = ()
+    merged: dict[str, int] = {}
     shallow: bool = False
     members: dict[str, str] = {}
     digests: tuple[str, ...] = ()
@@ -65,6 +67,12 @@ class Subject(Struct, frozen=True, kw_only=True):
         result_commit = result.subject.get("commit", "").strip().lower()
         found = (number for number, commit in enumerate(self.ancestors) if commit.startswith(result_commit))
         return next(found, None) if len(result_commit) >= MIN_HASH_LENGTH else None
+
+    def merge_distance(self, result: PastScenario) -> int | None:
+        """Like ``distance``, but a commit of a merged branch has the distance of the commit that merged it."""
+        result_commit = result.subject.get("commit", "").strip().lower()
+        found = (number for commit, number in self.merged.items() if commit.startswith(result_commit))
+        return next(found, self.distance(result)) if len(result_commit) >= MIN_HASH_LENGTH else None
 
     def may_descend_from(self, result: PastScenario) -> bool:
         """Return whether a result's commit is a first-parent ancestor of the build, or git cannot rule that out."""

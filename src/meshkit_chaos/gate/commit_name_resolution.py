@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Callable, Sequence
+from functools import cache
 from pathlib import Path
 
 from msgspec import structs
@@ -9,6 +12,7 @@ from msgspec import structs
 from meshkit_chaos.gate.candidate_build_matching import MIN_HASH_LENGTH, Subject
 from meshkit_chaos.git import git_output
 
+_HASH = re.compile(rf"[0-9a-fA-F]{{{MIN_HASH_LENGTH},}}")
 _TAGS = "refs/tags/"
 _MAX_ANCESTORS = 5000
 _SHORTEST_HASH = 4
@@ -59,15 +63,69 @@ def with_git_details(subject: Subject, folder: Path) -> Subject:
     objects = git_output(folder, "for-each-ref", "--format=%(objectname)", "--points-at", commit_hash, _TAGS).split()
     names = (name for name in (given, *tags, *objects) if not commit_hash.startswith(name.lower()))
     ambiguous = (commit_hash[:length] for length in range(_SHORTEST_HASH, MIN_HASH_LENGTH))
+    ancestors = tuple(git_output(folder, "rev-list", "--first-parent", f"--max-count={_MAX_ANCESTORS}", commit_hash).split())
     return structs.replace(
         subject,
         pairs=subject.pairs if commit_hash.startswith(given.lower()) else subject.pairs | {"commit": commit_hash},
         aliases=(commit_hash,),
         movable=tuple(dict.fromkeys((*names, *ambiguous))),
-        committed=commit_date(commit_hash, folder),
-        ancestors=tuple(git_output(folder, "rev-list", "--first-parent", f"--max-count={_MAX_ANCESTORS}", commit_hash).split()),
+        committed=_ordered_commit_date(commit_hash, folder),
+        ancestors=ancestors,
+        merged=_find_merged_commits(ancestors, folder),
         shallow=is_shallow(folder),
     )
+
+
+def _ordered_commit_date(commit: str, folder: Path) -> int:
+    """Return a commit's date in ns, plus 1 ns for each ancestor from the same second, which orders rebased commits."""
+    date = commit_date(commit, folder)
+    return date + int(git_output(folder, "rev-list", "--count", f"--max-age={date // 10**9}", f"{commit}^@") or 0)
+
+
+def _find_merged_commits(ancestors: Sequence[str], folder: Path) -> dict[str, int]:
+    """Map the commits that were merged into a first-parent line to the index of the commit that merged them.
+
+    A squash or a rebase leaves no link, so a branch also counts as merged by a commit that arrives at the same files.
+    """
+    log = git_output(folder, "log", "--no-show-signature", "--format=%H %T %P", f"-{_MAX_ANCESTORS}", "--all", *ancestors[:1])
+    trees, parents, by_tree = dict[str, str](), dict[str, list[str]](), dict[str, list[str]]()
+    for commit, tree, *own_parents in map(str.split, log.splitlines()):
+        trees[commit], parents[commit] = tree, own_parents
+        by_tree.setdefault(tree, []).append(commit)
+    line, merged = set(ancestors), dict[str, int]()
+
+    def new_commits(tips: Sequence[str]) -> set[str]:
+        found, pending = set[str](), list(tips)
+        while pending:
+            if (one := pending.pop()) in parents and not (one in line or one in merged or one in found):
+                found.add(one)
+                pending += parents[one]
+        return found
+
+    unvisited = set(ancestors)
+    for index, commit in reversed(list(enumerate(ancestors))):
+        merged |= dict.fromkeys(new_commits(parents.get(commit, [])), index)
+        for twin in by_tree.pop(trees.get(commit, ""), ()):
+            branch = new_commits([twin])
+            if not any(parent in unvisited for one in branch for parent in parents[one]):  # it forked before this commit
+                merged |= dict.fromkeys(branch, index)
+        unvisited.remove(commit)
+    return merged
+
+
+def build_ancestry_check(folder: Path) -> Callable[[str, str], bool]:
+    """Return a cached check of whether git shows that the first commit hash is a proper ancestor of the second."""
+
+    @cache
+    def ancestors_of(commit: str) -> str:
+        listed = git_output(folder, "rev-list", f"--max-count={_MAX_ANCESTORS}", "--end-of-options", f"{commit}^@", "--")
+        return f"\n{listed}"
+
+    def is_ancestor(commit: str, other: str) -> bool:
+        are_hashes = all(map(_HASH.fullmatch, (commit, other)))
+        return are_hashes and commit != other and f"\n{commit.lower()}" in ancestors_of(other)
+
+    return is_ancestor
 
 
 def is_shallow(folder: Path) -> bool:

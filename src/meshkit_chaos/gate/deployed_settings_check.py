@@ -19,6 +19,7 @@ from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.text_formatting import format_list
 
@@ -53,7 +54,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
                     f"{run.own.path} in: {format_list(run.changed)}"
                 )
             else:
-                for difference in run.describe_differences():
+                for difference in (*run.describe_differences(), *_describe_other_file(evidence, sources, sample, run.own)):
                     notes.setdefault(difference, []).append(name)
     return structs.replace(
         evidence,
@@ -63,6 +64,19 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
         other_settings=tuple(f"{format_list(dict.fromkeys(names))} ran with {how}" for how, names in notes.items()),
         foreign_environments=frozenset(_foreign_environment_paths(evidence, sources, chain.from_iterable(trail.values()))),
     )
+
+
+def _describe_other_file(
+    evidence: Evidence, sources: ScenarioSources, result: PastScenario, used: EnvironmentDescription
+) -> Iterator[str]:
+    """Describe an ``--env`` file whose settings differ from those in the scenario's own. A cluster's file is expected to."""
+    if evidence.files is None or not result.context.environment or cluster_of(result):
+        return
+    names = (result.scenario, *evidence.names.get(result.scenario, ()))
+    paths = dict.fromkeys(one.built_environment for one in evidence.files.defined if one.scenario.id in names)
+    named = [one for one in map(sources.own_environment, filter(None, paths)) if one is not None]
+    if named and all(changed_settings(one, used) for one in named):
+        yield f"--env {used.path} instead of {named[0].path}, which differs in: {format_list(changed_settings(named[0], used))}"
 
 
 def _foreign_environment_paths(evidence: Evidence, sources: ScenarioSources, results: Iterable[PastScenario]) -> Iterator[str]:

@@ -35,7 +35,7 @@ LOOKBACK: Final = Duration.parse("14d")
 MAX_DIGEST_RESULTS: Final = 30
 """The number of newest results per scenario that are searched for a digest. A commit's results have no limit."""
 MAX_FAILURES: Final = 10
-"""The number of failures read per scenario, however old, so that newer builds cannot hide one."""
+"""The number of other commits' failures per scenario that are searched for the build's binaries, with ``match: commit``."""
 TRAIL_LENGTH: Final = 20
 """The number of a scenario's newest results that are read to find when a problem began."""
 _FULL_HASH_LENGTH: Final = 40
@@ -353,15 +353,13 @@ def _load_protected_labels(reader: HistoryReader, policy: Policy, known: tuple[P
 
 
 def _load_failures(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...]) -> tuple[PastScenario, ...]:
-    """Load the newest failures of each scenario, from any build.
+    """Load the failures of each scenario, from any build.
 
-    One failure shows that a scenario can fail, and any of them may match this build by digest.
+    Any of them may match this build by digest, so all are loaded then. Otherwise the newest are enough.
     """
-    if not scenarios:
-        return ()
-    return reader.results(
-        ResultQuery(scenarios=scenarios, verdicts=("fail",), newest=MAX_FAILURES * policy.cluster_count, invalidated=True)
-    )
+    newest = None if policy.match == "digest" else MAX_FAILURES * policy.cluster_count
+    query = ResultQuery(scenarios=scenarios, verdicts=("fail",), newest=newest, invalidated=True)
+    return reader.results(query) if scenarios else ()
 
 
 def _load_unselected_failures(

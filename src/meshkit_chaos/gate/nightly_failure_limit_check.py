@@ -63,7 +63,7 @@ def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
         commands += (spread_rerun_command(one, REQUIRED_PASSES, window, cluster=name) for _, window, name, one in unconfirmed)
         command = "; and ".join(commands)
         remedy = (
-            f"if it is fixed, test this build at more injection offsets: start the generated chaos-on-demand "
+            f"test this build at more injection offsets: start the generated chaos-on-demand "
             f"pipeline with {REQUIRED_PASSES} repeats and keep the results, or run this and import the results: {command}"
         )
     names = dict.fromkeys(name for one in failed for name, verdict in one.objectives.items() if verdict == "fail")
@@ -119,7 +119,7 @@ def _results_leading_to(subject: Subject, results: Sequence[PastScenario]) -> Se
     if not subject.ancestors:
         return results
     distances = [subject.distance(one) for one in results]
-    failed = (distance for one, distance in zip(results, distances, strict=True) if one.verdict == "fail")
+    failed = (subject.merge_distance(one) for one in results if one.verdict == "fail")
     limit = min((distance for distance in failed if distance is not None), default=len(subject.ancestors))
     return [
         one
@@ -174,11 +174,13 @@ def _relevant_nightly_results(case: RequiredScenario, policy: Policy) -> Sequenc
     """
     own = case.subject.branch or (case.newest.subject.get("branch", "") if case.newest is not None else "")
     is_protected = bool(own) and policy.protects(own)
+    # A pull request's failure is no failing night, but a timing-dependent defect may have been merged with it.
+    distance = case.subject.merge_distance if case.requirement.failures is None else case.subject.distance
 
     def is_relevant(result: PastScenario) -> bool:
         """Return whether a result belongs to the history of the build's branch."""
         branch = result.subject.get("branch", "")
-        if result.verdict == "fail" and case.subject.distance(result) is not None:
+        if result.verdict == "fail" and distance(result) is not None:
             return True
         if not is_protected:
             return branch in ("", own) or policy.protects(branch)

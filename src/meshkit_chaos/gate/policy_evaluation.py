@@ -42,7 +42,7 @@ from meshkit_chaos.gate.override_validation import (
     describe_approver_proof,
 )
 from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
-from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, build_required_scenario
+from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, build_required_scenario, usual_environment_first
 from meshkit_chaos.gate.scenario_evaluation import evaluate_scenario
 from meshkit_chaos.gate.scenario_selection import in_required_class, is_simulated_result, selects_by_filter
 from meshkit_chaos.history.data_model import RunContext
@@ -366,15 +366,18 @@ def _nightly_run_context(evidence: Evidence, labels: Mapping[str, str], *, on_tr
     """
     results = [one for held in (evidence.tested, evidence.trail) for ones in held.values() for one in ones]
     file_only = RunContext().with_file(results[0].context.file) if results else RunContext()
-    template = next((one for one in results if labels.get("cluster") in (None, cluster_of(one))), None)
+    usable = [one for one in results if one.context.environment not in evidence.foreign_environments]
+    ranked = usual_environment_first(usable, sorted(usable, key=lambda one: one.at, reverse=True))
+    template = next((one for one in ranked if labels.get("cluster") in (None, cluster_of(one))), None)
     if "cluster" in labels:  # the default environment is probably another cluster's
         file_only = structs.replace(file_only, options=(*file_only.options, "--env", "…"))
     context = template.context.without_var_values() if template is not None else file_only
     if (files := evidence.files) is None or not on_trunk:
         return context
     defined = files.on_trunk or files.defined
-    if defined and (files.moved.get(context.file.removeprefix("./")) is not None or not results):
-        ran = {one.scenario for one in results if one.context.file == context.file}
+    file, ran = context.file.removeprefix("./"), {one.scenario for one in results if one.context.file == context.file}
+    elsewhere = all(one.file != file for one in defined) and any(one.scenario.id in ran for one in defined)
+    if defined and (file in files.moved or elsewhere or not results):
         context = context.with_file(next((one for one in defined if one.scenario.id in ran), defined[0]).file)
     return context.with_paths({old: new or "…" for old, new in files.moved.items()})
 

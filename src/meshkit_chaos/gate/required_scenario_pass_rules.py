@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -83,9 +84,10 @@ class RequiredScenario:
     @property
     def command_templates(self) -> tuple[PastScenario, ...]:
         """The earlier results whose command-line options a suggested rerun command can copy, best first."""
-        usable = (one for one in self.trail if one.context.environment not in self.foreign_environments)
+        usable = [one for one in self.trail if one.context.environment not in self.foreign_environments]
         siblings = (one for one in self.siblings if in_required_class(self.requirement, one))
-        return (*self.own, *siblings, *usable)
+        earlier = [one for one in usable if in_required_class(self.requirement, one)]
+        return (*self.own, *usual_environment_first((*siblings, *usable), earlier))
 
     def without_weaker_runs(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
         """Drop the results that ran a less strict version of the scenario than the gate requires. Failures are always kept."""
@@ -192,6 +194,18 @@ def build_required_scenario(
         attributed=tuple(one for one in evidence.against.get(scenario, ()) if in_required_class(requirement, one.result)),
         nights=tuple(one for one in evidence.nights.get(scenario, ()) if in_required_class(requirement, one)),
     )
+
+
+def usual_environment_first(results: Sequence[PastScenario], earlier: Sequence[PastScenario]) -> list[PastScenario]:
+    """Sort results so that those with their cluster's usual ``--env`` come first, rather than somebody's experiment.
+
+    That is the ``--env`` of the newest nightly run in ``earlier``. Without a nightly run, it is the most frequent one, and
+    the scenario's own environment wins a tie.
+    """
+    counts = Counter((cluster_of(one), one.context.environment) for one in reversed(earlier))
+    usual = dict(sorted(counts, key=lambda pair: (counts[pair], not pair[1])))
+    usual |= {cluster_of(one): one.context.environment for one in reversed(earlier) if one.subject.get("trigger") == "nightly"}
+    return sorted(results, key=lambda one: usual.get(cluster_of(one)) not in (None, one.context.environment))
 
 
 def _find_siblings(scenario: str, defined: DefinedScenario | None, evidence: Evidence) -> tuple[PastScenario, ...]:
