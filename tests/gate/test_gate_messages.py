@@ -337,3 +337,36 @@ def test_cause_recovers_after_its_objective_was_renamed(fails_renamed):
     if fails_renamed:
         assert occasions("--env", "slow.yaml") == ["changed"]
     assert (occasions(), occasions("--env", "slow.yaml")) == (["recovered"], ["first-failure"])
+
+
+def commit_regression_after_untested_commits():
+    """Return three good commits that were never tested. The tip fails, and the working tree has the good settings."""
+    good = [commit_and_push() for _ in range(3)]
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    commit_and_push()
+    failed = imported_run()
+    Path("mesh.yaml").write_text(MESH % FAST)
+    return good, failed
+
+
+@pytest.mark.parametrize(("sent_late", "digits"), [(False, 40), (True, 9)])
+def test_passes_of_ancestors_neither_resolve_nor_hide_a_failure(sent_late, digits):
+    """A bisection tests older commits after the failing one. Only a descendant can have the fix."""
+    good, failed = commit_regression_after_untested_commits()
+    sent = [] if sent_late else notify_send(failed)
+    for commit in good:
+        sent += notify_send(imported_run(commit=commit[:digits]))
+    assert {one.occasion for one in (*sent, *notify_send(failed))} & {"first-failure", "recovered"} == {"first-failure"}
+    commit_and_push()
+    assert "recovered" in [one.occasion for _ in range(3) for one in notify_send(imported_run())]
+
+
+def test_a_parent_from_the_same_second_does_not_end_the_tips_thread(monkeypatch):
+    """A rebase gives all its commits one date."""
+    monkeypatch.setenv("GIT_COMMITTER_DATE", git("show", "-s", "--format=%cI"))
+    good, _ = commit_regression_after_untested_commits()
+    assert [one.occasion for one in check_and_notify("HEAD")] == ["gate-blocked"]
+    imported_run(commit=good[-1])
+    assert check_and_notify(good[-1]) == []
+    imported_run(commit=commit_and_push())
+    assert [one.occasion for one in check_and_notify("HEAD")] == ["gate-opened"]

@@ -6,8 +6,8 @@ the history.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Final
 
@@ -28,6 +28,9 @@ TOTAL_RESULT_LIMIT: Final = 60
 INACTIVE_AFTER: Final = Duration.parse("7d")
 """The time without a run after which a pull request counts as merged or abandoned, and a cluster as retired."""
 _HALF_A_DAY_NS: Final = 12 * 3600 * 10**9
+
+AncestryCheck = Callable[[str, str], bool]
+"""A check of whether the first commit is known to be a proper ancestor of the second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +60,7 @@ class CauseHistory:
     environment class, newest first. ``kept``: the branches that have nightly runs. ``renames``: the current id for each former
     scenario id; results are stored under the current id. ``cluster``: the cluster that the results come from; empty if they
     come from all clusters. ``same_commit``: the failures of the invocation's commit on its branch, in any cluster.
+    ``is_ancestor`` orders commits if git is available.
     """
 
     invocation: PastInvocation
@@ -68,6 +72,12 @@ class CauseHistory:
     every: dict[tuple[str, str], tuple[PastScenario, ...]]
     cluster: str = ""
     same_commit: tuple[PastScenario, ...] = ()
+    is_ancestor: AncestryCheck | None = None
+
+    def precedes(self, result: PastScenario, other: PastScenario) -> bool:
+        """Return whether git shows that a result tested an ancestor of the commit that another one tested."""
+        commits = (result.subject.get("commit", ""), other.subject.get("commit", ""))
+        return self.is_ancestor is not None and self.is_ancestor(*commits)
 
     @property
     def branch(self) -> str:
@@ -102,7 +112,12 @@ class CauseHistory:
 
 
 def load_cause_history(
-    invocation: PastInvocation, results: Sequence[PastScenario], history: HistoryReader, *, nightly: dict[str, str]
+    invocation: PastInvocation,
+    results: Sequence[PastScenario],
+    history: HistoryReader,
+    *,
+    nightly: dict[str, str],
+    is_ancestor: AncestryCheck | None = None,
 ) -> CauseHistory:
     """Query the history for other results of an invocation's scenarios.
 
@@ -112,10 +127,10 @@ def load_cause_history(
     """
     causes = _query_history(invocation, results, history, nightly=nightly, renames=find_renames(results, history))
     if forgotten := _find_forgotten_renames(causes, history):
-        return _query_history(
+        causes = _query_history(
             invocation, results, history, nightly=nightly, renames=find_renames([*results, *forgotten], history)
         )
-    return causes
+    return replace(causes, is_ancestor=is_ancestor)
 
 
 def load_active_causes(
@@ -129,7 +144,8 @@ def load_active_causes(
     absent = {one.scenario for one in causes} - {one.scenario for one in past.results}
     if not absent:
         return past, tuple(causes)
-    past = _query_history(past.invocation, past.results, history, nightly=past.nightly, renames=past.renames, others=absent)
+    wider = _query_history(past.invocation, past.results, history, nightly=past.nightly, renames=past.renames, others=absent)
+    past = replace(wider, is_ancestor=past.is_ancestor)
     since = past.invocation.at - INACTIVE_AFTER.ns
     retired = {one for one in causes if (results := past.evidence(one, branch)) and results[0].at < since}
     return past, tuple(one for one in causes if one not in retired)
@@ -280,10 +296,11 @@ def find_occurrences(past: CauseHistory) -> tuple[Occurrence, ...]:
     for result in sorted(past.results, key=lambda one: one.scenario):
         for cause in causes_of(result):
             series = _filter_same_file(past.results_for(cause), result)
-            if any(clears_cause(one, cause) for one in series if _is_newer(one, result)):
+            may_fix = [one for one in series if not past.precedes(one, result)]
+            if any(clears_cause(one, cause) for one in may_fix if _is_newer(one, result)):
                 continue
             if _is_already_fixed(
-                merge_results(series, [one for one in past.same_commit if has_cause(one, cause)]), result, cause
+                merge_results(may_fix, [one for one in past.same_commit if has_cause(one, cause)]), result, cause
             ):
                 continue
             found.append(Occurrence(cause, result, _count_unproven_streak(series, result)))
@@ -361,7 +378,7 @@ def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int
     """Count the consecutive results on a branch that are free of one recurring failure since it last occurred."""
     results = past.evidence(cause, branch)
     if branch == OTHER_BRANCHES:
-        results = _without_older_builds_by_branch(results, cause)
+        results = _without_older_builds_by_branch(past, results, cause)
         if _fails_only_on_tag_or_pr(past, results, cause) or _fails_on_tracked_branch(past, results, cause):
             return 0
     if branch == OTHER_BRANCHES and not past.nightly:
@@ -373,7 +390,7 @@ def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int
         nights = [one for one in nights if not is_release_branch(branch_of(one), past.nightly)]
         nights = [one for one in nights if is_default_branch(branch_of(one), past.nightly)] or nights
     counting = _without_older_builds(
-        nights if nights or strict else results, last if branch != OTHER_BRANCHES else None, results
+        past, nights if nights or strict else results, last if branch != OTHER_BRANCHES else None, results
     )
     showing = {
         _scenario_file(one): one for one in results if has_cause(one, cause) and one.at > past.invocation.at - INACTIVE_AFTER.ns
@@ -431,28 +448,34 @@ def _is_tag_build(record: PastScenario | PastInvocation) -> bool:
 
 
 def _without_older_builds(
-    results: Sequence[PastScenario], failure: PastScenario | None, all_results: Sequence[PastScenario]
+    past: CauseHistory, results: Sequence[PastScenario], failure: PastScenario | None, all_results: Sequence[PastScenario]
 ) -> Sequence[PastScenario]:
-    """Remove later results of commits that were tested before the failing commit first was.
+    """Remove later results of commits that are older than the failing one. A bisection tests them, and they have no fix.
 
-    Such commits, which a bisection tests again, cannot contain the fix.
+    If git does not show the order of two commits, the one that was tested first counts as older.
     """
     if failure is None or not (commit := failure.subject.get("commit")):
         return results
     first = min(one.at for one in all_results if one.subject.get("commit") == commit)
-    older = {one.subject.get("commit") for one in all_results if one.at < first} - {None}
-    return [one for one in results if one.subject.get("commit") not in older or not _is_newer(one, failure)]
+    tested_before = {one.subject.get("commit") for one in all_results if one.at < first} - {None}
+
+    def is_older(one: PastScenario) -> bool:
+        return past.precedes(one, failure) or (one.subject.get("commit") in tested_before and not past.precedes(failure, one))
+
+    return [one for one in results if not (_is_newer(one, failure) and is_older(one))]
 
 
-def _without_older_builds_by_branch(results: Sequence[PastScenario], cause: Cause) -> tuple[PastScenario, ...]:
-    """Remove each branch's later results of commits that were tested before its last commit with this failure."""
+def _without_older_builds_by_branch(
+    past: CauseHistory, results: Sequence[PastScenario], cause: Cause
+) -> tuple[PastScenario, ...]:
+    """Remove each branch's later results of commits that are older than its last commit with this failure."""
     by_branch: dict[str, list[PastScenario]] = {}
     for result in results:
         by_branch.setdefault(branch_of(result), []).append(result)
     kept = {
         one.invocation
         for own in by_branch.values()
-        for one in _without_older_builds(own, next((one for one in own if has_cause(one, cause)), None), own)
+        for one in _without_older_builds(past, own, next((one for one in own if has_cause(one, cause)), None), own)
     }
     return tuple(one for one in results if one.invocation in kept)
 

@@ -26,6 +26,7 @@ from meshkit_chaos.notify.nightly_and_environment_messages import (
     build_summary_message,
 )
 from meshkit_chaos.notify.recurring_failure_history import (
+    AncestryCheck,
     apply_renames,
     branch_of,
     find_occurrences,
@@ -50,6 +51,7 @@ def decide_notifications(
     deliveries: Sequence[Delivery],
     routing: Routing,
     now: int,
+    is_ancestor: AncestryCheck | None = None,
 ) -> tuple[NotifyAction, ...]:
     """Return the new notifications to send for one invocation, urgent ones first.
 
@@ -57,7 +59,7 @@ def decide_notifications(
     Superseded ones may be omitted unless they report this invocation. ``now``: wall-clock ns.
     """
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
-    past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly)
+    past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor)
     occurrences = find_occurrences(past)
     night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
     previous_night = _load_previous_night(night, history, past.renames, nightly=routing.nightly) if night is not None else {}

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.notify.delivery_types import Occasion
-from meshkit_chaos.notify.recurring_failure_history import find_occurrences, load_cause_history
+from meshkit_chaos.notify.recurring_failure_history import AncestryCheck, CauseHistory, find_occurrences, load_cause_history
 from meshkit_chaos.notify.route_matching import RoutedEvent, RouteMatch, match_routes
 from meshkit_chaos.notify.routing_config_model import Routing
 
@@ -35,20 +35,27 @@ class ExplainedEvent(Struct, frozen=True, kw_only=True):
 
 
 def explain_routing(
-    invocation: PastInvocation, scenarios: Sequence[PastScenario], *, history: HistoryReader, routing: Routing
+    invocation: PastInvocation,
+    scenarios: Sequence[PastScenario],
+    *,
+    history: HistoryReader,
+    routing: Routing,
+    is_ancestor: AncestryCheck | None = None,
 ) -> tuple[ExplainedEvent, ...]:
     """Match every route against an invocation's events (dirty environments, failures, summary), as if all were new."""
-    return tuple(_explain_events(invocation, sorted(scenarios, key=lambda one: one.scenario), history, routing))
+    scenarios = sorted(scenarios, key=lambda one: one.scenario)
+    past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor)
+    return tuple(_explain_events(invocation, scenarios, past, routing))
 
 
 def _explain_events(
-    invocation: PastInvocation, scenarios: Sequence[PastScenario], history: HistoryReader, routing: Routing
+    invocation: PastInvocation, scenarios: Sequence[PastScenario], past: CauseHistory, routing: Routing
 ) -> Iterator[ExplainedEvent]:
     """Yield the route matches for each dirty environment, each failure cause, and the nightly summary."""
     for name in sorted({one.environment_class for one in scenarios if one.environment == "dirty"}):
         dirty = tuple(one for one in scenarios if one.environment == "dirty" and one.environment_class == name)
         yield _explain_event(f"{name or 'an environment'} left dirty", "environment-dirty", dirty, invocation, routing)
-    for occurrence in find_occurrences(load_cause_history(invocation, scenarios, history, nightly=routing.nightly)):
+    for occurrence in find_occurrences(past):
         after = routing.rules.unproven_after
         quiet = (
             f"{occurrence.streak} of the {after} consecutive results needed for a notification"

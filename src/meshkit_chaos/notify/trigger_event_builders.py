@@ -9,6 +9,7 @@ from msgspec import structs
 
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
+from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
 from meshkit_chaos.gate.release_check_workflow import try_store_decision
@@ -26,12 +27,14 @@ def build_results_trigger(routing: Routing) -> DeciderFactory:
     """Return a factory that creates, for one invocation's results, the function that decides its notifications."""
     from meshkit_chaos.notify.result_notification_decisions import decide_notifications  # noqa: PLC0415  # start-up time
 
+    is_ancestor = build_ancestry_check(Path())
+
     def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
         """Return the function that decides which notifications to send about this invocation's results."""
         return _with_project(
             routing,
             lambda history, deliveries, now: decide_notifications(
-                invocation, scenarios, history=history, deliveries=deliveries, routing=routing, now=now
+                invocation, scenarios, history=history, deliveries=deliveries, routing=routing, now=now, is_ancestor=is_ancestor
             ),
         )
 
