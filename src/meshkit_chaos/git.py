@@ -6,11 +6,16 @@ import os
 import re
 import shlex
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.logs import logger
+
+_Query = tuple[Path, tuple[str, ...], bytes]
+_answers: ContextVar[dict[_Query, subprocess.CompletedProcess[bytes]]] = ContextVar("git_answers")
 
 
 class GitUnavailable(Exception):
@@ -66,9 +71,22 @@ def git_output(folder: Path, *arguments: str) -> str:
     return process.stdout.decode("utf-8", "replace").strip() if process.returncode == 0 else ""
 
 
+@contextmanager
+def cached_git_queries() -> Iterator[None]:
+    """Make ``run_git`` run each distinct command once. The block must change neither a repository nor the working directory."""
+    token = _answers.set({})
+    try:
+        yield
+    finally:
+        _answers.reset(token)
+
+
 def run_git(folder: Path, *arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
     """Run a git command in a directory. Raises UsageError if git cannot be started or times out."""
+    answers, query = _answers.get({}), (folder, arguments, stdin)
     try:
-        return call_git(arguments, directory=folder, stdin=stdin)
+        if query not in answers:
+            answers[query] = call_git(arguments, directory=folder, stdin=stdin)
     except GitUnavailable as error:
         raise UsageError(str(error), hint="install git, or omit --policy-ref and --overrides-ref") from error
+    return answers[query]

@@ -14,6 +14,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.gate.policy_and_override_reading import build_scenario_sources, read_overrides_at, with_review_status
 from meshkit_chaos.gate.repository_rename_detection import reject_renamed_repository
+from meshkit_chaos.git import cached_git_queries
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_store_opener import read_history
 from meshkit_chaos.input_files import OVERRIDES
@@ -53,6 +54,7 @@ class Gate(Struct, frozen=True, kw_only=True):
         """Read the overrides file. Raises UsageError, and DocumentError with all problems."""
         return read_overrides_at(self.overrides, self.overrides_ref)
 
+    @cached_git_queries()
     def decide(
         self,
         history: History | ReadOnlyHistory,
