@@ -662,7 +662,7 @@ def test_an_allowed_loss_needs_a_beginning_and_an_end(monkeypatch, kind, keys, d
 
 @pytest.mark.parametrize("kind", ["set", "log"])
 @pytest.mark.parametrize(
-    ("kept", "errors", "verdict"), [(50, {2}, "inconclusive"), (0, {1, 2}, "inconclusive"), (50, range(2, 999), "pass")]
+    ("kept", "errors", "verdict"), [(50, {2}, "inconclusive"), (0, {0, 1}, "inconclusive"), (50, range(2, 999), "pass")]
 )
 def test_an_error_does_not_end_a_disagreement_at_once(monkeypatch, kind, kept, errors, verdict):
     """A member that lacks values is asked again. Only one that keeps refusing, as a demoted primary does, stops counting."""
@@ -694,14 +694,20 @@ def test_a_refused_read_of_a_log_has_taken_no_message(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("outcome", "times", "verdict"), [("unknown", 10**6, "inconclusive"), ("unknown", 3, "pass"), ("fail", 10**6, "pass")]
+    ("outcome", "times", "verdict"),
+    [
+        ("unknown", range(999), "inconclusive"),
+        ("unknown", range(20, 999), "inconclusive"),
+        ("unknown", range(3), "pass"),
+        ("fail", range(999), "pass"),
+    ],
 )
 def test_every_member_must_answer_claims(monkeypatch, outcome, times, verdict):
     """A member whose answers all time out may be a second leader."""
     apply, claims = WorkloadStore.apply, count()
 
     def stay_silent(store, model, member, request, behaviour):
-        silent = member.endswith("3") and next(claims) < times
+        silent = member.endswith("3") and next(claims) in times
         return Reply(outcome, error="trouble") if silent else apply(store, model, member, request, behaviour)
 
     monkeypatch.setattr(WorkloadStore, "apply", stay_silent)
@@ -715,3 +721,34 @@ def test_a_pass_names_the_faulted_members_that_clients_avoided(members):
     write_scenarios({"consistent": "data"}, workload=make_workload("register") | {"members": members})
     finding = simulate("")["consistent-data"]
     assert (finding.verdict, "no client returned to" in finding.sentence) == ("pass", members == "sticky")
+
+
+@pytest.mark.parametrize(("batch", "copies"), [(1, 1), (20, 1), (1, 2), (20, 2), (10**6, 2), (100, 3)])
+def test_a_drain_that_delivers_a_batch_again_is_not_a_log(monkeypatch, batch, copies):
+    """Only the primary answers. The queue is drained to its end, and the second deliveries are the only anomaly."""
+    apply, drains = WorkloadStore.apply, count()
+
+    def deliver_in_batches(store, model, member, request, behaviour):
+        if request.f != "drain":
+            return apply(store, model, member, request, behaviour)
+        if not member.endswith("2"):
+            return Reply("fail", error="read-only")
+        return Reply("ok", store.values[request.key][next(drains) // copies * batch :][:batch])
+
+    monkeypatch.setattr(WorkloadStore, "apply", deliver_in_batches)
+    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, set(finding.history.anomalies)) == (("fail", {"duplicated"}) if copies > 1 else ("pass", set()))
+
+
+def test_a_pass_names_a_member_that_served_no_read_after_its_fault(monkeypatch):
+    """It cannot have shown a stale value."""
+    apply, reads = WorkloadStore.apply, count()
+
+    def stop_reading(store, model, member, request, behaviour):
+        broken = request.f == "read" and member.endswith("1") and next(reads) > 2
+        return Reply("unknown") if broken else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", stop_reading)
+    write_scenarios({"consistent": "data"}, workload=make_workload("register") | {"members": "each"})
+    assert "no read succeeded on node-1" in simulate("")["consistent-data"].sentence

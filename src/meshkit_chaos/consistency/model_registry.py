@@ -114,10 +114,8 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
                 for one in self.anomalies
             )
         alone = self.model == "lock" and self.processes == 1
-        return (
-            self.doubt
-            or f"{total}; {'they came from one client, so only fencing tokens were checked' if alone else model.summary}"
-        )
+        summary = "they came from one client, so only fencing tokens, if any, were checked" if alone else model.summary
+        return self.doubt or f"{total}; {summary}"
 
 
 def check_history(

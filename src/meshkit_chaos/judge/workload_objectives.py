@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Final
 
@@ -21,6 +21,7 @@ from meshkit_chaos.text_formatting import format_count, format_duration, format_
 
 _SHORTEST_FAULT_NS: Final = 10**9
 """How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""
+_LAST_CLAIMS: Final = 10
 _SUSPICIOUS_CAS_FAILURES: Final = 50
 """Contention fails many compare-and-sets, but hardly this many without one success."""
 
@@ -126,21 +127,34 @@ def _find_missed_faults(record: Record, workload: Workload, operations: Sequence
 
 
 def _find_silent_members(record: Record, operations: Sequence[Operation]) -> str:
-    """Return a doubt if a member did not say whether it holds the lock even before the first fault, and never claimed it."""
+    """Return a doubt if a member did not say whether it holds the lock, before the first fault or at the end of the run."""
     began = min((one.intended for one in fault_windows(record)), default=NEVER)
-    claims = [one for one in operations if one.f == "claim" and (one.outcome == "ok" or (one.end_ns or NEVER) < began)]
-    silent = {one.member or "" for one in claims} - {one.member for one in claims if one.outcome != "unknown"}
-    return f"{format_list(sorted(silent))} gave no usable answer to `claim`, and may have held the lock too" if silent else ""
+    claims: dict[str, list[Operation]] = {}
+    for one in operations:
+        if one.f == "claim":
+            claims.setdefault(one.member or "", []).append(one)
+
+    def is_silent(own: Sequence[Operation]) -> bool:
+        early = {one.outcome for one in own if one.outcome == "ok" or (one.end_ns or NEVER) < began}
+        return {"unknown"} in (early, {one.outcome for one in own[-_LAST_CLAIMS:]})
+
+    silent = sorted(member for member, own in claims.items() if is_silent(own))
+    return f"{format_list(silent)} gave no usable answer to `claim`, and may have held the lock too" if silent else ""
 
 
 def _describe_avoided_members(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:
-    """Return a clause that names the members which ``sticky`` clients did not use after a fault on them, or ""."""
-    if workload.members != "sticky":
-        return ""
-    last_used = {one.member: one.start_ns or 0 for one in operations if one.f in MODELS[workload.model].evidence}
+    """Return a clause that names the members which the workload no longer tested after a fault on them, or ""."""
     reverted = {member: one.reverted for one in fault_windows(record) if one.reverted for member in one.members}
-    avoided = sorted(member for member, at in reverted.items() if last_used.get(member, at) < at)
-    return f"; no client returned to {format_list(avoided)} after the fault (see `members: each`)" if avoided else ""
+
+    def unused_after_fault(uses: Iterable[Operation]) -> list[str]:
+        last_used = {one.member: one.start_ns or 0 for one in uses}
+        return sorted(member for member, at in reverted.items() if last_used.get(member, at) < at)
+
+    avoided = unused_after_fault(one for one in operations if one.f in MODELS[workload.model].evidence)
+    if avoided and workload.members == "sticky":
+        return f"; no client returned to {format_list(avoided)} after the fault (see `members: each`)"
+    unread = unused_after_fault(one for one in operations if (one.f, one.outcome) == ("read", "ok"))
+    return f"; no read succeeded on {format_list(unread)} after the fault" if unread else ""
 
 
 def _find_unbounded_loss(result: HistoryResult) -> str:

@@ -6,7 +6,7 @@ One member's answer is not enough: a deposed primary can serve its own data for 
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Final
@@ -23,9 +23,10 @@ from meshkit_chaos.text_formatting import format_count
 
 RecordEvent = Callable[[Event], None]
 RETRY_PAUSE_S: Final = 0.05
-_DISAGREEMENT_PAUSE_S: Final = 1.0
-"""The pause before members that disagree are read again. It is long because every read of a set is stored with its values."""
-_ROUNDS_REMEMBERED: Final = 3
+_LONG_PAUSE_S: Final = 1.0
+"""The pause before members that disagree or refuse are read again. Every read of a set is stored with all its values."""
+_ATTEMPTS: Final = 3
+"""How often a member must refuse, or repeat its answer, before that is taken for its lasting state."""
 _PATIENCE_NS: Final = 5 * 10**9
 """How long to wait for acknowledged values that are missing, because they may only be late."""
 
@@ -35,35 +36,58 @@ class IncompleteRead(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class _Drain:
-    """A successful ``drain``, with its invocation and completion."""
+class _Answer:
+    """A member's successful ``read`` or ``drain``. ``process`` identifies its events."""
 
-    messages: tuple[Hashable, ...]
-    events: Sequence[Event]
-
-    def repeats(self, earlier: _Drain) -> bool:
-        """Return whether this drain returned all messages of an earlier one again."""
-        return bool(earlier.messages) and set(earlier.messages) <= set(self.messages)
+    member: str
+    values: tuple[Hashable, ...]
+    process: int | str
 
 
-class _RecentAnswers:
-    """Each member's newest answer. It expires after a few rounds, because a demoted primary stops answering for good."""
+@dataclass(slots=True)
+class _Drains:
+    """The successful drains of one queue, which show whether a drain removes its messages or leaves them, as in a log."""
 
-    def __init__(self) -> None:
-        self._rounds: deque[Mapping[str, Collection[Hashable]]] = deque(maxlen=_ROUNDS_REMEMBERED)
+    answers: list[_Answer] = field(default_factory=list)
+    seen: set[Hashable] = field(default_factory=set)
+    removes: bool = False
+    """Whether a member has returned messages, and none of them the next time."""
+    repeats: int = 0
+    """The number of rounds in a row in which every answer was the same."""
+    _latest: dict[str, tuple[Hashable, ...]] = field(default_factory=dict)
 
-    def add_round(self, answers: Mapping[str, Collection[Hashable]]) -> None:
-        self._rounds.append(answers)
+    def add_round(self, answers: Sequence[_Answer]) -> bool:
+        """Add the answer of each member that gave one, and return whether they contain a new message."""
+        known, distinct = len(self.seen), {one.values for one in answers}
+        unchanged = distinct == {one.values for one in self.answers[-1:]}
+        self.repeats = 0 if len(distinct) != 1 else self.repeats + 1 if unchanged else 1
+        for one in answers:
+            before = set(self._latest.get(one.member, ()))
+            self.removes = self.removes or (bool(before) and before.isdisjoint(one.values))
+            self._latest[one.member] = one.values
+            self.seen.update(one.values)
+        self.answers += answers
+        return len(self.seen) > known
 
     @property
-    def by_member(self) -> dict[str, Collection[Hashable]]:
-        return {member: values for answers in self._rounds for member, values in answers.items()}
+    def is_empty(self) -> bool:
+        return self.repeats > 0 and not self.answers[-1].values
 
     @property
-    def agreed(self) -> Collection[Hashable] | None:
-        """The values of the last round, or None if it has no answer or the members differ."""
-        distinct = set(self.by_member.values())
-        return distinct.pop() if len(distinct) == 1 and self._rounds[-1] else None
+    def is_log(self) -> bool:
+        return self.repeats >= _ATTEMPTS and not self.removes and not self.is_empty
+
+    def deliveries(self) -> list[_Answer]:
+        """Return the drains that belong in the history. Raises IncompleteRead if two members removed the same message.
+
+        That may be a second delivery, but also a client that keeps a position in the queue for each member.
+        """
+        if self.is_log:
+            return self.answers[-1:]
+        members_of = Counter(message for _, message in {(one.member, value) for one in self.answers for value in one.values})
+        if shared := sum(count > 1 for count in members_of.values()):
+            raise IncompleteRead(f"the final drains of several members returned the same {format_count(shared, 'message')}")
+        return [one for one in self.answers if one.values] or self.answers[:1]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -86,6 +110,8 @@ class FinalRead:
     _deadline: int = field(default=0, init=False)
     _position: int = field(default=0, init=False)
     """The index of the member to ask next, for operations that need only one answer."""
+    _refusals: Counter[str] = field(default_factory=Counter, init=False)
+    """For each member, the number of unsuccessful reads in a row."""
 
     async def run(self) -> None:
         """Read every key. Raises IncompleteRead."""
@@ -153,79 +179,66 @@ class FinalRead:
             await asyncio.sleep(RETRY_PAUSE_S)
         return False
 
-    async def _wait_for_agreement(self, answers: _RecentAnswers) -> None:
-        """Pause before the members are read again. Raises IncompleteRead if there is no time left."""
-        differ = len(set(answers.by_member.values())) > 1
+    async def _ask_all_members(self, key: str, record: RecordEvent) -> list[_Answer]:
+        """Return the answers of all members, except those that keep refusing, as replicas do."""
+        answers, pending = list[_Answer](), self.members
+        while True:
+            for member in pending:
+                events: list[Event] = []
+                reply = await self._ask(member, key, events.append)
+                for event in events:
+                    record(event)
+                self._refusals[member] = 0 if reply.outcome == "ok" else self._refusals[member] + 1
+                if reply.outcome == "ok":
+                    values = reply.value if isinstance(reply.value, list) else ()
+                    answers.append(_Answer(member, tuple(map(hashable, values)), events[0].process))
+            if not (pending := [member for member in pending if 0 < self._refusals[member] < _ATTEMPTS]):
+                return answers
+            await asyncio.sleep(_LONG_PAUSE_S)
+
+    def _require_time_left(self, answers: Sequence[_Answer]) -> None:
+        """Raise IncompleteRead if there is no time to read again. ``answers`` are those that were not final."""
         if self.aborted() or self.clock.monotonic_ns() > self._deadline:
-            sizes = ", ".join(f"{member} has {len(values):,}" for member, values in answers.by_member.items())
-            raise IncompleteRead(f"the members still returned different values after {self.within}: {sizes}" if differ else "")
-        await asyncio.sleep(_DISAGREEMENT_PAUSE_S if differ else RETRY_PAUSE_S)
+            sizes = ", ".join(f"{one.member} has {len(one.values):,}" for one in answers)
+            what = (
+                "orders"
+                if len({frozenset(one.values) for one in answers}) == 1 < len({one.values for one in answers})
+                else "values"
+            )
+            raise IncompleteRead(sizes and f"the members still returned different {what} after {self.within}: {sizes}")
 
     async def _read_set(self, key: str) -> None:
         """Read a set from all members, until those that answer agree."""
-        answers = _RecentAnswers()
         while True:
-            read_at = self.clock.monotonic_ns()
-            replies = {member: await self._ask(member, key, self.record) for member in self.members}
-            answers.add_round({member: frozenset(_values_of(one)) for member, one in replies.items() if one.outcome == "ok"})
-            if (values := answers.agreed) is None:
-                await self._wait_for_agreement(answers)
-            elif await self._is_final(key, values, read_at=read_at):
+            read_at, answers = self.clock.monotonic_ns(), await self._ask_all_members(key, self.record)
+            if len({frozenset(one.values) for one in answers}) != 1:
+                self._require_time_left(answers)
+                await asyncio.sleep(_LONG_PAUSE_S if answers else RETRY_PAUSE_S)
+            elif await self._is_final(key, answers[0].values, read_at=read_at):
                 return
 
     async def _drain_queue(self, key: str) -> None:
-        """Drain a queue on all members, at least twice.
+        """Drain a queue on all members, until it is empty or they keep returning the same log.
 
-        A drain may remove its messages, or leave them as reading a log does. If an answer is repeated, it leaves them: the
-        members must then agree as for a set, only one answer is recorded, and a drain without an answer has taken nothing.
+        Reading a log again is no second delivery, so only one answer is recorded. Nor can an unanswered read take a message.
         """
-        answers, is_log = _RecentAnswers(), False
-        unsuccessful: list[Event] = []
-        earlier: list[_Drain] = []
-        kept: list[_Drain] = []
+        drains, events, kept = _Drains(), list[Event](), list[_Answer]()
         try:
-            while True:
-                read_at, is_first = self.clock.monotonic_ns(), not earlier
-                drains = await self._drain_each_member(key, unsuccessful)
-                answers.add_round({member: one.messages for member, one in drains.items()})
-                is_log = is_log or any(new.repeats(old) for new in drains.values() for old in earlier)
-                earlier = [*drains.values()] if is_log else [*earlier, *drains.values()]
-                if not drains or (is_log and answers.agreed is None):
-                    await self._wait_for_agreement(answers)
-                elif is_log or not (is_first or any(one.messages for one in drains.values())):
-                    kept = earlier[:1] if is_log else _distinct_deliveries(earlier)
-                    if await self._is_final(key, [message for one in kept for message in one.messages], read_at=read_at):
-                        return
-                elif not is_first and self.clock.monotonic_ns() > self._deadline:
-                    raise IncompleteRead(f"the drains still returned new messages after {self.within}")
+            kept = await self._drain_until_final(key, drains, events.append)
         finally:
-            events = [*unsuccessful, *(event for one in kept for event in one.events)]
-            for event in sorted(events, key=lambda event: event.process):  # each operation has the next process id
-                self.record(structs.replace(event, type="fail") if is_log and event.type == "info" else event)
+            omitted = {one.process for one in drains.answers} - {one.process for one in kept}
+            for event in (event for event in events if event.process not in omitted):
+                self.record(structs.replace(event, type="fail") if drains.is_log and event.type == "info" else event)
 
-    async def _drain_each_member(self, key: str, unsuccessful: list[Event]) -> dict[str, _Drain]:
-        """Return each member's successful drain, and add the events of the other drains to ``unsuccessful``."""
-        drains: dict[str, _Drain] = {}
-        for member in self.members:
-            events: list[Event] = []
-            reply = await self._ask(member, key, events.append)
-            if reply.outcome == "ok":
-                drains[member] = _Drain(_values_of(reply), events)
-            else:
-                unsuccessful += events
-        return drains
-
-
-def _values_of(reply: Reply) -> tuple[Hashable, ...]:
-    return tuple(map(hashable, reply.value)) if isinstance(reply.value, list) else ()
-
-
-def _distinct_deliveries(drains: Sequence[_Drain]) -> list[_Drain]:
-    """Return the drains that removed messages, or else the first. Raises IncompleteRead if two returned the same message.
-
-    That may be a second delivery, but also a client that keeps a position in the queue for each member.
-    """
-    counts = Counter(message for one in drains for message in set(one.messages))
-    if repeated := sum(count > 1 for count in counts.values()):
-        raise IncompleteRead(f"more than one final drain removed the same {format_count(repeated, 'message')}")
-    return [one for one in drains if one.messages] or [drains[0]]
+    async def _drain_until_final(self, key: str, drains: _Drains, record: RecordEvent) -> list[_Answer]:
+        while True:
+            read_at, is_first = self.clock.monotonic_ns(), not drains.answers
+            answers = await self._ask_all_members(key, record)
+            has_new = drains.add_round(answers)
+            if drains.is_empty or drains.is_log:
+                kept = drains.deliveries()
+                if await self._is_final(key, [message for one in kept for message in one.values], read_at=read_at):
+                    return kept
+            elif not ((is_first and answers) or 1 < drains.repeats < _ATTEMPTS):
+                self._require_time_left(() if drains.removes else answers)
+                await asyncio.sleep(0 if has_new else _LONG_PAUSE_S if answers else RETRY_PAUSE_S)
