@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from life_model import check_seeds
 
-QUICK, IN_CI, IN_ALL, AT_A_TIME = 3, 23, 2000, 20
+QUICK, IN_CI, IN_ALL, AT_A_TIME = 3, 13, 2000, 20
 
 
 def seed_batches(start, stop, *marks):

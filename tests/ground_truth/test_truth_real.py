@@ -10,7 +10,7 @@ from truth_laws import Tally
 from truth_real import run_case
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
-IN_CI, IN_ALL = 8, 100
+IN_CI, IN_ALL = 4, 100
 
 
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.nightly] * (seed >= IN_CI)) for seed in range(IN_ALL)])
