@@ -217,7 +217,7 @@ def test_disk_io_is_throttled_to_the_limit(
             await environment.pull(call)
         seen = await environment.observe()
         assert fault.effect(aim, "node-1", before, seen) is None
-        while seen["node-1"].conditions["it"].figures["seconds"] < 1:
+        while seen["node-1"].conditions["it"].figures["seconds"] < 2:  # the proof needs more than one second's allowance
             await asyncio.sleep(0.1)
             seen = await environment.observe()
         assert fault.toll is not None
