@@ -7,9 +7,11 @@ import shlex
 from pathlib import Path
 
 import pytest
+from gate_builders import make_result, make_run
 from gate_repository import git
 from in_process_cli import command
 from life_model import FAST, MESH, ROUTES, SLOW
+from msgspec import structs
 from real_repository import (
     APPROVAL_OPTIONS,
     REFS,
@@ -25,6 +27,8 @@ from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
 from meshkit_chaos.notify.outbox import Outbox
+from meshkit_chaos.notify.recurring_failure_history import causes_of, clears_cause
+from meshkit_chaos.notify.result_import_and_enqueue import decide_and_enqueue
 
 GITHUB = {"GITHUB_SERVER_URL": "https://forge.invalid", "GITHUB_REPOSITORY": "team/alpha", "GITHUB_RUN_ID": "7"}
 NIGHTLY = 'nightly: {cron: "* * * * *", grace: 1s, subject: {trigger: nightly}}\n'
@@ -370,3 +374,18 @@ def test_a_parent_from_the_same_second_does_not_end_the_tips_thread(monkeypatch)
     assert check_and_notify(good[-1]) == []
     imported_run(commit=commit_and_push())
     assert [one.occasion for one in check_and_notify("HEAD")] == ["gate-opened"]
+
+
+def test_a_pass_that_needed_a_retry_is_no_recovery():
+    """The failure is still there."""
+    (cause,) = causes_of(make_result("fail"))
+    flaky = structs.replace(make_result("pass", runs=(make_run("fail", 1), make_run("pass", 2))), flaky=True)
+    assert (clears_cause(flaky, cause), clears_cause(make_result("pass"), cause)) == (False, True)
+
+
+def test_a_thread_keeps_its_key_in_another_area_of_the_history():
+    """On a runner that another project used first, the project's records are in an area of their own."""
+    first = next(one for one in notify_send(commit_regression_after_untested_commits()[1]) if one.occasion == "first-failure")
+    later = (structs.replace(first, key="reply"), structs.replace(first, key="other", thread="new"))
+    with open_history() as opened, opened.database.writing() as connection:
+        assert [one.area for one in decide_and_enqueue(connection, lambda *_: later, area="alpha").new] == ["", "alpha"]

@@ -349,6 +349,10 @@ def clears_cause(result: PastScenario, cause: Cause) -> bool:
     """
     if cause.kind in UNPROVEN_KINDS:
         return result.verdict in ("pass", "fail")
+    if result.flaky and any(
+        (one.name, one.verdict) == (cause.objective, "fail") for run in result.runs for one in run.objectives
+    ):
+        return False  # retries hid the failure
     if cause.objective in result.objectives:
         return result.objectives[cause.objective] == "pass"
     return result.verdict == "pass"

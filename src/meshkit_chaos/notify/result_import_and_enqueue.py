@@ -77,7 +77,10 @@ def decide_and_enqueue(
     earlier = load_deliveries(
         connection, since=current - THREAD_MAX_AGE.ns, invocation="" if is_new else name, night_thread=night
     )
-    actions = [structs.replace(one, area=area) for one in decide(LazyReader(connection), earlier, current)]
+    # Another runner's local history may give the project another area, but a thread must keep its key.
+    areas = {(one.action.channel, one.action.thread): one.action.area for one in earlier}
+    decided = decide(LazyReader(connection), earlier, current)
+    actions = [structs.replace(one, area=areas.get((one.channel, one.thread), area)) for one in decided]
     new = frozenset(enqueue(connection, actions))
     return EnqueueResult(
         new=tuple(one for one in actions if one.key in new),
