@@ -182,3 +182,15 @@ def test_documented_detection_rates_meet_their_targets(nights: ModuleType) -> No
 def test_documented_tables_match_the_simulation(nights: ModuleType) -> None:
     """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
     assert nights.written() == nights.made(), "run: python bench/lucky_nights.py --write"
+
+
+@pytest.mark.parametrize(
+    ("day", "position", "opens"), [(0, 0, False), (1, 2, False), (2, 4, False), (2, 3, True), (3, 4, True)]
+)
+def test_a_tolerated_failure_restarts_the_streak(day, position, opens):
+    """Four nights of five runs follow the failure, and retries hide one failed run among them."""
+    nights = [nightly_result("pass", one, commit="" if one else "c0ffee") for one in range(4)]
+    runs = list(nights[day].runs)
+    runs[position] = structs.replace(runs[position], verdict="fail")
+    nights[day] = structs.replace(nights[day], runs=tuple(runs), flaky=True)
+    assert make_decision(make_history(*nights, nightly_result("fail", 5))).open == opens

@@ -1,11 +1,14 @@
 """Tests of how runs of pull requests, and runs in other environments, affect the gate and its advice."""
 
+import json
+import re
 from pathlib import Path
 
 import pytest
 from gate_repository import git
 from life_model import FAST, MESH, SLOW
 from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
+from test_gate_advice import merge_suggested_override
 
 DEV, NIGHTLY = ("--env", "dev.yaml"), ("--subject", "trigger=nightly")
 
@@ -79,3 +82,41 @@ def test_the_advice_for_a_missing_night_names_no_file_that_has_moved(tmp_path, m
     (line,) = next(one for one in gate_decision(commit_and_push())["items"] if one["code"] == "nightly-missing")["commands"]
     files = [word for word in line.split() if word.endswith(".yaml")]
     assert (files[0], all(Path(one).exists() for one in files)) == ("chaos/all.yaml", True)
+
+
+def test_the_advice_follows_a_scenario_file_to_its_new_environment(tmp_path, monkeypatch):
+    """The old file is still in git, and the last nightly run named it."""
+    start_repository(tmp_path, monkeypatch)
+    imported_run("--env", "mesh.yaml", *NIGHTLY)
+    Path("new.yaml").write_text(MESH % SLOW)
+    Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("mesh.yaml", "new.yaml"))
+    (line,) = gate_decision(commit_and_push())["items"][0]["commands"]
+    assert "mesh.yaml" not in line
+
+
+@pytest.mark.parametrize("way_out", ["override", "merge"])
+def test_a_branch_cannot_hide_failed_runs_with_retries(tmp_path, monkeypatch, way_out):
+    """They block like a failure, even after a lucky run of main's version, until somebody accepts them."""
+    start_repository(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text((MESH % FAST).replace("election: 1s", "lease: {for: 8s, renewed: 5s}"))
+    write_scenarios("a", limit=7, more="    spread: 5s\n")
+    file = Path("chaos-scenarios.yaml")
+    file.write_text(strict := re.sub(r"hold: \d+s", "hold: 10s", file.read_text()))
+    commit_and_push()
+    git("checkout", "-qb", "pr")
+    file.write_text(strict + "    repeats: {up_to: 9, fail_at: 5}\n")
+    build = commit_and_push()
+    assert json.loads(Path(imported_run("--seed", "1", branch="pr"), "verdict.json").read_text())["scenarios"][0]["flaky"]
+    git("checkout", "-q", "main")
+    if way_out == "merge":
+        assert blocking_codes(build) == {"a": "failed"}
+        git("merge", "pr")
+        commit_and_push()
+    else:
+        lucky = imported_run("--seed", "2", commit=build, branch="pr")
+        assert (json.loads(Path(lucky, "verdict.json").read_text())["verdict"], blocking_codes(build)) == (
+            "pass",
+            {"a": "failed"},
+        )
+        merge_suggested_override(build)
+    assert gate_decision(build)["open"]

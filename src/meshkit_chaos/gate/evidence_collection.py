@@ -23,6 +23,7 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, Scenar
 from meshkit_chaos.gate.scenario_label_changes import LaterLabels, missing_on_trunk, no_later_labels, with_later_labels
 from meshkit_chaos.gate.scenario_selection import counts_as_exercise, explicit_scenarios, is_simulated_result, select_scenarios
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
+from meshkit_chaos.gate.tolerated_failures import with_required_tolerance
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, restrict_to_cluster
 from meshkit_chaos.history.scenario_renames import related_ids
@@ -165,6 +166,7 @@ def gather_evidence(
     names = {name: renamed[name] for name in scenarios if name in renamed}
     failing = _load_failures(reader, policy, _with_other_ids(scenarios, names))
     found = _load_build_results(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now)
+    found = tuple(with_required_tolerance(one, files, renamed.get(one.scenario, ())) for one in found)
     tested = _group_by_scenario(one for one in found if one.counts)
     against = find_attributed_failures(subject, policy.match, found=found, pruned=pruned, failing=failing, names=names)
     suspects = tuple(name for name in scenarios if name in against or not _all_real_results_pass(tested.get(name, ())))

@@ -304,6 +304,10 @@ class GitScenarios:
                 found += (define(scenario=one, was=file.was.get(one.id, "")) for one in file.scenarios)
         return found
 
+    def named_environments(self, commit: str) -> frozenset[str]:
+        """Return the environment files that a commit's scenario files name, or none if git does not know the commit."""
+        return frozenset(one.environment for one in self._scenarios_at(full_hash(commit, self._folder)))
+
     def changed_files(self, commit: str, other: str) -> tuple[str, ...] | None:
         """Return the files that differ between two commits, or None if git does not know both."""
         commits = [full_hash(name, self._folder) for name in (commit, other)]

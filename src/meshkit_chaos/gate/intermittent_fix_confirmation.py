@@ -76,13 +76,9 @@ def _nonzero_windows(result: PastScenario) -> tuple[int, ...]:
 def _count_passed_offsets(results: Iterable[PastScenario], min_window: int) -> int:
     """Count the distinct fault injection offsets of passing runs that chose theirs from at least ``min_window`` ns.
 
-    A job with a fixed seed repeats its offsets, so each offset counts once.
+    A job with a fixed seed repeats its offsets, so each offset counts once. ``results`` are newest first, and the count ends
+    at a failed run that ``repeats`` tolerated.
     """
-    return len(
-        {
-            run.moment
-            for one in results
-            for run in one.runs
-            if run.verdict == "pass" and injection_window(run) >= max(min_window, 1)
-        }
-    )
+    runs = ((result, run) for result in results for run in reversed(result.runs))
+    streak = takewhile(lambda pair: not (pair[0].flaky and pair[1].verdict == "fail"), runs)
+    return len({run.moment for _, run in streak if run.verdict == "pass" and injection_window(run) >= max(min_window, 1)})

@@ -177,6 +177,7 @@ def build_scenario_sources(
         files=lambda _: in_git.files(""),
         in_build=in_git.build_has_file,
         changed_files=in_git.changed_files,
+        named_environments=in_git.named_environments,
         own_environment=in_git.own_environment,
         versions=in_git.environment_versions,
         with_env_option=in_git.with_env_option,

@@ -77,6 +77,7 @@ class ScenarioSources:
     files: Callable[[str], ScenarioFiles | None] = no_scenario_files
     in_build: Callable[[str], bool | None] = lambda _: True
     changed_files: Callable[[str, str], tuple[str, ...] | None] = lambda _one, _other: None
+    named_environments: Callable[[str], frozenset[str]] = lambda _: frozenset()
     own_environment: Callable[[str], EnvironmentDescription | None] = lambda _: None
     versions: Callable[[str], Iterable[tuple[str, EnvironmentDescription]]] = lambda _: ()
     with_env_option: Callable[[DefinedScenario, str], DefinedScenario] = lambda one, _: one
@@ -112,7 +113,9 @@ def add_relaxations(
     unread = tuple(name for name, one in decided.items() if _passed_in_part(one) and sources.recorded(one.invocation) is None)
     weaker = frozenset(_find_weaker_results(evidence, decided, checker))
     held_to_git = sources.committed is not no_committed_scenario
-    foreign = evidence.foreign_environments.union(_foreign_environments(evidence, policy, subject, sources))
+    foreign = evidence.foreign_environments.union(
+        _foreign_environments(evidence, policy, subject, sources), _retired_environments(evidence, subject, sources)
+    )
     evidence = structs.replace(
         evidence,
         deleted=_find_deleted_scenarios(evidence, sources),
@@ -178,6 +181,16 @@ def _foreign_environments(evidence: Evidence, policy: Policy, subject: Subject, 
         if in_build is False or not (
             in_build or any(result in ("", subject.branch) or policy.protects(result) for result in names)
         ):
+            yield path
+
+
+def _retired_environments(evidence: Evidence, subject: Subject, sources: ScenarioSources) -> Iterator[str]:
+    """Yield the ``--env`` paths that only repeated a scenario file's ``environment``, which the build has since changed."""
+    oldest_first = sorted(chain.from_iterable(evidence.trail.values()), key=lambda one: one.at)
+    for path, newest in {one.context.environment: one for one in oldest_first if one.context.environment}.items():
+        named = sources.named_environments(subject.commit) - {""}
+        is_replaced = bool(named) and path not in named and not cluster_of(newest)
+        if is_replaced and path in sources.named_environments(newest.subject.get("commit", "")):
             yield path
 
 

@@ -103,7 +103,7 @@ def _with_remaining_runs(item: Item, case: RequiredScenario, unpassed: dict[str,
     commands = further_run_commands(item.commands, (line for check in checks if check for line in check.commands))
     remedy = item.remedy
     if commands:
-        remedy += f"; this build also needs the results of: {'; and '.join(commands)}"
+        remedy += f"; this build also needs further runs: {'; and '.join(commands)}"
     if new := [name for name in unpassed if not was_run_in(case, name)]:
         remedy += f"; also run it in {', '.join(new)}, with that cluster's --env and --subject cluster=NAME"
     return structs.replace(item, remedy=remedy, commands=(*item.commands, *commands))
