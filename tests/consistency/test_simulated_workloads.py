@@ -5,6 +5,7 @@ import json
 import re
 from itertools import count
 from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 
 import pytest
@@ -18,10 +19,11 @@ from meshkit_chaos.history.project_store_opener import read_history
 from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.report.console import _describe_other_objectives
 from meshkit_chaos.report.html_view_models import _summarise_untimed_finding
+from meshkit_chaos.run.workload_operations import OperationChooser
 from meshkit_chaos.scenario.scenario_test_loader import load_tests
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
-from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply
+from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Workload
 
 OPERATIONS = {
     "set": ["add", "read"],
@@ -641,6 +643,8 @@ def test_the_final_read_waits_for_writes_that_become_visible_late(monkeypatch, k
         ("set", 1, range(40), "inconclusive"),
         ("log", 1, range(3), "inconclusive"),
         ("set", 3, range(15), "inconclusive"),
+        ("set", 30, range(2), "inconclusive"),
+        ("set", 30, range(5, 999), "inconclusive"),
         ("set", 1, range(5, 40), "pass"),
         ("set", 1, range(100, 10**6), "inconclusive"),
         ("log", 1, range(100, 10**6, 3), "inconclusive"),
@@ -741,14 +745,64 @@ def test_a_drain_that_delivers_a_batch_again_is_not_a_log(monkeypatch, batch, co
     assert (finding.verdict, set(finding.history.anomalies)) == (("fail", {"duplicated"}) if copies > 1 else ("pass", set()))
 
 
-def test_a_pass_names_a_member_that_served_no_read_after_its_fault(monkeypatch):
+@pytest.mark.parametrize("served", [0, 3])
+def test_a_pass_names_a_member_that_served_no_read_after_its_fault(monkeypatch, served):
     """It cannot have shown a stale value."""
     apply, reads = WorkloadStore.apply, count()
 
     def stop_reading(store, model, member, request, behaviour):
-        broken = request.f == "read" and member.endswith("1") and next(reads) > 2
+        broken = request.f == "read" and member.endswith("1") and next(reads) >= served
         return Reply("unknown") if broken else apply(store, model, member, request, behaviour)
 
     monkeypatch.setattr(WorkloadStore, "apply", stop_reading)
     write_scenarios({"consistent": "data"}, workload=make_workload("register") | {"members": "each"})
     assert "no read succeeded on node-1" in simulate("")["consistent-data"].sentence
+
+
+@pytest.mark.parametrize("response_s", [0.1, 0.3, 0.8])
+def test_a_slow_lock_is_held_long_enough_to_show_two_holders(monkeypatch, response_s):
+    """The next operation is overdue when the grant arrives, but the client does not release at once."""
+    monkeypatch.setattr("meshkit_chaos.environments.kinds.simulated.workload_store._RESPONSE_TIME_S", response_s)
+    monkeypatch.setattr(WorkloadStore, "apply", lambda *_: Reply("ok"))
+    workload = make_workload("lock") | {"every": "20ms"}
+    write_scenarios(workload=workload, steps=[{"wait": "3s"}], objectives=[{"consistent": "data"}])
+    history = simulate("")["consistent-data"].history
+    assert history.anomalies["two-holders"] >= history.acknowledged / 2
+
+
+@pytest.mark.parametrize(("stuck", "verdict"), [("-1", "inconclusive"), ("none", "pass")])
+def test_every_key_of_a_lock_must_be_granted_after_the_rollback(monkeypatch, stuck, verdict):
+    """The grants of other keys say nothing about it."""
+    apply = WorkloadStore.apply
+    monkeypatch.setattr(
+        WorkloadStore, "apply", lambda *given: Reply("fail", declined=True) if given[3].key.endswith(stuck) else apply(*given)
+    )
+    write_scenarios({"consistent": "data"}, workload=make_workload("lock") | {"keys": 3})
+    assert simulate("")["consistent-data"].verdict == verdict
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_no_release_is_forgotten(seed):
+    """Any of the acquires that were unknown during an outage may be the one that holds the lock."""
+    workload = Workload(name="w", model="lock", operations=("acquire", "release"))
+    chooser, owners = OperationChooser(workload, "client", ("a", "b"), count(), Random(seed)), set()
+    for _ in range(100):
+        owners.add((request := chooser.next_request()).client)
+        chooser.observe(request, Reply("unknown"))
+    for _ in range(1000):
+        owners.discard((request := chooser.next_request()).client)
+        chooser.observe(request, Reply("ok" if request.f == "release" else "fail"))
+    assert owners == set()
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [("register", chr(0xD800)), ("set", [chr(0xDFFF)]), ("set", [float("nan")]), ("register", 10**400)],
+    ids=range(4),
+)
+def test_a_corrupt_value_is_an_anomaly(monkeypatch, kind, value):
+    """JSON can carry values that UTF-8 or a float cannot."""
+    apply = WorkloadStore.apply
+    monkeypatch.setattr(WorkloadStore, "apply", lambda *given: Reply("ok", value) if given[3].f == "read" else apply(*given))
+    write_scenarios(workload=make_workload(kind), steps=[{"wait": "1s"}], objectives=[{"consistent": "data"}])
+    assert simulate("")["consistent-data"].verdict == "fail"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice
 from typing import Final, Literal, assert_never
 
 from msgspec import Struct
@@ -79,8 +78,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
 
     ``doubt`` says why a history without anomalies does not pass. ``values_read``: whether any ``read`` returned a value.
     ``processes``: the number of process ids. ``emptied``: one key lost all of its many acknowledged writes.
-    ``oldest_lost``: the loss begins with the first write of the history, or with many of the first writes of one key.
-    ``newest_lost``: one of the last few acknowledged writes was lost.
+    ``oldest_lost`` and ``newest_lost``: one key lost its first acknowledged write, or one of its last few.
     """
 
     model: ModelName
@@ -149,12 +147,8 @@ def check_history(
         doubt=doubt,
         processes=len({one.process for one in operations}),
         emptied=any(map(_is_emptied, by_key.values(), results)),
-        oldest_lost=_lost_oldest(operations, anomalies, count=1)
-        or any(
-            _lost_oldest(of_key, one.anomalies, count=_MANY_WRITES)
-            for of_key, one in zip(by_key.values(), results, strict=True)
-        ),
-        newest_lost=_lost_newest(operations, anomalies, count=min(_MANY_WRITES, 1 + acknowledged // _MANY_WRITES)),
+        oldest_lost=any(map(_lost_oldest, by_key.values(), results)),
+        newest_lost=any(map(_lost_newest, by_key.values(), results)),
         values_read=any(one.f == "read" and one.value is not None for one in operations),
     )
 
@@ -165,16 +159,17 @@ def _is_emptied(operations: Sequence[Operation], result: KeyResult) -> bool:
     return lost >= _MANY_WRITES and lost == sum(map(_is_acknowledged_insertion, operations))
 
 
-def _lost_oldest(operations: Sequence[Operation], anomalies: Sequence[Anomaly], *, count: int) -> bool:
-    """Return whether the first ``count`` acknowledged writes were all lost."""
-    lost = next((one.affected[:count] for one in anomalies if one.kind == "lost"), ())
-    return len(lost) == count and lost == tuple(islice(filter(_is_acknowledged_insertion, operations), count))
+def _lost_oldest(operations: Sequence[Operation], result: KeyResult) -> bool:
+    """Return whether the first acknowledged write to a key was lost."""
+    first = next((one.affected[0] for one in result.anomalies if one.kind == "lost"), None)
+    return first is not None and first is next(filter(_is_acknowledged_insertion, operations))
 
 
-def _lost_newest(operations: Sequence[Operation], anomalies: Sequence[Anomaly], *, count: int) -> bool:
-    """Return whether one of the last ``count`` acknowledged writes was lost."""
-    last = next((one.affected[-1] for one in anomalies if one.kind == "lost"), None)
-    return last is not None and last in islice(filter(_is_acknowledged_insertion, reversed(operations)), count)
+def _lost_newest(operations: Sequence[Operation], result: KeyResult) -> bool:
+    """Return whether one of the last ten acknowledged writes to a key was lost, or of the last tenth if it has few."""
+    last = next((one.affected[-1] for one in result.anomalies if one.kind == "lost"), None)
+    writes = list(filter(_is_acknowledged_insertion, operations)) if last is not None else []
+    return last in writes[-min(_MANY_WRITES, 1 + len(writes) // _MANY_WRITES) :]
 
 
 def _is_acknowledged_insertion(operation: Operation) -> bool:

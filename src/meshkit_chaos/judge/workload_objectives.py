@@ -35,7 +35,7 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         return build(verdict="inconclusive", sentence=f"the run has no history of the workload {name}")
     result, coverage = record.cached(f"history of {name}", lambda: _evaluate_history(record, workload))
     ends = [(entry.seq, event.final_read) for entry, event in record.of(ev.WorkloadFinished) if event.workload == name]
-    unread = "no lock request succeeded after the rollback" if workload.model == "lock" else "there is no final read"
+    unread = "a lock was not granted again after the rollback" if workload.model == "lock" else "there is no final read"
     doubt = result.doubt or ("" if any(read for _, read in ends) else unread)
     lost = next((one for one in result.anomalies if one.kind == "lost"), None)
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
@@ -153,7 +153,10 @@ def _describe_avoided_members(record: Record, workload: Workload, operations: Se
     avoided = unused_after_fault(one for one in operations if one.f in MODELS[workload.model].evidence)
     if avoided and workload.members == "sticky":
         return f"; no client returned to {format_list(avoided)} after the fault (see `members: each`)"
-    unread = unused_after_fault(one for one in operations if (one.f, one.outcome) == ("read", "ok"))
+    reads = [one for one in operations if one.f == "read"] if workload.model == "register" else []
+    if never := {one.member or "" for one in reads} - {one.member for one in reads if one.outcome == "ok"}:
+        return f"; no read succeeded on {format_list(sorted(never))}"
+    unread = unused_after_fault(one for one in reads if one.outcome == "ok")
     return f"; no read succeeded on {format_list(unread)} after the fault" if unread else ""
 
 

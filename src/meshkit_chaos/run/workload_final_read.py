@@ -200,12 +200,9 @@ class FinalRead:
         """Raise IncompleteRead if there is no time to read again. ``answers`` are those that were not final."""
         if self.aborted() or self.clock.monotonic_ns() > self._deadline:
             sizes = ", ".join(f"{one.member} has {len(one.values):,}" for one in answers)
-            what = (
-                "orders"
-                if len({frozenset(one.values) for one in answers}) == 1 < len({one.values for one in answers})
-                else "values"
+            raise IncompleteRead(
+                sizes and f"the members still returned different values, or another order, after {self.within}: {sizes}"
             )
-            raise IncompleteRead(sizes and f"the members still returned different {what} after {self.within}: {sizes}")
 
     async def _read_set(self, key: str) -> None:
         """Read a set from all members, until those that answer agree."""

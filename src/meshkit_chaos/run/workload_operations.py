@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from random import Random
@@ -25,8 +26,8 @@ class OperationChooser:
     _seen: dict[str, int] = field(default_factory=dict)
     """The value that the client last saw in each register, which its next compare-and-set expects."""
     _release: Request | None = None
-    _abandoned: dict[str, Request] = field(default_factory=dict)
-    """For each lock, the oldest release that never succeeded. Without a lease, only that release can free the lock."""
+    _abandoned: dict[str, deque[Request]] = field(default_factory=dict)
+    """For each lock, the releases that never succeeded. Without a lease, only one of those can free the lock."""
 
     def next_request(self) -> Request:
         """Return the next operation. A set is read and a queue is drained only at the end of the run."""
@@ -58,12 +59,12 @@ class OperationChooser:
             self._release = Request("release", request.key, value if isinstance(value, int) else None, request.client)
             if reply.outcome == "ok":
                 self._abandoned.pop(request.key, None)
-        elif request.f == "acquire" and request.key in self._abandoned and self.rng.random() < _RETRY_CHANCE:
-            self._release = self._abandoned.pop(request.key)
+        elif request.f == "acquire" and self._abandoned.get(request.key) and self.rng.random() < _RETRY_CHANCE:
+            self._release = self._abandoned[request.key].popleft()
         elif request.f == "release" and (reply.outcome == "ok" or self.rng.random() < _RETRY_CHANCE):
             self._release = None
             if reply.outcome != "ok":
-                self._abandoned.setdefault(request.key, request)
+                self._abandoned.setdefault(request.key, deque()).append(request)
         elif reply.outcome == "ok" and isinstance(value, int):
             self._seen[request.key] = value
 

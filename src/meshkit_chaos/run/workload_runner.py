@@ -7,6 +7,7 @@ event loop, so the order of the records is the real order, however late the runn
 from __future__ import annotations
 
 import asyncio
+import math
 import zlib
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -75,7 +76,10 @@ class _RunningWorkload:
         self._starting = set(range(self.client_count))
         self.under_way = asyncio.Event()
         """Set when a write or a lock request is acknowledged after every client has completed an operation."""
-        self._acknowledged = asyncio.Event()
+        self._acknowledged = False
+        self._refused_since: dict[str, int] = {}
+        """For each lock, when the first unsuccessful ``acquire`` since its last grant was sent."""
+        self._granted_finally = False
 
     def _issue_numbers(self) -> Iterator[int]:
         while True:
@@ -100,11 +104,18 @@ class _RunningWorkload:
                 await asyncio.sleep((due - self._clock.monotonic_ns()) / 1e9)
                 position = rng.randrange(len(self._members)) if workload.members == "random" else position
                 member, request = self._members[position % len(self._members)], chooser.next_request()
+                sent_at = self._clock.monotonic_ns()
                 reply = await self._perform(client, process, member, request, limit=workload.timeout, record=self._record)
+                if (request.f, reply.outcome) == ("acquire", "ok"):
+                    # Holds that are short beside the latency would hardly overlap, even if the lock excluded nobody.
+                    due = sent_at + min(2 * (self._clock.monotonic_ns() - sent_at), workload.timeout.ns)
+                    self._refused_since.pop(request.key, None)
+                elif request.f == "acquire":
+                    self._refused_since.setdefault(request.key, sent_at)
                 chooser.observe(request, reply)
                 self._starting.discard(number)
                 if reply.outcome == "ok" and request.f in MODELS[workload.model].evidence:
-                    self._acknowledged.set()
+                    self._acknowledged = True
                     if not self._starting:
                         self.under_way.set()
                 position += workload.members == "sticky" and reply.outcome != "ok" and not reply.declined
@@ -114,20 +125,19 @@ class _RunningWorkload:
             await client.close()
 
     async def await_final_grant(self, *, within: Duration, aborted: Callable[[], bool]) -> None:
-        """Keep the clients of a lock running until it is granted once more, which takes the place of a final read."""
+        """Keep the clients of a lock running until it is granted once more, and no key is stuck. This is its final read."""
         if final_operation(self.workload):
             return
-        self._acknowledged.clear()
-        deadline = self._clock.monotonic_ns() + within.ns
-        while not (self._acknowledged.is_set() or aborted() or self._clock.monotonic_ns() > deadline):
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._acknowledged.wait(), RETRY_PAUSE_S)
+        self._acknowledged, began = False, self._clock.monotonic_ns()
+        while not (self._granted_finally or aborted() or self._clock.monotonic_ns() > began + within.ns):
+            await asyncio.sleep(RETRY_PAUSE_S)
+            self._granted_finally = self._acknowledged and all(since >= began for since in self._refused_since.values())
 
     async def read_final_state(self, *, within: Duration, aborted: Callable[[], bool]) -> bool:
         """Read every key. Return false if the state of one key is still unknown after the time ``within``."""
         f = final_operation(self.workload)
         if not f:
-            return self._acknowledged.is_set()
+            return self._granted_finally
         client, timeout = self._open_client(), max(self.workload.timeout, _FINAL_READ_TIMEOUT)
 
         async def send(member: str, key: str, record: RecordEvent) -> Reply:
@@ -171,7 +181,7 @@ class _RunningWorkload:
         now = self._clock.monotonic_ns()
         reply = self._correct_outcome(request.f, structs.replace(reply, value=self._redact_value(reply.value)))
         value = reply.value if request.f in MODELS[self.workload.model].reads else request.value
-        error = None if reply.declined else " ".join(self.redact(reply.error).split())[:_MAX_ERROR_LENGTH] or None
+        error = None if reply.declined else " ".join(self._to_storable_text(reply.error).split())[:_MAX_ERROR_LENGTH] or None
         record(Event(process, _EVENT_TYPES[reply.outcome], request.f, value, request.key, now, member, error))
         if request.f in _INSERTIONS and reply.outcome != "ok":
             self._expected[request.key].discard(request.value)
@@ -196,12 +206,16 @@ class _RunningWorkload:
         """Redact secrets from a value that the system returned. Workloads write only numbers, so anything else becomes text."""
         if isinstance(value, list):
             return [self._redact_value(one if isinstance(one, int | float | str) else repr(one)) for one in value]
-        if not isinstance(value, int | float):
-            return value if value is None else self.redact(str(value))
+        if not (isinstance(value, int) or (isinstance(value, float) and math.isfinite(value))):
+            return value if value is None else self._to_storable_text(value)
         if 0 < value <= self._last_number:
             return value
         text = self.redact(str(value))  # a fencing token may contain the digits of a secret by chance
         return text if text.startswith("[") and text.endswith("]") else value
+
+    def _to_storable_text(self, value: object) -> str:
+        """Return a value as text without secrets, and without the lone surrogates that JSON input can have."""
+        return self.redact(str(value)).encode(errors="backslashreplace").decode()
 
     def _record(self, event: Event) -> None:
         self.lines.append(encode(event) + b"\n")

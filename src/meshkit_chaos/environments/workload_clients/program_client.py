@@ -73,7 +73,7 @@ class ProgramClient:
             answer = await self._exchange(line | {"member": self._members[member]})
         except _BrokenProgram as error:
             return Reply("unknown", error=str(error))
-        value, error_text = answer.get("value"), str(answer.get("error") or "").encode(errors="replace").decode()
+        value, error_text = answer.get("value"), str(answer.get("error") or "")
         if answer["type"] == "ok":
             return Reply("ok", list(map(normalise_value, value)) if isinstance(value, list) else normalise_value(value))
         if answer["type"] == "fail":
