@@ -154,7 +154,11 @@ def flush(
 
 
 def _run_worker(step: Callable[[], Wait | Delivery | None], *, deadline: int, clock: Clock, stop: threading.Event) -> None:
-    """Call ``step`` repeatedly, pausing as it requests, until no work is due before the deadline or ``stop`` is set."""
+    """Call ``step`` repeatedly, pausing as it requests, until no work is due before the deadline or ``stop`` is set.
+
+    Slow attempts can keep a retry due for ever, so after the deadline a message's second unsuccessful attempt ends the work.
+    """
+    unsuccessful: set[str] = set()
     while not stop.is_set():
         result = step()
         if result is None:
@@ -164,6 +168,10 @@ def _run_worker(step: Callable[[], Wait | Delivery | None], *, deadline: int, cl
             if pause > deadline - clock.monotonic_ns():
                 return
             stop.wait(min(pause, _MAX_PAUSE_NS) / SECOND)
+        elif result.state not in ("delivered", "dead"):
+            if result.action.key in unsuccessful and clock.monotonic_ns() > deadline:
+                return
+            unsuccessful.add(result.action.key)
 
 
 _MAX_PAUSE_NS: Final = 30 * SECOND
