@@ -358,3 +358,21 @@ def test_a_renamed_repository_does_not_lose_its_failures(tmp_path, monkeypatch, 
     else:
         Path("chaos-notify.yaml").write_text("project: fork\n")
     assert blocking_codes() == ({"a": "failed"} if way_out == "renamed" else {})
+
+
+@pytest.mark.parametrize("mistake", ["typo", "syntax", "typo beside an example", "moved"])
+def test_a_broken_file_does_not_lift_the_limits_of_a_scenario_named_by_id(tmp_path, monkeypatch, mistake):
+    """Main has tightened the limit since the build passed."""
+    start_repository(tmp_path, monkeypatch)
+    Path("chaos-gate.yaml").write_text(POLICY.replace('"*"', "a") + "files: [chaos-scenarios.yaml]\n" * (mistake == "moved"))
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    write_scenarios("a", limit=LAX)
+    build = commit_and_push()
+    imported_run()
+    write_scenarios("a", more={"syntax": "  - [\n", "moved": ""}.get(mistake, "    titel: x\n"))
+    if mistake == "moved":
+        git("mv", "chaos-scenarios.yaml", "all.yaml")
+    elif "example" in mistake:
+        write_scenarios("a", limit=LAX, file="examples/one.yaml")
+    commit_and_push()
+    assert blocking_codes(build).get("") == "too-few-scenarios"

@@ -120,7 +120,7 @@ class _SettingsComparison:
     @property
     def changed(self) -> tuple[str, ...]:
         """The keys in which the environment file that the run used differs from the build's own environment file."""
-        return changed_settings(self.own, _without_var_options(self.ran, self.own))
+        return changed_settings(self.own, _without_run_options(self.ran, self.own))
 
     def source_of_settings(self, sources: ScenarioSources) -> str:
         """Name the file and commit whose settings the run used instead of the build's. Empty if git has no such file."""
@@ -135,7 +135,7 @@ class _SettingsComparison:
         # A file that a later commit added, such as that of a new cluster, is usable if the settings have not changed since.
         if path not in paths and any(changed_settings(self.own, one) for history in histories for _, one in history[:1]):
             versions += sources.versions(path)
-        used = ((commit, one) for commit, one in versions if not changed_settings(one, _without_var_options(self.ran, one)))
+        used = ((commit, one) for commit, one in versions if not changed_settings(one, _without_run_options(self.ran, one)))
         return next((f"{one.path} of commit {commit[:12]}" for commit, one in used), "")
 
     def describe_differences(self) -> Iterator[str]:
@@ -187,6 +187,11 @@ def _compare_swapped(
     return min(comparisons, key=lambda comparison: len(comparison.changed), default=None)
 
 
-def _without_var_options(ran: EnvironmentDescription, file: EnvironmentDescription) -> EnvironmentDescription:
-    """Return a run's environment with each ``--var`` value reset to the value in ``file``."""
-    return structs.replace(ran, vars=ran.vars | {name: file.vars[name] for name in ran.given if name in file.vars})
+def _without_run_options(ran: EnvironmentDescription, file: EnvironmentDescription) -> EnvironmentDescription:
+    """Return a run's environment without what its options changed in ``file``: ``--var`` values, and ``--built`` digests."""
+    unpinned = {name for name, one in file.binaries.items() if not one.digest}
+    return structs.replace(
+        ran,
+        vars=ran.vars | {name: file.vars[name] for name in ran.given if name in file.vars},
+        binaries={name: structs.replace(one, digest="") if name in unpinned else one for name, one in ran.binaries.items()},
+    )

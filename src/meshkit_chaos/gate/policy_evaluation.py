@@ -280,14 +280,15 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
         sentence = f"no run of this build deployed the binary {format_list(digest[:12] for digest in never)}"
         yield _policy_item("other-subject", sentence, remedy="test that binary, or remove its --digest")
     selecting = any(selects_by_filter(one) for one in policy.requirements if one.mode == "blocking")
-    if selecting and evidence.files is not None and (invalid := evidence.files.invalid):
+    needs_files = selecting or any(_lacks_definition(name, evidence) for name in required)
+    if needs_files and evidence.files is not None and (invalid := evidence.files.invalid):
         sentence = (
             f"{format_list(invalid)} of {evidence.files.invalid_in} cannot be loaded, so the required scenarios are not known"
         )
         remedy = "fix what `meshkit-chaos lint` reports; or list only your scenario files in the policy, with `files: […]`"
         remedy += evidence.files.unlisted_branch_advice(policy.own_branch or "main")
         yield _policy_item("too-few-scenarios", sentence, remedy=remedy)
-    if selecting and evidence.files is not None and (unmatched := evidence.files.unmatched):
+    if needs_files and evidence.files is not None and (unmatched := evidence.files.unmatched):
         sentence = f"no scenario file matches {format_list(unmatched)} in the policy's `files`"
         yield _policy_item(
             "too-few-scenarios", sentence, remedy="correct or remove that entry; paths start at the repository's root"
@@ -312,6 +313,14 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
         else:
             continue
         yield _policy_item("not-exercised", sentence, remedy=_untested_module_remedy(module, policy, evidence))
+
+
+def _lacks_definition(scenario: str, evidence: Evidence) -> bool:
+    """Return whether git's limits for a scenario are unknown: no valid file has it, or the file that ran does not load."""
+    if (files := evidence.files) is None or not evidence.held_to_git:
+        return False
+    ran_from = {one.context.file.removeprefix("./") for one in evidence.tested.get(scenario, ())}
+    return files.find(evidence.stands_for.get(scenario, scenario)) is None or not ran_from.isdisjoint(files.invalid)
 
 
 def _untested_module_remedy(module: str, policy: Policy, evidence: Evidence) -> str:

@@ -201,6 +201,8 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
         extra = ("--env", "…", *extra)
     elif defined is not None and not context.environment and defined.own_environment not in ("", defined.environment):
         extra = ("--env", defined.own_environment, *extra)
+    if context.built_from and defined is not None and not context.environment:  # build what the run will deploy
+        context = structs.replace(context, built_from=defined.own_environment or defined.environment or "…")
     pairs, template = dict(case.subject.pairs), _pick_template(case, cluster)
     branch = case.branch or next(iter(case.subject.branches), "")
     cluster = cluster or (cluster_of(template) if template is not None else "")

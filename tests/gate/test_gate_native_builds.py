@@ -1,0 +1,50 @@
+"""Tests of the gate with runs that deployed a native build (``--built``), on real Redis."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from gate_repository import git
+from in_process_cli import command
+from real_repository import commit_and_push, gate_decision, imported_run, start_repository
+
+REDIS = shutil.which("redis-server")
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.skipif(REDIS is None, reason="apt-get install redis-server")]
+PING = 'tcp: {address: "127.0.0.1:${member.port.main}", send: "PING\\r\\n", expect: PONG}'
+ENVIRONMENT = f"""version: 1
+name: redis
+kind: process
+members: [a]
+ports: [main]
+binaries: {{redis: {{path: redis-server, build: [cp, {REDIS}, redis-server]}}}}
+command: ["${{binary.redis}}", --port, "${{member.port.main}}", --bind, 127.0.0.1, --hz, "%d"]
+ready: {{{PING}}}
+"""
+SCENARIOS = f"""version: 1
+environment: %s
+indicators: {{answers: {{probe: {{{PING}, every: 500ms, timeout: 2s}}}}}}
+scenarios:
+  - id: a
+    title: A killed server answers again
+    steady_state: {{for: 2s, within: 20s, indicators: [answers]}}
+    steps: [{{fault: kill, target: {{names: [a]}}, hold: 2s}}]
+    objectives: [{{recover: answers, within: 5s}}]
+"""
+
+
+def test_a_native_build_changes_neither_the_settings_check_nor_the_advised_file(tmp_path, monkeypatch):
+    """The digest that ``--built`` records is no setting, and the advice builds from the file that the run will use."""
+    start_repository(tmp_path, monkeypatch)
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS % "mesh.yaml")
+    Path("mesh.yaml").write_text(ENVIRONMENT % 10)
+    build = commit_and_push()
+    Path("mesh.yaml").write_text(ENVIRONMENT % 20)
+    commit_and_push()
+    built = command("native", "build", "--env", "mesh.yaml", "--out", "results/native", "--allow-commands")
+    assert built.code == 0, built
+    imported_run("--built", "results/native", commit=build)
+    assert "does not count" in gate_decision(build)["items"][0]["sentence"]
+    git("mv", "mesh.yaml", "lab.yaml")
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS % "lab.yaml")
+    (line,) = gate_decision(commit_and_push())["items"][0]["commands"]
+    assert ("native build --env lab.yaml" in line, "mesh.yaml" in line) == (True, False)
