@@ -98,6 +98,7 @@ TIMED = (
     "notify/test_outbox_killed_sender.py",
     "notify/test_mail.py",
     "notify/test_notify_listen.py",
+    "docs/test_docs_run.py",
     "environments/",
     "history/test_history_leases.py",
     "history/test_history_run_lease.py",
