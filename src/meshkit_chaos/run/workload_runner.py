@@ -107,7 +107,7 @@ class _RunningWorkload:
                 sent_at = self._clock.monotonic_ns()
                 reply = await self._perform(client, process, member, request, limit=workload.timeout, record=self._record)
                 if (request.f, reply.outcome) == ("acquire", "ok"):
-                    # Holds that are short beside the latency would hardly overlap, even if the lock excluded nobody.
+                    # Hold the lock longer when responses are slow. Otherwise two holders would rarely overlap.
                     due = sent_at + min(2 * (self._clock.monotonic_ns() - sent_at), workload.timeout.ns)
                     self._refused_since.pop(request.key, None)
                 elif request.f == "acquire":
