@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+import shutil
 from itertools import count
 from pathlib import Path
 from random import Random
@@ -806,3 +807,98 @@ def test_a_corrupt_value_is_an_anomaly(monkeypatch, kind, value):
     monkeypatch.setattr(WorkloadStore, "apply", lambda *given: Reply("ok", value) if given[3].f == "read" else apply(*given))
     write_scenarios(workload=make_workload(kind), steps=[{"wait": "1s"}], objectives=[{"consistent": "data"}])
     assert simulate("")["consistent-data"].verdict == "fail"
+
+
+@pytest.mark.parametrize("kind", ["set", "queue", "log"])
+@pytest.mark.parametrize(("tolerate", "verdict"), [("0s", "fail"), ("3s", "pass")])
+def test_an_invariant_is_checked_during_the_final_read(kind, tolerate, verdict):
+    """The read waits 5 s for the lost writes. Other objectives, and those on the workload, end before it."""
+    invariants = [{"always": "at-most-one", "tolerate": tolerate}, {"consistent": "data", "lose": "5s"}]
+    objectives = [{"converge": "one-leader", "within": "5s"}, {"converge": "served", "within": "5s"}]
+    served = {"served": {"workload": "data", "good": ">= 0.9"}}
+    write_scenarios(*invariants, workload=make_workload(kind), indicators=served, objectives=objectives)
+    world = "writes are lost: {from: 3s, for: 1s}"
+    simulate(world)
+    times = {one["event"]["kind"]: one["t"] for one in map(json.loads, Path("run/journal.jsonl").read_text().splitlines())}
+    shutil.rmtree("run")
+    during = (times["final_read.started"] - times["fault.intended"]) // 10**6 + 1000
+    findings = simulate(f"{world}, two leaders: {{from: {during}ms, for: 1s}}")
+    assert findings.pop("always-at-most-one").verdict == verdict
+    assert {one.verdict for one in findings.values()} == {"pass"}
+
+
+@pytest.mark.parametrize(
+    ("distort", "anomalies"),
+    [
+        (lambda log: log[:-9], set()),
+        (lambda log: [*log, log[3]], {"duplicated"}),
+        (lambda log: [log[40], *log[:40], *log[41:]], {"reordered"}),
+        (lambda log: [*log, 10**9], {"unexpected"}),
+    ],
+)
+def test_every_read_of_a_log_is_checked(monkeypatch, distort, anomalies):
+    """Only the first answer is wrong. It may be short, because a member may lag."""
+    apply, reads = WorkloadStore.apply, count()
+
+    def distort_first(store, model, member, request, behaviour):
+        reply = apply(store, "set", member, request, behaviour)
+        return Reply("ok", distort(reply.value)) if request.f == "drain" and not next(reads) else reply
+
+    monkeypatch.setattr(WorkloadStore, "apply", distort_first)
+    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, set(finding.history.anomalies)) == ("fail" if anomalies else "pass", anomalies)
+    Path("h.jsonl").write_text(command("export-history", "run").out)
+    assert command("check-history", "h.jsonl", "--model", "queue").code == bool(anomalies)
+
+
+@pytest.mark.parametrize(
+    ("dropped", "wait", "verdict"),
+    [
+        (range(100, 10**6, 97), "1s", "inconclusive"),
+        (range(50, 10**6, 211), "1s", "inconclusive"),
+        (range(100, 10**6, 97), "45s", "fail"),
+        ((100, 400), "1s", "inconclusive"),
+        ((100, 400), "45s", "pass"),
+        ((100, 105, 112), "1s", "pass"),
+        ((*range(100, 130), *range(200, 230)), "1s", "pass"),
+    ],
+)
+def test_a_sparse_loss_must_be_seen_to_end(monkeypatch, dropped, wait, verdict):
+    """A run that is shorter than the allowed period cannot otherwise distinguish it from a loss that never ends."""
+    apply, writes = WorkloadStore.apply, count()
+    monkeypatch.setattr(
+        WorkloadStore, "apply", lambda *given: Reply("ok") if given[3].f == "add" and next(writes) in dropped else apply(*given)
+    )
+    steps = [{"fault": "kill", "target": {"role": "leader"}, "hold": "20s"}, {"wait": wait}]
+    write_scenarios({"consistent": "data", "lose": "40s"}, workload=make_workload("set"), steps=steps, timeout="5m")
+    assert simulate("")["consistent-data"].verdict == verdict
+
+
+@pytest.mark.parametrize("kind", ["set", "log"])
+def test_a_pass_names_the_members_that_refused_the_final_read(monkeypatch, kind):
+    """Their data was not checked."""
+    apply = WorkloadStore.apply
+
+    def refuse(store, model, member, request, behaviour):
+        refuses = request.client.endswith("final") and member.endswith("2")
+        return Reply("fail", error="replica") if refuses else apply(store, "set", member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", refuse)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    assert simulate("")["consistent-data"].sentence.endswith("did not succeed on node-2")
+
+
+@pytest.mark.parametrize(("kind", "gap"), [("register", "no client returned"), ("lock", "no grant had a fencing token")])
+def test_the_console_and_the_summary_say_what_a_pass_did_not_test(monkeypatch, kind, gap):
+    """Few people open the HTML report of a run that passed."""
+    apply = WorkloadStore.apply
+
+    def without_token(*given):
+        reply = apply(*given)
+        return Reply("ok") if (given[3].f, reply.outcome) == ("acquire", "ok") else reply
+
+    monkeypatch.setattr(WorkloadStore, "apply", without_token)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    ended = command("run", "--out", "out")
+    assert (ended.code, gap in " ".join(ended.out.split()), gap in Path("out/summary.md").read_text()) == (0, True, True)

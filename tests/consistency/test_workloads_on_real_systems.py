@@ -215,6 +215,21 @@ def test_a_token_that_cannot_be_extracted_is_no_pass(sandbox, attached_redis, pa
     assert run(sandbox, file, "--allow-writes")["consistent-data"]["verdict"] == verdict
 
 
+@pytest.mark.parametrize(
+    ("key", "verdict"),
+    [("value", "fail"), ("valeu", "inconclusive"), ("Token", "inconclusive"), ("fencingToken", "inconclusive")],
+)
+def test_a_misnamed_token_in_a_programs_reply_is_no_pass(sandbox, attached_redis, key, verdict):
+    """The token never changes. Other keys in the reply are ignored."""
+    reply = json.dumps({"type": "ok", key: 1, "time": 5, "node": "a"})
+    (attached_redis / "client.py").write_text(f"import sys\nfor line in sys.stdin: print({reply!r}, flush=True)")
+    program = {"command": [sys.executable, "client.py"], "operations": ["acquire", "release"]}
+    file = write_quiet_scenario(attached_redis, {"model": "lock", "clients": 1, "program": program})
+    file.write_text(file.read_text() + "defaults: {rollback: {within: 1s}}\n")
+    finding = run(sandbox, file, "--allow-writes", "--allow-commands")["consistent-data"]
+    assert (finding["verdict"], key in finding["hint"]) == (verdict, verdict != "fail")
+
+
 class DroppingQueue(BaseHTTPRequestHandler):
     """A correct queue that closes the connection instead of answering every fifth message."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal, assert_never
@@ -56,7 +57,7 @@ MODELS: Final[Mapping[ModelName, Model]] = {
     ),
     "queue": Model(
         writes={"enqueue": "any"},
-        reads={"dequeue": "any", "drain": "list"},
+        reads={"dequeue": "any", "drain": "list", "read": "list"},
         evidence=("enqueue",),
         noun="message",
         summary="each was delivered once, in order",
@@ -79,6 +80,8 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     ``doubt`` says why a history without anomalies does not pass. ``values_read``: whether any ``read`` returned a value.
     ``processes``: the number of process ids. ``emptied``: one key lost all of its many acknowledged writes.
     ``oldest_lost`` and ``newest_lost``: one key lost its first acknowledged write, or one of its last few.
+    ``recurring_loss``: the last lost write of a key whose losses are so far apart that more may follow.
+    ``last_write_ns``: when the last acknowledged write to a set or a queue was sent.
     """
 
     model: ModelName
@@ -91,6 +94,8 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
     emptied: bool
     oldest_lost: bool
     newest_lost: bool
+    recurring_loss: Operation | None
+    last_write_ns: int
 
     @property
     def verdict(self) -> Literal["pass", "fail", "inconclusive"]:
@@ -149,6 +154,8 @@ def check_history(
         emptied=any(map(_is_emptied, by_key.values(), results)),
         oldest_lost=any(map(_lost_oldest, by_key.values(), results)),
         newest_lost=any(map(_lost_newest, by_key.values(), results)),
+        recurring_loss=max(filter(None, map(_find_recurring_loss, by_key.values(), results)), key=_start, default=None),
+        last_write_ns=next((one.start_ns or 0 for one in reversed(operations) if _is_acknowledged_insertion(one)), 0),
         values_read=any(one.f == "read" and one.value is not None for one in operations),
     )
 
@@ -170,6 +177,24 @@ def _lost_newest(operations: Sequence[Operation], result: KeyResult) -> bool:
     last = next((one.affected[-1] for one in result.anomalies if one.kind == "lost"), None)
     writes = list(filter(_is_acknowledged_insertion, operations)) if last is not None else []
     return last in writes[-min(_MANY_WRITES, 1 + len(writes) // _MANY_WRITES) :]
+
+
+def _find_recurring_loss(operations: Sequence[Operation], result: KeyResult) -> Operation | None:
+    """Return a key's last lost write, unless the writes after it are ten times as many as those between two losses.
+
+    A system that loses a small share of its writes for ever also ends with a series of writes that it kept.
+    """
+    lost = next((one.affected for one in result.anomalies if one.kind == "lost"), ())
+    if len(lost) <= 1:
+        return None
+    starts = [one.start for one in operations if _is_acknowledged_insertion(one)]
+    first, last = bisect_left(starts, lost[0].start), bisect_left(starts, lost[-1].start)
+    kept_between = (last - first + 1 - len(lost)) / (len(lost) - 1)
+    return lost[-1] if len(starts) - 1 - last < _MANY_WRITES * kept_between else None
+
+
+def _start(operation: Operation) -> int:
+    return operation.start
 
 
 def _is_acknowledged_insertion(operation: Operation) -> bool:

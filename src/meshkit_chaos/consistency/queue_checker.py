@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 from msgspec import structs
@@ -29,17 +30,32 @@ _Received = dict[Hashable, list[_Delivery]]
 
 
 def check_queue(operations: Sequence[Operation]) -> KeyResult:
-    """Find the lost, unexpected, duplicated and reordered messages of one queue."""
+    """Find the lost, unexpected, duplicated and reordered messages of one queue.
+
+    A ``read`` shows messages without removing them. It is no delivery, so it is checked by itself, and shows no loss.
+    """
     sent: _Sent = {}
-    received: _Received = {}
     for one in operations:
         if one.f == "enqueue" and one.outcome != "fail":
             sent.setdefault(hashable(one.value), []).append(one)
-        elif one.outcome == "ok" and one.value is not None:
-            for position, value in enumerate(one.value if one.f == "drain" else (one.value,)):
+    others = [one for one in operations if one.f != "read"]
+    delivered = _group_received(others)
+    loss = _find_lost(others, sent, delivered)
+    anomalies = {one.kind: one for one in loss.anomalies}
+    for received in chain([delivered], (_group_received([one]) for one in operations if one.f == "read")):
+        for anomaly in (*_find_surplus(sent, received), *_find_reordered(sent, received)):
+            anomalies.setdefault(anomaly.kind, anomaly)  # several reads show the same messages, which count once
+    return KeyResult(tuple(anomalies.values()), loss.doubt)
+
+
+def _group_received(operations: Sequence[Operation]) -> _Received:
+    """Group the messages that the operations returned by their value."""
+    received: _Received = {}
+    for one in operations:
+        if one.f != "enqueue" and one.outcome == "ok" and one.value is not None:
+            for position, value in enumerate((one.value,) if one.f == "dequeue" else one.value):
                 received.setdefault(hashable(value), []).append(_Delivery(one, position, value))
-    loss = _find_lost(operations, sent, received)
-    return KeyResult((*loss.anomalies, *_find_surplus(sent, received), *_find_reordered(sent, received)), loss.doubt)
+    return received
 
 
 def _find_lost(operations: Sequence[Operation], sent: _Sent, received: _Received) -> KeyResult:
@@ -92,7 +108,8 @@ def _find_reordered(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
 
     The first delivery of a message counts. A value that was sent several times has no single place in the order.
     """
-    messages = [(sends[0], received[value][0]) for value, sends in sent.items() if len(sends) == 1 and value in received]
+    once = [(sent[value][0], found[0]) for value, found in received.items() if len(sent.get(value, ())) == 1]
+    messages = sorted(once, key=lambda message: message[0].start)
     earliest_end = {value: min(one.operation.end for one in found) for value, found in received.items()}
     by_acknowledgement = iter(sorted(messages, key=lambda message: message[0].end))
     upcoming = next(by_acknowledgement, None)

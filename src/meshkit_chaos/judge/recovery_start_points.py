@@ -42,16 +42,23 @@ class Origin:
     ready: int = 0
 
 
-def observed_points(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
-    """Return an indicator's evaluated samples up to the start of the teardown, whose effects must not count."""
-    end = observation_end(record)
+def observed_points(record: Record, indicator: Indicator, *, until: int = 0) -> tuple[IndicatorPoint, ...]:
+    """Return an indicator's evaluated samples up to ``until``. The default is ``observation_end``, before any teardown."""
+    end = until or observation_end(record)
     return tuple(point for point in series_of(record, indicator) if point.end <= end)
 
 
+def final_read_end(record: Record) -> int:
+    """Return the time at which the last workload finished its final read, or 0 if that was not sampled."""
+    finished = record.last(ev.WorkloadFinished)
+    return finished[0].t if finished is not None and record.first(ev.FinalReadStarted) is not None else 0
+
+
 def observation_end(record: Record) -> int:
-    """Return the time at which the teardown began, or else the time of the last journal entry."""
+    """Return the time at which the workloads' final read or the teardown began, or else that of the last journal entry."""
     ends = [span.start for span in phase_spans(record) if span.phase == "teardown"]
     ends += [entry.t for entry, _ in record.of(ev.TeardownIntended)]
+    ends += [entry.t for entry, _ in record.of(ev.FinalReadStarted)]
     last = record.entries[-1].t if record.entries else 0
     return min(ends, default=last)
 

@@ -151,10 +151,12 @@ def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Shar
     return objective.during != "hold" or share.least <= share.allowed * longest
 
 
-def judge_stay_over(spans: Sequence[PhaseSpan], record: Record, objective: Objective, indicator: Indicator) -> Finding:
+def judge_stay_over(
+    spans: Sequence[PhaseSpan], record: Record, objective: Objective, indicator: Indicator, *, until: int = 0
+) -> Finding:
     """Evaluate a ``stay`` objective, which limits the share of time that an indicator is bad, over the given spans.
 
-    They need not be those of the objective's own phase.
+    They need not be those of the objective's own phase. ``until`` is passed to ``observed_points``.
     """
     if not spans:
         return objective_finding(
@@ -162,7 +164,7 @@ def judge_stay_over(spans: Sequence[PhaseSpan], record: Record, objective: Objec
             "inconclusive",
             f"{indicator.name} was not evaluated, because the run has no {objective.during or 'baseline'} phase",
         )
-    points = _mask_revert_rounds(record, observed_points(record, indicator))
+    points = _mask_revert_rounds(record, observed_points(record, indicator, until=until))
     every = sampling_interval(record, indicator)
     tolerance = Tolerance(given=_tolerated_ns(objective, indicator.kind), every=every)
     kind = effective_kind(indicator)

@@ -75,7 +75,7 @@ class HistoryFacts(Struct, frozen=True, kw_only=True):
     """What the check of a workload's history found. ``anomalies`` counts the violations of each kind.
 
     ``lost_for``: the time from the first lost write to the last, in ns; None if that amount does not decide the verdict.
-    ``may_lose``: the objective's limit for it.
+    ``may_lose``: the objective's limit for it. ``untested``: a message on what a pass does not cover, or an empty string.
     """
 
     operations: int
@@ -84,6 +84,7 @@ class HistoryFacts(Struct, frozen=True, kw_only=True):
     lost_for: int | None
     may_lose: int
     witness: tuple[WitnessOperation, ...]
+    untested: str = ""
 
 
 class Finding(Struct, frozen=True, kw_only=True):

@@ -41,7 +41,7 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0
     if may_lose and lost:
-        doubt = doubt or _find_unbounded_loss(result)
+        doubt = doubt or _find_unbounded_loss(result, may_lose)
     verdict: VerdictName = "inconclusive" if doubt else "pass"
     if result.anomalies and not (only_loss and may_lose and lost_for <= may_lose):
         verdict = "fail"
@@ -52,13 +52,14 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     if verdict == "inconclusive":
         sentence = f"{sentence}; but {doubt}" if sentence else doubt
     elif verdict == "pass":
-        sentence += coverage
+        sentence += coverage + _describe_unread_members(record, workload)
     facts = HistoryFacts(
         operations=result.operations,
         acknowledged=result.acknowledged,
         anomalies={one.kind: len(one.affected) for one in result.anomalies},
         lost_for=lost_for if only_loss and not doubt and (lost or may_lose) else None,
         may_lose=may_lose,
+        untested=coverage.removeprefix("; "),
         witness=tuple(_to_witness(one) for anomaly in result.anomalies for one in anomaly.witness),
     )
     hint = _build_hint(record, workload, result, verdict)
@@ -70,7 +71,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
 def _evaluate_history(record: Record, workload: Workload) -> tuple[HistoryResult, str]:
     """Return the result for a workload's history, and a clause on what a pass does not cover."""
     operations = read_history(record.histories[workload.name].splitlines(), workload.model, name=workload.name)
-    return _check_workload(record, workload, operations), _describe_avoided_members(record, workload, operations)
+    coverage = _describe_avoided_members(record, workload, operations) + _describe_missing_tokens(workload, operations)
+    return _check_workload(record, workload, operations), coverage
 
 
 def _check_workload(record: Record, workload: Workload, operations: Sequence[Operation]) -> HistoryResult:
@@ -160,13 +162,29 @@ def _describe_avoided_members(record: Record, workload: Workload, operations: Se
     return f"; no read succeeded on {format_list(unread)} after the fault" if unread else ""
 
 
-def _find_unbounded_loss(result: HistoryResult) -> str:
+def _describe_unread_members(record: Record, workload: Workload) -> str:
+    """Return a clause that names the members which kept refusing the final read, as replicas may, or ""."""
+    unread = [one for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name for one in event.unread]
+    return f"; the final read did not succeed on {format_list(unread)}" if unread else ""
+
+
+def _describe_missing_tokens(workload: Workload, operations: Sequence[Operation]) -> str:
+    """Return a clause if a lock's grants had no fencing tokens, which is easy to overlook, or ""."""
+    has_tokens = any(one.value is not None for one in operations if one.outcome == "ok")
+    return "; no grant had a fencing token (`value`) to check" if workload.model == "lock" and not has_tokens else ""
+
+
+def _find_unbounded_loss(result: HistoryResult, may_lose: int) -> str:
     """Return why the period of a loss shows only how long the run was, or an empty string."""
     if _is_everything_lost(result):
         return "a loss by design leaves some values, and the final read of a key returned none"
     if result.oldest_lost:
         return "the oldest writes are among them, so older data may be lost too; make the baseline longer than `lose`"
-    return "the loss had not ended when the clients stopped; add a `wait` step after the fault" if result.newest_lost else ""
+    if result.newest_lost:
+        return "the loss had not ended when the clients stopped; add a `wait` step after the fault"
+    if result.recurring_loss and result.last_write_ns - (result.recurring_loss.start_ns or 0) < may_lose:
+        return "the losses are far apart, so more may follow; end the scenario with a `wait` step that is longer than `lose`"
+    return ""
 
 
 def _is_everything_lost(result: HistoryResult) -> bool:

@@ -121,6 +121,8 @@ class Sampler:
         self._scraper: Scraper | None = None
         self._wanted, self._scrapes, self._reported_missing = MetricFilter(None), 0, set[str]()
         self._stopped = False
+        self._workload_sources = {probe.name for probe in probes if isinstance(probe.check, WorkloadCheck)}
+        self._tasks: dict[object, asyncio.Task[None]] = {}
 
     def subscribe_to_rounds(self, listener: Callable[[Round], None]) -> None:
         """Call ``listener`` with every future scrape or probe round once it is recorded, in order for each source."""
@@ -139,7 +141,7 @@ class Sampler:
                 await self._open_metrics_source(stack)
             group = await stack.enter_async_context(asyncio.TaskGroup())
             for source in self._background_workers():
-                group.create_task(source.run())
+                self._tasks[source] = group.create_task(source.run())
 
     async def _open_metrics_source(self, stack: AsyncExitStack) -> None:
         """Connect to the external metrics server, or else create the scraper."""
@@ -162,6 +164,14 @@ class Sampler:
         self._stopped = True
         for source in self._background_workers():
             source.stop()
+
+    async def stop_workload_probes(self) -> None:
+        """Stop measuring workloads, and wait for the rounds in progress, which need the workloads' clients."""
+        probers = [prober for prober in self._probers if prober.source in self._workload_sources]
+        for prober in probers:
+            prober.stop()
+        if tasks := [self._tasks[prober] for prober in probers if prober in self._tasks]:
+            await asyncio.wait(tasks)
 
     @property
     def skipped(self) -> dict[str, int]:

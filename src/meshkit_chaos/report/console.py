@@ -140,7 +140,7 @@ def _describe_other_objectives(runs: Sequence[Verdict], *, shown: str, failed: b
     """Return a line for each objective that the text ``shown`` leaves out, if it did not pass or it allowed a data loss.
 
     Otherwise a slow recovery would hide a data loss, or that the data could not be checked. Unless the scenario ``failed``,
-    only workloads are reported.
+    only workloads are reported. So is a workload that passed without testing everything.
     """
     lines: dict[str, str] = {}
     findings = [one for run in runs for one in run.findings if one.about == "objective" and not one.informational]
@@ -149,6 +149,8 @@ def _describe_other_objectives(runs: Sequence[Verdict], *, shown: str, failed: b
             history = finding.history
             if (history and history.anomalies) or (verdict != "pass" and (failed or history)):
                 lines.setdefault(finding.id, f"{label}: {one_line(finding.sentence)}")
+    for finding in (one for one in findings if one.verdict == "pass" and one.history and one.history.untested):
+        lines.setdefault(finding.id, f"note: {one_line(finding.sentence)}")
     already = {one.id for one in findings if one_line(one.sentence) in shown}
     return [line for name, line in lines.items() if name not in already]
 

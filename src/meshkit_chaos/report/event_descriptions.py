@@ -278,6 +278,7 @@ _SAFETY_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.OperationsFlushed: lambda e: EventDescription(
         "operations", f"{format_count(e.events, 'event')} of {e.workload}", "noise"
     ),
+    ev.FinalReadStarted: lambda _: EventDescription("workload", "reading the final state", "main"),
     ev.WorkloadFinished: lambda e: EventDescription(
         "workload", f"{e.workload} has stopped, {'after' if e.final_read else 'without'} a final read", "detail"
     ),

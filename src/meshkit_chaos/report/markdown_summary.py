@@ -125,16 +125,20 @@ def _table_row(repetition: Repetition, runs: tuple[Verdict, ...]) -> str:
         if chosen
         else "not measured",
         format_limit(chosen.measured) if chosen else "–",
-        _escape_cell(explain_scenario_verdict(repetition, runs) + _describe_allowed_loss(repetition, runs)),
+        _escape_cell(explain_scenario_verdict(repetition, runs) + _describe_workload_caveat(repetition, runs)),
     )
     return "| " + " | ".join(cells) + " |"
 
 
-def _describe_allowed_loss(repetition: Repetition, runs: tuple[Verdict, ...]) -> str:
-    """Return a clause about the largest loss of writes in a scenario that passed, or "" if it lost none."""
+def _describe_workload_caveat(repetition: Repetition, runs: tuple[Verdict, ...]) -> str:
+    """Return a clause about the largest loss of writes in a scenario that passed, or else what it did not test, or ""."""
     findings = (finding for run in runs for finding in run.findings if finding.verdict == "pass")
-    losses = [(one.history.anomalies["lost"], one.sentence) for one in findings if one.history and one.history.anomalies]
-    return f"; {max(losses)[1]}" if losses and repetition.verdict == "pass" else ""
+    caveats = [
+        (one.history.anomalies.get("lost", 0), one.sentence)
+        for one in findings
+        if one.history and (one.history.anomalies or one.history.untested)
+    ]
+    return f"; {max(caveats)[1]}" if caveats and repetition.verdict == "pass" else ""
 
 
 def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:

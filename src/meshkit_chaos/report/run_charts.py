@@ -7,7 +7,7 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.judge.recovery_start_points import find_origins
+from meshkit_chaos.judge.recovery_start_points import final_read_end, find_origins
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.event_descriptions import describe_targets
@@ -50,7 +50,7 @@ class RunCharts(Struct, frozen=True, kw_only=True):
 
 
 def build_time_axis(record: Record) -> TimeAxis:
-    """Return the time axis for a run's charts, from the baseline to the last observed phase.
+    """Return the time axis for a run's charts, from the baseline to the last observed phase or the workloads' final read.
 
     Deployment and teardown are excluded, because they would compress the interesting part.
     """
@@ -60,7 +60,7 @@ def build_time_axis(record: Record) -> TimeAxis:
     first, last = record.entries[0].t, record.entries[-1].t
     windows = fault_windows(record)
     start = min((span.start for span in spans), default=first)
-    end = max((span.end for span in spans), default=last)
+    end = max(final_read_end(record), max((span.end for span in spans), default=last))
     return TimeAxis(start=start, end=end, zero=windows[0].intended if windows else start)
 
 

@@ -99,6 +99,10 @@ class LiveIndicators:
         """Start checking the guard rails. They are off at first, so that a system that is starting up trips none."""
         self._guards_enabled = True
 
+    def disable_guard_rails(self) -> None:
+        """Stop checking the guard rails."""
+        self._guards_enabled = False
+
     def _has_unresponsive_members(self, tracker: IndicatorTracker, round_: Round) -> bool:
         """Return whether a member without an active fault failed to answer the scrape that an indicator depends on.
 

@@ -58,6 +58,10 @@ class RunSampler(Protocol):
         """Take samples until ``stop`` is called."""
         ...
 
+    async def stop_workload_probes(self) -> None:
+        """Complete the samples of the indicators that measure a workload, and take no more."""
+        ...
+
     def stop(self) -> None:
         """Stop taking samples."""
         ...
@@ -118,6 +122,12 @@ class SampleCollector:
             task = asyncio.create_task(work())
             task.add_done_callback(self._on_task_done)
             self._background.append(task)
+
+    async def prepare_for_final_read(self) -> None:
+        """Keep sampling the system, but not the workloads, whose clients stop. No fault is left for a guard rail to end."""
+        if self._sampler is not None:
+            self.live_indicators.disable_guard_rails()
+            await self._sampler.stop_workload_probes()
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         """Report the exception of a finished background task, if it raised one."""

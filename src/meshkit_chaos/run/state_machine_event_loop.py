@@ -412,9 +412,14 @@ class Engine:
             await asyncio.gather(*(live.wait_until_good(name, after=now, within=left) for name in names))
 
     async def _stop_measuring(self) -> None:
-        """Stop sampling, and only then the workloads, because indicators may measure their operations."""
-        await self._collector.stop()
+        """Stop the workloads and the sampling. Invariants are still sampled during the workloads' final read."""
+        if self._workloads.running and not self._state.abort:
+            await self._collector.prepare_for_final_read()
+            self._append(ev.FinalReadStarted())
+        else:
+            await self._collector.stop()
         await self._workloads.finish(aborted=lambda: bool(self._state.abort))
+        await self._collector.stop()
 
     async def _teardown(self) -> None:
         """Stop sampling, collect the members' logs, and tear down the environment."""

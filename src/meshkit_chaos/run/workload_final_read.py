@@ -113,14 +113,15 @@ class FinalRead:
     _refusals: Counter[str] = field(default_factory=Counter, init=False)
     """For each member, the number of unsuccessful reads in a row."""
 
-    async def run(self) -> None:
-        """Read every key. Raises IncompleteRead."""
+    async def run(self) -> tuple[str, ...]:
+        """Read every key, and return the members that kept refusing. Raises IncompleteRead."""
         readers = {"read": self._read_register, "dequeue": self._dequeue_all, "drain": self._drain_queue}
         read = self._read_set if self.workload.model == "set" else readers[final_operation(self.workload)]
         self._began = self.clock.monotonic_ns()
         for key in self.expected:
             self._deadline = self.clock.monotonic_ns() + self.within.ns
             await read(key)
+        return tuple(member for member in self.members if self._refusals[member])
 
     @property
     def _patience_ns(self) -> int:
@@ -217,15 +218,21 @@ class FinalRead:
     async def _drain_queue(self, key: str) -> None:
         """Drain a queue on all members, until it is empty or they keep returning the same log.
 
-        Reading a log again is no second delivery, so only one answer is recorded. Nor can an unanswered read take a message.
+        Reading a log again is no second delivery, so only the last answer is recorded as a ``drain``, and each different one
+        as a ``read``. Nor can an unanswered read take a message.
         """
         drains, events, kept = _Drains(), list[Event](), list[_Answer]()
         try:
             kept = await self._drain_until_final(key, drains, events.append)
         finally:
+            delivered = {one.values for one in kept}
+            reads = {one.values: one.process for one in drains.answers if one.values and one.values not in delivered}.values()
             omitted = {one.process for one in drains.answers} - {one.process for one in kept}
-            for event in (event for event in events if event.process not in omitted):
-                self.record(structs.replace(event, type="fail") if drains.is_log and event.type == "info" else event)
+            for event in events:
+                if event.process in reads:
+                    self.record(structs.replace(event, f="read"))
+                elif event.process not in omitted:
+                    self.record(structs.replace(event, type="fail") if drains.is_log and event.type == "info" else event)
 
     async def _drain_until_final(self, key: str, drains: _Drains, record: RecordEvent) -> list[_Answer]:
         while True:

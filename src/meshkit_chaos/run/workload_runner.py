@@ -60,6 +60,7 @@ class _RunningWorkload:
         self.lines: list[bytes] = []
         self.stopping = False
         self.disagreement = ""
+        self.unread: tuple[str, ...] = ()
         self.redact: Callable[[str], str] = str
         self._environment, self._clock, self._seed = environment, clock, plan.seed
         self._members = tuple(member.name for member in plan.environment.members)
@@ -146,7 +147,7 @@ class _RunningWorkload:
             return await self._perform(client, next(self._new_processes), member, request, limit=timeout, record=record)
 
         try:
-            await FinalRead(
+            self.unread = await FinalRead(
                 workload=self.workload,
                 members=self._members,
                 expected=self._expected,
@@ -258,6 +259,11 @@ class WorkloadRunner:
         self._writing = asyncio.Lock()
         self._unwritable = False
 
+    @property
+    def running(self) -> bool:
+        """Whether there are workloads that have been started and not yet finished."""
+        return bool(self._workloads) and self._sink is not None
+
     async def run(self, sink: SampleSink, *, flush_every_s: float, redact: Callable[[str], str]) -> None:
         """Start the clients, and write their history at intervals until this is cancelled. The clients then continue."""
         self._sink = sink
@@ -300,15 +306,18 @@ class WorkloadRunner:
         await asyncio.gather(*(self._finish_workload(name, sink, aborted) for name in self._workloads))
 
     async def _finish_workload(self, name: str, sink: SampleSink, aborted: Callable[[], bool]) -> None:
+        running = self._workloads[name]
         try:
-            was_read = not aborted() and await self._workloads[name].read_final_state(within=self._within, aborted=aborted)
+            was_read = not aborted() and await running.read_final_state(within=self._within, aborted=aborted)
         except EnvironmentProblem as error:
             sink.record(ev.ProblemNoted(where=f"workload {name}", message=error.message))
             was_read = False
         await self._flush(sink)
         if not self._unwritable:
             sink.record(
-                ev.WorkloadFinished(workload=name, final_read=was_read, disagreement=self._workloads[name].disagreement)
+                ev.WorkloadFinished(
+                    workload=name, final_read=was_read, disagreement=running.disagreement, unread=running.unread
+                )
             )
 
     async def cancel(self) -> None:

@@ -323,15 +323,21 @@ class OperationsFlushed(Event, frozen=True, kw_only=True, tag="operations.flushe
     events: int
 
 
+class FinalReadStarted(Event, frozen=True, kw_only=True, tag="final_read.started"):
+    """The workloads began to read the final state. Later samples count only for ``always`` objectives."""
+
+
 class WorkloadFinished(Event, frozen=True, kw_only=True, tag="workload.finished"):
     """A workload's clients have stopped, and its whole history is stored. ``final_read``: it read the final state.
 
-    ``disagreement``: how the members' final states differed, if that is why there is no final read.
+    ``disagreement``: how the members' final states differed, if that is why there is no final read. ``unread``: the members
+    that kept refusing the final read.
     """
 
     workload: str
     final_read: bool
     disagreement: str = ""
+    unread: tuple[str, ...] = ()
 
 
 class SourceDescribed(Event, frozen=True, kw_only=True, tag="source.described"):
@@ -449,6 +455,7 @@ AnyEvent = (
     | TeardownDone
     | SamplesFlushed
     | OperationsFlushed
+    | FinalReadStarted
     | WorkloadFinished
     | SourceDescribed
     | MetricMissing

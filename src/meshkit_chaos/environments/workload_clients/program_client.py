@@ -6,19 +6,22 @@ import asyncio
 import contextlib
 import json
 from collections.abc import Mapping
+from difflib import get_close_matches
 from typing import IO, Any, Final
 
+from meshkit_chaos.consistency.model_registry import MODELS
 from meshkit_chaos.consistency.response_values import normalise_value
 from meshkit_chaos.environments.subprocess_with_timeout import describe_last_output, start_interactive
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.slo.workload import EXTRA_OUTPUT, Reply, Request, Workload
+from meshkit_chaos.slo.workload import EXTRA_OUTPUT, UNREADABLE_VALUE, Reply, Request, Workload
 
 _START_TIMEOUT_S: Final = 10.0
 _MAX_LINE_BYTES: Final = 32 * 1024 * 1024
 _QUOTED_BYTES: Final = 4096
 _PORT_PREFIX: Final = "member.port."
+_VALUE_SYNONYMS: Final = ("value", "token", "fence", "fencing_token", "result")
 
 
 class _BrokenProgram(Exception):
@@ -74,11 +77,19 @@ class ProgramClient:
         except _BrokenProgram as error:
             return Reply("unknown", error=str(error))
         value, error_text = answer.get("value"), str(answer.get("error") or "")
+        if answer["type"] == "ok" and (stray := self._find_misnamed_value(request, answer)):
+            return Reply("unknown", error=f"{UNREADABLE_VALUE}: the reply has the key {stray!r}, but expected 'value'")
         if answer["type"] == "ok":
             return Reply("ok", list(map(normalise_value, value)) if isinstance(value, list) else normalise_value(value))
         if answer["type"] == "fail":
             return Reply("fail", error=error_text, declined=not error_text and request.f in ("cas", "acquire", "claim"))
         return Reply("unknown", error=error_text)
+
+    def _find_misnamed_value(self, request: Request, answer: Mapping[str, Any]) -> str:
+        """Return the key of a reply that was probably meant to be ``value``, or "". A missing value would count as null."""
+        if "value" in answer or request.f not in MODELS[self._workload.model].reads:
+            return ""
+        return next((key for key in answer if get_close_matches(key.lower(), _VALUE_SYNONYMS, cutoff=0.7)), "")
 
     async def _read_unrequested_output(self) -> str:
         """Return output that has arrived since the last answer. It would be taken for the outcome of the next operation."""

@@ -55,7 +55,7 @@ def _build_workload(name: str, text: WorkloadText, *, at: Location, context: Lin
 def _lint_operations(operations: Collection[str], model: ModelName, *, at: Location) -> None:
     """Report operations that the model lacks, and a set of operations that could not find an anomaly."""
     rules = MODELS[model]
-    known = (*rules.writes, *rules.reads)
+    known = tuple(dict.fromkeys(f for combination in rules.workloads for f in combination))
     for f in (f for f in operations if f not in known):
         hint = at.suggest(f, known) or f"its operations: {', '.join(known)}"
         at.report(_RULE, f"the {model} model has no operation {f!r}", hint=hint, of_key=True)
