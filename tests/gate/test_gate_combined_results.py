@@ -234,3 +234,35 @@ def test_note_names_failures_that_the_policy_does_not_select(match, failure, nam
     subject = SUBJECT if match == "commit" else structs.replace(SUBJECT, pairs={})
     decision = check(policy("scenarios: [a], environment_class: lab-*", match), failure, result("pass", 2), subject=subject)
     assert [note.rpartition(": ")[2] for note in decision.notes if "does not select" in note] == named
+
+
+OTHER_FAILURES = [
+    Finding(about="environment", id="verify-whole", verdict="fail", sentence="whole had not recovered after the rollback"),
+    Finding(about="outcome", id="member-died", verdict="fail", sentence="node-2 crashed"),
+]
+
+
+@pytest.mark.parametrize("cause", OTHER_FAILURES, ids=lambda one: one.id)
+@pytest.mark.parametrize("seconds", [1, 8])
+@pytest.mark.parametrize("changes", [{}, {"invalidated": "noise"}])
+def test_an_accepted_time_does_not_cover_another_failure_of_the_run(cause, seconds, changes):
+    """The gate names that failure, and suggests the kind of override that accepts it."""
+    results = result("fail", 2, runs=(make_run("fail", time=(seconds * SECOND,) * 2, **changes),)), result("pass", 1)
+    by_time = OVERRIDE.replace("scenario: old", "scenario: a")
+    decision = check(policy(), *results, findings=(cause,), overrides=make_overrides(by_time))
+    (item,) = decision.items
+    assert (decision.exit_code, cause.sentence in item.sentence, "--failing-runs 1" in item.commands[0]) == (1, True, True)
+    by_count = make_overrides(by_time.replace("within: 9s", "failing_runs: 1"))
+    assert check(policy(), *results, findings=(cause,), overrides=by_count).open
+    assert check(policy(), *results, overrides=make_overrides(by_time)).open == (seconds == 8)
+
+
+@pytest.mark.parametrize(("findings", "exit_code"), [((), 0), *(((one,), 1) for one in OTHER_FAILURES)])
+@pytest.mark.parametrize("match", ["digest", "commit"])
+def test_a_higher_limit_does_not_cover_another_failure_of_the_run(findings, exit_code, match):
+    """Another commit missed its limit of 5 s, with the same binaries or at a random offset. The limit is now 9 s."""
+    runs = (make_run("fail", moment=1, spread=SECOND) if match == "commit" else make_run("fail"),)
+    passed = make_run("pass")
+    passed = structs.replace(passed, objectives=tuple(structs.replace(one, limit=9 * SECOND) for one in passed.objectives))
+    results = result("pass", 1, runs=(passed,)), result("fail", 2, commit="other", runs=runs)
+    assert check(policy(match=match), *results, limit=9, findings=findings).exit_code == exit_code

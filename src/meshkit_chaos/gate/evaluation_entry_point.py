@@ -19,6 +19,7 @@ from meshkit_chaos.gate.recorded_run_details import with_environment_files, with
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, add_relaxations
 from meshkit_chaos.gate.renamed_scenario_results import merge_renamed_results, with_merged_ids
 from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
+from meshkit_chaos.gate.untimed_failures import mark_untimed_failures
 from meshkit_chaos.history.data_model import HistoryReader
 
 
@@ -40,7 +41,7 @@ def evaluate_gate(
     evidence = gather_evidence(reader, policy, subject, now=now)
     subject = subject.with_resolved_branch(tested_branches(evidence))
     if sources is not None:
-        sources = replace(sources, recorded=cache(sources.recorded))
+        sources = replace(sources, recorded=cache(sources.recorded), findings=cache(sources.findings))
         if (files := sources.files(next(iter(candidate_branches(evidence, policy, subject)), ""))) is not None:
             # The first pass found the build's branch.
             evidence = gather_evidence(reader, policy, subject, now=now, files=files, later_labels=sources.later_labels)
@@ -54,4 +55,5 @@ def evaluate_gate(
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
         evidence = add_identical_build_failures(evidence, reader, policy, subject, sources)
         evidence = with_verdict_reasons(evidence, sources)
+        evidence = mark_untimed_failures(evidence, sources.findings)
     return decide(policy, evidence, subject=subject, now=now, overrides=overrides, checked=checked)

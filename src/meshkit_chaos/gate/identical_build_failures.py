@@ -21,6 +21,7 @@ from meshkit_chaos.gate.intermittent_fix_confirmation import would_pass
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, no_committed_scenario
 from meshkit_chaos.gate.scenario_strictness import has_gentler_steps
+from meshkit_chaos.gate.untimed_failures import without_misleading_times
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
 from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import Scenario
@@ -116,7 +117,8 @@ def _is_withdrawn(failed: PastScenario, evidence: Evidence, sources: ScenarioSou
 
 def _was_harder_than(failed: PastScenario, required: Scenario, evidence: Evidence, sources: ScenarioSources) -> bool:
     """Return whether a failed result met the time limits of ``required``, or injected a harder or different fault."""
-    if would_pass(failed, {one.id: one.within.ns for one in required.objectives if one.within is not None}):
+    limits = {one.id: one.within.ns for one in required.objectives if one.within is not None}
+    if would_pass(failed, limits) and would_pass(without_misleading_times(failed, sources.findings), limits):
         return True
     record = sources.recorded(failed.invocation)
     names = (failed.scenario, *evidence.names.get(failed.scenario, ()))

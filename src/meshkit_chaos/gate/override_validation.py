@@ -223,7 +223,7 @@ def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> 
     assert entry.accept.within is not None
     for outcome in outcomes:
         if outcome.hi is None:
-            hint = "no recovery time was measured, so only --failing-runs can accept it"
+            hint = "the failure is not just a measured time, so only --failing-runs can accept it"
             return OverrideRejection("beyond", f"it accepts {entry.accept}, but {hint}: {outcome.sentence}".removesuffix(": "))
         if outcome.hi > entry.accept.within.ns:
             return OverrideRejection(

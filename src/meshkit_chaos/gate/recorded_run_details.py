@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import cache
 from itertools import chain, pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -63,7 +62,6 @@ def with_verdict_reasons(evidence: Evidence, sources: ScenarioSources) -> Eviden
 
     The index lowers an objective's verdict if another check of the run did not pass, but keeps the objective's own sentence.
     """
-    findings = cache(sources.findings)
     newest = (group[0] for results in evidence.tested.values() for group in group_by_cluster(results).values())
     undecided = {(one.invocation, one.scenario) for one in newest if one.verdict in ("inconclusive", "invalid")}
     own = {result.invocation for results in evidence.tested.values() for result in results}
@@ -74,7 +72,7 @@ def with_verdict_reasons(evidence: Evidence, sources: ScenarioSources) -> Eviden
             return result
         if not misleading and (result.invocation, result.scenario) not in undecided:  # evaluating a record takes time
             return result
-        runs = (_with_reasons(run, findings(result.invocation).get(run.run, ())) for run in result.runs)
+        runs = (_with_reasons(run, sources.findings(result.invocation).get(run.run, ())) for run in result.runs)
         return structs.replace(result, runs=tuple(runs))
 
     return _map_results(evidence, explain)
