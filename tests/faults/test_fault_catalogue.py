@@ -270,3 +270,14 @@ def test_kill_without_identity_does_not_claim_the_same_process(identity: str, sa
     """A member that is up after a kill may be a new process, which cannot be known without an identity."""
     seen = {"a": MemberState(up=True, paused=False, identity=identity)}
     assert said in str(CATALOGUE["kill"].effect(make_aim("kill"), "a", seen, seen))
+
+
+def test_integer_parameters_reach_a_fault_as_integers():
+    """A file's numbers are read as floats, which a plug-in could not pass to ``range``."""
+    values = [
+        fault.aim_parameters({one.name: 3.0})[one.name]
+        for fault in CATALOGUE.values()
+        for one in fault.parameters
+        if one.type == "integer"
+    ]
+    assert set(map(type, values)) == {int}

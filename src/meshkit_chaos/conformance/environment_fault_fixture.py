@@ -60,7 +60,7 @@ class Case:
             targets=self.targets or members[:1],
             members=members,
             clients=self.clients,
-            parameters=self.fault.completed(self.parameters),
+            parameters=self.fault.aim_parameters(self.parameters),
             seed=1,
             lasting=_FAULT_DURATION,
         )

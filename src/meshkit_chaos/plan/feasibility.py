@@ -213,7 +213,7 @@ def _dry_run_injection(step: FaultStep, fault: Fault, environment: EnvironmentDe
         members=members,
         clients=environment.long_running_clients,
         dependencies=environment.dependency_names,
-        parameters=fault.completed(step.parameters),
+        parameters=fault.aim_parameters(step.parameters),
         roles=_stand_in_role_holders(step, fault, [member for member in members if member not in targets], environment),
     )
     try:

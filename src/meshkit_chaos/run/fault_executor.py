@@ -152,7 +152,7 @@ class FaultExecutor:
         if any(self._active.proofs[one].toll for one in self._in_effect):
             await self._try_observe()  # the change resets the counters that prove the fault's impact
         self._in_effect.discard(node.injection)
-        aim = replace(proof.aim, parameters=node.step.parameters)
+        aim = replace(proof.aim, parameters=CATALOGUE[node.step.fault].aim_parameters(node.step.parameters))
         calls = proof.fault.inject(aim)
         limit = self._lever_timeout(len(calls))
         try:
@@ -277,7 +277,7 @@ class FaultExecutor:
             members=self._plan.capabilities.members,
             clients=self._plan.environment.long_running_clients,
             dependencies=self._plan.environment.dependency_names,
-            parameters=fault.completed(node.step.parameters),
+            parameters=fault.aim_parameters(node.step.parameters),
             roles=roles,
             seed=self._plan.seed,
             lasting=node.deadline,
