@@ -8,6 +8,8 @@ from typing import Final, Literal
 
 Rounding = Literal["ROUND_CEILING", "ROUND_FLOOR", "ROUND_HALF_EVEN"]
 
+PLACEHOLDER: Final = "…"
+"""Stands in a suggested command for a value that the user must fill in."""
 _UNITS: Final = ((10**9, "s"), (10**6, "ms"), (10**3, "µs"), (1, "ns"))
 _MINUTE: Final = 60 * 10**9
 _MAX_LISTED: Final = 4

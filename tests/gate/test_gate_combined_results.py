@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -266,3 +267,47 @@ def test_a_higher_limit_does_not_cover_another_failure_of_the_run(findings, exit
     passed = structs.replace(passed, objectives=tuple(structs.replace(one, limit=9 * SECOND) for one in passed.objectives))
     results = result("pass", 1, runs=(passed,)), result("fail", 2, commit="other", runs=runs)
     assert check(policy(match=match), *results, limit=9, findings=findings).exit_code == exit_code
+
+
+def run_with(verdict, hours, *variables, commit="other", nightly=False, built_from=""):
+    options = tuple(word for one in variables for word in ("--var", one))
+    found = result(verdict, hours, commit=commit, context=RunContext(options=options, built_from=built_from))
+    found = structs.replace(found, runs=()) if verdict == "not-run" else found
+    return structs.replace(found, subject=found.subject | ({"trigger": "nightly"} if nightly else {}))
+
+
+@pytest.mark.parametrize(
+    ("results", "variables"),
+    [
+        ([run_with("pass", 5, nightly=True), run_with("pass", 4, "delay=5"), run_with("pass", 3, "delay=6")], []),
+        ([run_with("pass", 5), run_with("pass", 4, "delay=5")], []),
+        ([run_with("pass", 5, "image=a", nightly=True), run_with("pass", 4, "image=b", "delay=5")], ["image=…"]),
+        ([run_with("pass", 60, nightly=True), run_with("pass", 50, "delay=5", commit="c0ffee")], []),
+        ([run_with("pass", 60, "image=a"), run_with("pass", 50, "image=b", commit="c0ffee")], ["image=b"]),
+        ([run_with("pass", 5, "retired=1", nightly=True), run_with("pass", 4)], []),
+        ([run_with("pass", 5), run_with("not-run", 1, "etcd=typo", commit="c0ffee")], []),
+        ([run_with("pass", 5, "image=a"), run_with("invalid", 1, "image=typo", commit="c0ffee")], ["image=…"]),
+        ([run_with("not-run", 1, "etcd=typo", commit="c0ffee")], ["etcd=…"]),
+        ([run_with("pass", 6), run_with("pass", 5), run_with("pass", 4, "new=1"), run_with("invalid", 1)], ["new=…"]),
+    ],
+)
+def test_advice_repeats_neither_an_experiment_nor_a_mistake(results, variables):
+    """It has only the variables that the team usually sets, and no value with which the system did not start."""
+    (line,) = check(policy(), *results, subject=structs.replace(SUBJECT, digests=())).items[0].commands
+    assert [value for option, value in pairwise(shlex.split(line)) if option == "--var"] == variables
+
+
+@pytest.mark.parametrize("verdict", ["not-run", "invalid"])
+@pytest.mark.parametrize("commit", ["c0ffee", "another"])
+def test_advice_keeps_the_native_build_after_a_run_without_it(verdict, commit):
+    """That run could not start, because its binary was missing."""
+    results = run_with("pass", 5, built_from="mesh.yaml"), run_with(verdict, 1, commit=commit)
+    (line,) = check(policy(), *results, subject=structs.replace(SUBJECT, digests=())).items[0].commands
+    assert line.startswith("meshkit-chaos native build --env mesh.yaml")
+
+
+@pytest.mark.parametrize(("commits", "noted"), [(["other"], True), (["other", "c0ffee"], False), (["c0ffee"], False)])
+def test_a_pass_by_digest_at_another_commit_is_noted(commits, noted):
+    """The binaries are the same, but the settings in git may not be."""
+    decision = check(policy(match="digest"), *(result("pass", 1 + age, commit=one) for age, one in enumerate(commits)))
+    assert (decision.open, any("other commits" in note for note in decision.notes)) == (True, noted)

@@ -195,6 +195,7 @@ def test_variables_of_another_build_become_placeholders():
     imported_run("--var", "binary=builds/1/meshd")
     commit_and_push()
     assert "--var 'binary=…'" in gate_decision()["items"][0]["commands"][0]
+    assert command("run", "--var", "binary=…").code == 4
 
 
 def test_failure_of_a_tag_is_not_resolved_by_earlier_passes():

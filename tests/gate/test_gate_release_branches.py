@@ -427,3 +427,43 @@ def test_a_backport_keeps_the_limit_of_main_after_main_renames_it(tmp_path, monk
         write_scenarios(name, file="more.yaml", more=f"    was: {was}\n" if was else "")
         commit_and_push()
     assert list(blocking_codes(build).values()) == (["no-objective"] if backported else [])
+
+
+@POLICIES
+@pytest.mark.parametrize("later", ["nothing", "another release", "the branch moves on", "the hotfix is only a tag"])
+def test_an_unmerged_hotfix_stays_with_a_release_branch_that_was_merged_back(tmp_path, monkeypatch, policy, later):
+    """Only the commit on which the hotfix was made is in main."""
+    start_repository(tmp_path, monkeypatch, policy)
+    create_release_with_own_scenario()
+    git("checkout", "-qb", "hotfix")
+    build = commit_and_push()
+    imported_run("a", branch="hotfix")
+    git("checkout", "-q", "main")
+    git("merge", "-q", "--no-ff", "-s", "ours", "-m", "merge back", "release/1.0")
+    commit_and_push()
+    if later == "the hotfix is only a tag":
+        git("tag", "v1.0.1", build)
+        git("update-ref", "-d", "refs/remotes/origin/hotfix")
+    elif later != "nothing":
+        git("checkout", *(["-qb", "release/2.0"] if later == "another release" else ["-q", "release/1.0"]))
+        Path("notes").write_text("later")
+        commit_and_push()
+    assert blocking_codes(build) == {"own": "missing"}
+
+
+@POLICIES
+@pytest.mark.parametrize("label", ["stacked", "release/2.0"])
+def test_a_branch_on_top_of_a_merged_feature_is_no_hotfix(tmp_path, monkeypatch, policy, label):
+    """A release branch contains the feature only because main did, so main's newer scenario is required."""
+    start_repository(tmp_path, monkeypatch, policy)
+    git("checkout", "-qb", "feature")
+    commit_and_push()
+    git("checkout", "-qb", "stacked")
+    build = commit_and_push()
+    imported_run(branch=label)
+    git("checkout", "-q", "main")
+    git("merge", "-q", "--no-ff", "-m", "merge", "feature")
+    git("update-ref", "refs/remotes/origin/release/2.0", commit_and_push())
+    write_scenarios("a", "new")
+    commit_and_push()
+    assert blocking_codes(build) == {"new": "missing"}

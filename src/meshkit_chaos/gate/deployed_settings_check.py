@@ -13,7 +13,7 @@ from itertools import chain
 
 from msgspec import structs
 
-from meshkit_chaos.gate.environment_file_diff import CLASS_KEY, METRIC_NAMES_KEY, changed_settings, runs_same_programs
+from meshkit_chaos.gate.environment_file_diff import changed_settings, may_need_settings, runs_same_programs
 from meshkit_chaos.gate.evidence_collection import Evidence
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
@@ -126,8 +126,9 @@ class _SettingsComparison:
         """Name the file and commit whose settings the run used instead of the build's. Empty if git has no such file."""
         if self.changed and self.swapped:
             return self.ran.path
-        if not self.changed or any({*one.lacks} - {METRIC_NAMES_KEY, CLASS_KEY} for one in self.required):
-            return ""  # a required edit, such as more members, may need the later settings
+        missing = (key for one in self.required for key in one.lacks)
+        if not self.changed or may_need_settings(missing, self.own, _without_run_options(self.ran, self.own)):
+            return ""
         paths = dict.fromkeys((self.own.path, *(one.environment for one in self.required)))
         histories = [list(sources.versions(path)) for path in paths]
         versions = list(chain.from_iterable(histories))

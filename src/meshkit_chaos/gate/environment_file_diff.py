@@ -8,7 +8,7 @@ current tooling.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from meshkit_chaos.gate.scenario_strictness import STRICTNESS_RULES
@@ -19,6 +19,8 @@ METRIC_NAMES_KEY: Final = "`metrics.names`"
 """Like ``CLASS_KEY``, an entry of ``describe_missing_tooling`` that never requires other system settings."""
 _CAPABILITIES: Final = ("network", "clock", "disk", "certificates", "tls")
 """Keys without which some faults or probes are rejected."""
+_ONLY_TOOLING: Final = re.compile(r"`(roles|metrics|levers|named_levers|observe|lever_lag|drain|ports|(vars|joined|secrets)\.)")
+"""The entries of ``describe_missing_tooling`` that may need an endpoint to be switched on, but change no existing setting."""
 
 
 def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription) -> tuple[str, ...]:
@@ -35,6 +37,28 @@ def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription)
         f"dependencies.{one.name}" for one in own.dependencies if started.get(one.name) != (one.command, one.env, one.files)
     )
     return tuple(dict.fromkeys(changed))
+
+
+def may_need_settings(missing: Iterable[str], own: EnvironmentDescription, other: EnvironmentDescription) -> bool:
+    """Return whether copying the ``missing`` keys into the build's file, ``own``, can explain the settings of ``other``.
+
+    More members or a network can require any change. A role or an action can only require additional settings.
+    """
+    keys = set(missing) - {METRIC_NAMES_KEY, CLASS_KEY}
+    return bool(keys) and (not all(map(_ONLY_TOOLING.match, keys)) or _only_adds_settings(own, other))
+
+
+def _only_adds_settings(own: EnvironmentDescription, other: EnvironmentDescription) -> bool:
+    """Return whether ``other`` keeps every argument, variable and configuration line that the members of ``own`` have."""
+
+    def settings(environment: EnvironmentDescription) -> set[object]:
+        found: set[object] = {*environment.env.items()}
+        for member in environment.members:
+            found |= {*member.command, *member.env.items()}
+            found |= {(name, line) for name, text in member.files.items() for line in text.splitlines()}
+        return found
+
+    return {"command", "env", "files"}.issuperset(changed_settings(own, other)) and settings(own) <= settings(other)
 
 
 def _member_values(environment: EnvironmentDescription, key: str) -> set[object]:

@@ -170,6 +170,8 @@ def gather_evidence(
     tested = _group_by_scenario(one for one in found if one.counts)
     against = find_attributed_failures(subject, policy.match, found=found, pruned=pruned, failing=failing, names=names)
     suspects = tuple(name for name in scenarios if name in against or not _all_real_results_pass(tested.get(name, ())))
+    # Advice copies a run's variables only if earlier runs show that they are usual.
+    with_variables = (name for name in scenarios if any(one.context.variables for one in tested.get(name, ())))
     failed = {one.scenario for one in (*failing, *pruned)}
     at = last_due_time(policy.nightly, now=now) if policy.nightly else None
     nightlies = _load_nightly_invocations(reader, policy, at, now=now)
@@ -178,7 +180,7 @@ def gather_evidence(
         tested=tested,
         set_aside=_group_by_scenario(one for one in found if not one.counts),
         vanished=_find_vanished_results(reader, subject, recent, found=found),
-        trail=_load_preceding_results(reader, suspects, tested, selections),
+        trail=_load_preceding_results(reader, tuple(dict.fromkeys((*suspects, *with_variables))), tested, selections),
         baseline=_load_baseline(reader, policy, subject, selections=selections, renamed=renamed, now=now),
         exercised=_last_exercised_times(reader, policy, known, now=now),
         nightly_expected=at,

@@ -42,9 +42,10 @@ from meshkit_chaos.gate.override_validation import (
     describe_approver_proof,
 )
 from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
-from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, build_required_scenario, usual_environment_first
+from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, build_required_scenario
 from meshkit_chaos.gate.scenario_evaluation import evaluate_scenario
 from meshkit_chaos.gate.scenario_selection import in_required_class, is_simulated_result, selects_by_filter
+from meshkit_chaos.gate.usual_run_options import usual_environment_first, usual_options
 from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.history.rerun_command_line import format_run_command, subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
@@ -104,6 +105,7 @@ def decide(
         notes=(
             *_limit_source_notes(evidence),
             *evidence.other_settings,
+            *_other_commit_notes(policy, evidence, subject),
             *_skipped_check_notes(evidence),
             *_unselected_failure_notes(policy, evidence, subject),
             *_false_alarm_notes(policy, items),
@@ -380,7 +382,7 @@ def _nightly_run_context(evidence: Evidence, labels: Mapping[str, str], *, on_tr
     template = next((one for one in ranked if labels.get("cluster") in (None, cluster_of(one))), None)
     if "cluster" in labels:  # the default environment is probably another cluster's
         file_only = structs.replace(file_only, options=(*file_only.options, "--env", "…"))
-    context = template.context.without_var_values() if template is not None else file_only
+    context = usual_options(template, usable, same_build=False) if template is not None else file_only
     if (files := evidence.files) is None or not on_trunk:
         return context
     defined = files.on_trunk or files.defined
@@ -457,6 +459,15 @@ def _limit_source_notes(evidence: Evidence) -> Iterable[str]:
     """Yield a remark for the gate decision that names the commit whose scenario files set the limits, if it is known."""
     if evidence.held_to_git and (files := evidence.files) is not None and files.defined and not files.unknown:
         yield f"the limits come from {files.where}" + (f": {files.why}" if files.why else "")
+
+
+def _other_commit_notes(policy: Policy, evidence: Evidence, subject: Subject) -> Iterable[str]:
+    """Yield a remark that names the scenarios which tested the build's binaries only under other commits."""
+    if policy.match != "digest" or not subject.commit:
+        return
+    labelled = {name: [one for one in results if one.subject.get("commit")] for name, results in evidence.tested.items()}
+    if names := [name for name, ones in labelled.items() if ones and not any(subject.tested_by(one, "commit") for one in ones)]:
+        yield f"{format_list(names)} ran only with the same binaries at other commits, whose settings may differ"
 
 
 def _skipped_check_notes(evidence: Evidence) -> Iterable[str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from itertools import chain, pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -47,14 +46,9 @@ def _with_environment_file(context: RunContext, deployed: EnvironmentDescription
     if deployed is None or not deployed.path:
         return context.with_paths({context.environment: "…"})
     context = context.with_paths({context.environment: deployed.path})
-    given = {value.partition("=")[0] for option, value in pairwise(context.options) if option == "--var"}
-    variables = (("--var", f"{name}={deployed.vars[name]}") for name in deployed.given if name not in given)
+    context = context.with_variables({name: deployed.vars[name] for name in deployed.given} | context.variables)
     was_built = any(binary.build and binary.digest for binary in deployed.binaries.values())
-    return structs.replace(
-        context,
-        options=(*context.options, *chain.from_iterable(variables)),
-        built_from=deployed.path if was_built else context.built_from,
-    )
+    return structs.replace(context, built_from=deployed.path if was_built else context.built_from)
 
 
 def with_verdict_reasons(evidence: Evidence, sources: ScenarioSources) -> Evidence:

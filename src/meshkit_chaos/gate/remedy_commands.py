@@ -17,6 +17,7 @@ from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
+from meshkit_chaos.gate.usual_run_options import usual_options
 from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.rerun_command_line import format_run_command, subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
@@ -178,9 +179,10 @@ def _restore_plan_for(case: RequiredScenario, cluster: str) -> DefinedScenario |
 def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
     """Return the run options that a suggested command reuses from an earlier result."""
     template = _pick_template(case, cluster)
-    context = template.context.with_paths(case.environment_paths) if template is not None else RunContext()
-    if template is not None and template not in (*case.own, *case.siblings):
-        context = context.without_var_values()
+    context, same_build = RunContext(), (*case.own, *case.siblings)
+    if template is not None:
+        context = usual_options(template, (*same_build, *case.trail), same_build=template in same_build)
+        context = context.with_paths(case.environment_paths)
     if (defined := case.defined) is None:
         return context
     of_other_file = context.environment in {other.environment for other in case.variants} - {defined.environment}

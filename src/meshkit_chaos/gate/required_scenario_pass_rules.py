@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -18,6 +17,7 @@ from meshkit_chaos.gate.policy_data_model import Requirement
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
+from meshkit_chaos.gate.usual_run_options import usual_environment_first
 from meshkit_chaos.history.data_model import DEFAULT_FILE, PastInvocation, PastRun, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
@@ -194,18 +194,6 @@ def build_required_scenario(
         attributed=tuple(one for one in evidence.against.get(scenario, ()) if in_required_class(requirement, one.result)),
         nights=tuple(one for one in evidence.nights.get(scenario, ()) if in_required_class(requirement, one)),
     )
-
-
-def usual_environment_first(results: Sequence[PastScenario], earlier: Sequence[PastScenario]) -> list[PastScenario]:
-    """Sort results so that those with their cluster's usual ``--env`` come first, rather than somebody's experiment.
-
-    That is the ``--env`` of the newest nightly run in ``earlier``. Without a nightly run, it is the most frequent one, and
-    the scenario's own environment wins a tie.
-    """
-    counts = Counter((cluster_of(one), one.context.environment) for one in reversed(earlier))
-    usual = dict(sorted(counts, key=lambda pair: (counts[pair], not pair[1])))
-    usual |= {cluster_of(one): one.context.environment for one in reversed(earlier) if one.subject.get("trigger") == "nightly"}
-    return sorted(results, key=lambda one: usual.get(cluster_of(one)) not in (None, one.context.environment))
 
 
 def _find_siblings(scenario: str, defined: DefinedScenario | None, evidence: Evidence) -> tuple[PastScenario, ...]:

@@ -575,7 +575,7 @@ def _check_strictness(case: RequiredScenario) -> Item | None:
     relaxations = case.relaxed.easings if case.relaxed is not None else ()
     if case.relaxed is None or all(one.objective in accepted for one in relaxations):
         return None
-    how = "; ".join(one.sentence for one in relaxations)
+    how = "; ".join(one.sentence + ", and a run missed the required limit" * one.missed for one in relaxations)
     sentence = f"{describe_pass(case)}, but the scenario is less strict than {case.relaxed.than}: {how}"
     late = [one.objective for one in relaxations if one.objective and one.objective not in accepted]
     commands = [time_override_command(case, name) for name in dict.fromkeys(late)]

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -64,7 +65,9 @@ def find_limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: s
         return trunk
     if not tip:
         return structs.replace(trunk, unknown=_unfetched_branch_problem(ref, branch))
-    left_trunk = _fork_point(trunk.commit, commit, folder) if commit and trunk.fork == commit else trunk.fork
+    # After a merge back, the merge base with the default branch is a commit of the release branch.
+    merged_back = bool(commit and trunk.fork) and (trunk.fork == commit or _was_made_on(commit, tip, folder))
+    left_trunk = _fork_point(trunk.commit, commit, folder) if merged_back else trunk.fork
     on_branch = not commit or _is_ancestor(commit, tip, folder) or _is_based_on(commit, tip, left_trunk, folder)
     if policy.reviews(branch) and on_branch:
         return _reviewed_tip_source(ref, tip, commit, folder)
@@ -165,6 +168,11 @@ def locate_in_branches(subject: Subject, policy: Policy, policy_ref: str) -> Sub
     releases = _release_branches(policy, policy_ref, commit, folder) or _find_hotfix_bases(
         policy, policy_ref, commit, fork, folder
     )
+    if not releases and (left_trunk := _fork_point(full_hash(policy_ref, folder), commit, folder)) != fork:
+        # The build was made on top of a branch that has been merged, which may be a release branch.
+        bases = _find_hotfix_bases(policy, policy_ref, commit, left_trunk, folder)
+        releases = _filter_origin_branches(bases, policy_ref, commit, folder)
+        fork = left_trunk if releases else fork
     return structs.replace(subject, lines=releases, forked=commit_date(fork, folder), unmerged=True)
 
 
@@ -174,19 +182,24 @@ def _locate_merged_commit(subject: Subject, policy: Policy, policy_ref: str, com
     Such a commit still belongs to the release branch on which, or on top of which, it was made.
     """
     fork = _fork_point(full_hash(policy_ref, folder), commit, folder)
-
-    def filter_origin_branches(names: Iterable[str]) -> tuple[str, ...]:
-        """Keep the branches on which, or on top of which, the commit was made."""
-        tips = {name: _resolve_sibling_branch(policy_ref, name, folder)[1] for name in names}
-        shared = {name: git_output(folder, "merge-base", commit, tip) for name, tip in tips.items()}
-        return tuple(name for name, base in shared.items() if _fork_point(tips[name], base, folder) == base)
-
     releases: tuple[str, ...] = ()
     if fork != commit:
-        releases = filter_origin_branches(_release_branches(policy, policy_ref, commit, folder))
-        releases = releases or filter_origin_branches(_find_hotfix_bases(policy, policy_ref, commit, fork, folder))
+        keep = partial(_filter_origin_branches, policy_ref=policy_ref, commit=commit, folder=folder)
+        releases = keep(_release_branches(policy, policy_ref, commit, folder))
+        releases = releases or keep(_find_hotfix_bases(policy, policy_ref, commit, fork, folder))
     forked = commit_date(fork, folder) if releases else subject.committed
     return structs.replace(subject, lines=releases, forked=forked, merged_into=policy.own_branch)
+
+
+def _filter_origin_branches(names: Iterable[str], policy_ref: str, commit: str, folder: Path) -> tuple[str, ...]:
+    """Keep the branches on which, or on top of which, a commit was made."""
+    return tuple(name for name in names if _was_made_on(commit, _resolve_sibling_branch(policy_ref, name, folder)[1], folder))
+
+
+def _was_made_on(commit: str, tip: str, folder: Path) -> bool:
+    """Return whether the newest commit that a build shares with a branch was once its tip, and was not merged into it."""
+    base = git_output(folder, "merge-base", commit, tip)
+    return _fork_point(tip, base, folder) == base
 
 
 def _release_branches(policy: Policy, policy_ref: str, commit: str, folder: Path) -> tuple[str, ...]:

@@ -99,14 +99,17 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """The value of ``--env``, or empty."""
         return dict(pairwise(self.options)).get("--env", "").removeprefix("./")
 
-    def without_var_values(self) -> RunContext:
-        """Return these command-line options with each ``--var`` value replaced by a placeholder, for use with another build.
+    @property
+    def variables(self) -> dict[str, str]:
+        """The values of ``--var``, by name."""
+        return dict(value.partition("=")[::2] for option, value in pairwise(self.options) if option == "--var")
 
-        A variable may name the binary under test, so the user must fill in its value.
-        """
+    def with_variables(self, variables: dict[str, str]) -> RunContext:
+        """Return these ``run`` command-line options with other ``--var`` options."""
         pairs = zip(("", *self.options), self.options, strict=False)
-        options = (f"{word.partition('=')[0]}=…" if before == "--var" else word for before, word in pairs)
-        return structs.replace(self, options=tuple(options))
+        others = (word for before, word in pairs if "--var" not in (before, word))
+        added = (word for name, value in variables.items() for word in ("--var", f"{name}={value}"))
+        return structs.replace(self, options=(*others, *added))
 
     def without_environment(self) -> RunContext:
         """Return these ``run`` command-line options without ``--env``."""

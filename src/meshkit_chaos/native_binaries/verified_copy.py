@@ -57,7 +57,8 @@ def copy_and_verify(
         finally:
             os.close(descriptor)
     except NotReadable as error:
-        raise EnvironmentProblem(f"binary {name}: {error.message}", hint="build it: meshkit-chaos native build") from error
+        hint = "build it with `meshkit-chaos native build --env FILE --allow-commands`, where FILE is the environment file"
+        raise EnvironmentProblem(f"binary {name}: {error.message}", hint=hint) from error
     violations = find_violations(facts, requirement=requirement, runtime=runtime, digest=digest)
     if violations:
         copy.unlink()
