@@ -287,7 +287,8 @@ def run_with(verdict, hours, *variables, commit="other", nightly=False, built_fr
         ([run_with("pass", 5, "retired=1", nightly=True), run_with("pass", 4)], []),
         ([run_with("pass", 5), run_with("not-run", 1, "etcd=typo", commit="c0ffee")], []),
         ([run_with("pass", 5, "image=a"), run_with("invalid", 1, "image=typo", commit="c0ffee")], ["image=…"]),
-        ([run_with("not-run", 1, "etcd=typo", commit="c0ffee")], ["etcd=…"]),
+        ([run_with("not-run", 1, "etcd=typo", commit="c0ffee")], []),
+        ([run_with("invalid", 1, "image=a", commit="c0ffee")], ["image=…"]),
         ([run_with("pass", 6), run_with("pass", 5), run_with("pass", 4, "new=1"), run_with("invalid", 1)], ["new=…"]),
     ],
 )

@@ -35,7 +35,7 @@ def usual_options(template: PastScenario, others: Iterable[PastScenario], *, sam
     by_run = {(one.invocation, one.scenario): one for one in (template, *others)}
     alike = [one for one in by_run.values() if (cluster_of(one), one.context.environment) == place and _has_started(one)]
     alike.sort(key=lambda one: one.at, reverse=True)
-    usual = _find_usual_variables(alike or [template])
+    usual = _find_usual_variables([template] if not alike and template.verdict == "invalid" else alike)
     if _has_started(template):
         kept = {name: value if same_build else PLACEHOLDER for name, value in context.variables.items() if name in usual}
         return context.with_variables(kept)
