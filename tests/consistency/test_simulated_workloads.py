@@ -4,6 +4,7 @@ import asyncio
 import json
 import re
 import shutil
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from random import Random
@@ -14,6 +15,7 @@ import yaml
 from in_process_cli import command
 
 from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
+from meshkit_chaos.environments.kinds.simulated.scenario_test_environment import ScriptedEnvironment
 from meshkit_chaos.environments.kinds.simulated.workload_store import SimulatedClient, WorkloadStore
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.project_store_opener import read_history
@@ -24,6 +26,7 @@ from meshkit_chaos.run.workload_operations import OperationChooser
 from meshkit_chaos.scenario.scenario_test_loader import load_tests
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.slo import CheckResult
 from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Workload
 
 OPERATIONS = {
@@ -683,6 +686,7 @@ def test_an_error_does_not_end_a_disagreement_at_once(monkeypatch, kind, kept, e
     write_scenarios({"consistent": "data"}, workload=make_workload(kind))
     finding = simulate("")["consistent-data"]
     assert (finding.verdict, "extracts" in finding.hint) == (verdict, False)
+    assert ("node-3 returned other values" in finding.sentence) == (verdict == "pass")
 
 
 def test_a_refused_read_of_a_log_has_taken_no_message(monkeypatch):
@@ -861,7 +865,10 @@ def test_every_read_of_a_log_is_checked(monkeypatch, distort, anomalies):
         ((100, 400), "1s", "inconclusive"),
         ((100, 400), "45s", "pass"),
         ((100, 105, 112), "1s", "pass"),
-        ((*range(100, 130), *range(200, 230)), "1s", "pass"),
+        ((*range(100, 130), *range(140, 170)), "1s", "pass"),
+        ([one for one in range(100, 10**4) if one % 300 > 260], "1s", "inconclusive"),
+        ((*range(100, 130), *range(400, 430)), "1s", "inconclusive"),
+        ((*range(100, 130), *range(400, 430)), "45s", "pass"),
     ],
 )
 def test_a_sparse_loss_must_be_seen_to_end(monkeypatch, dropped, wait, verdict):
@@ -902,3 +909,60 @@ def test_the_console_and_the_summary_say_what_a_pass_did_not_test(monkeypatch, k
     write_scenarios({"consistent": "data"}, workload=make_workload(kind))
     ended = command("run", "--out", "out")
     assert (ended.code, gap in " ".join(ended.out.split()), gap in Path("out/summary.md").read_text()) == (0, True, True)
+
+
+@pytest.mark.parametrize(
+    ("change", "exclusive", "tokens", "verdict"),
+    [
+        ({"members": "each"}, False, False, "inconclusive"),
+        ({"members": "each"}, True, False, "inconclusive"),
+        ({"members": "each"}, True, True, "pass"),
+        ({"members": "sticky"}, False, False, "fail"),
+        ({"members": "sticky"}, True, False, "pass"),
+        ({"members": "random"}, True, False, "pass"),
+        ({"members": "random", "clients": 2, "keys": 100, "every": "1s"}, False, False, "inconclusive"),
+    ],
+)
+def test_a_lock_passes_only_if_clients_competed_for_it(monkeypatch, change, exclusive, tokens, verdict):
+    """Two members are replicas that decline every request, so their refusals show nothing."""
+    apply = WorkloadStore.apply
+
+    def grant_on_primary(store, model, member, request, behaviour):
+        if not member.endswith("2"):
+            return Reply("fail", declined=request.f == "acquire")
+        reply = apply(store, model, member, request, replace(behaviour, grants_twice=not exclusive))
+        return reply if tokens else Reply(reply.outcome, declined=reply.declined)
+
+    monkeypatch.setattr(WorkloadStore, "apply", grant_on_primary)
+    workload = make_workload("lock") | change
+    write_scenarios(workload=workload, steps=[{"wait": "8s"}], objectives=[{"consistent": "data"}])
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "no client asked" in finding.sentence) == (verdict, verdict == "inconclusive" or tokens)
+
+
+@pytest.mark.parametrize(
+    ("slow", "checks", "tolerate", "good", "verdict"),
+    [
+        ("node-3", 10, "0s", "<= 1", "inconclusive"),
+        ("node-3", 10, "1s", "< 2", "inconclusive"),
+        ("node-3", 2, "0s", "<= 1", "pass"),
+        ("node-3", 10, "3s", "<= 1", "pass"),
+        ("node-3", 10, "0s", "<= 2", "pass"),
+        ("node-2", 10, "0s", "<= 1", "pass"),
+    ],
+)
+def test_a_probe_that_times_out_may_hide_a_second_leader(monkeypatch, slow, checks, tolerate, good, verdict):
+    """The first member leads, and only the second is the target of a fault."""
+    asked = count()
+
+    async def answer(environment, member, check, limit, *, probe):
+        if member == slow and 50 <= next(asked) < 50 + checks:
+            await asyncio.sleep(limit.seconds)
+        return CheckResult(member == "node-1")
+
+    monkeypatch.setattr(ScriptedEnvironment, "_simulate_check", answer)
+    probe = {"http": {"url": "http://${member.host}:1/"}}
+    leaders = {"leaders": {"probe": probe, "promql": 'sum(probe_success{probe="leaders"})', "good": good}}
+    steps = [{"fault": "kill", "target": {"names": ["node-2"]}, "hold": "15s"}]
+    write_scenarios({"always": "leaders", "tolerate": tolerate}, indicators=leaders, steps=steps)
+    assert simulate("")["always-leaders"].verdict == verdict

@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final, Literal, assert_never
 
 from msgspec import Struct
@@ -180,17 +181,17 @@ def _lost_newest(operations: Sequence[Operation], result: KeyResult) -> bool:
 
 
 def _find_recurring_loss(operations: Sequence[Operation], result: KeyResult) -> Operation | None:
-    """Return a key's last lost write, unless the writes after it are ten times as many as those between two losses.
+    """Return a key's last lost write, unless the writes after it are ten times as many as those between any two losses.
 
-    A system that loses a small share of its writes for ever also ends with a series of writes that it kept.
+    A system that keeps losing writes, singly or in bursts, also ends with a series of writes that it kept.
     """
     lost = next((one.affected for one in result.anomalies if one.kind == "lost"), ())
     if len(lost) <= 1:
         return None
     starts = [one.start for one in operations if _is_acknowledged_insertion(one)]
-    first, last = bisect_left(starts, lost[0].start), bisect_left(starts, lost[-1].start)
-    kept_between = (last - first + 1 - len(lost)) / (len(lost) - 1)
-    return lost[-1] if len(starts) - 1 - last < _MANY_WRITES * kept_between else None
+    positions = [bisect_left(starts, one.start) for one in lost]
+    kept_between = max(later - earlier - 1 for earlier, later in pairwise(positions))
+    return lost[-1] if len(starts) - 1 - positions[-1] < _MANY_WRITES * kept_between else None
 
 
 def _start(operation: Operation) -> int:

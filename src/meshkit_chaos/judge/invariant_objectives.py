@@ -9,6 +9,7 @@ from msgspec import structs
 from meshkit_chaos.judge.indicator_series import sampling_interval
 from meshkit_chaos.judge.recovery_start_points import expected_sampling_end, final_read_end, observation_end, observed_points
 from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay_over
+from meshkit_chaos.judge.unanswered_probes import describe_unanswered_probe
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.run_journal.completed_run_data import PhaseSpan, Record, phase_spans
 from meshkit_chaos.slo import Indicator, Objective
@@ -21,7 +22,15 @@ def judge_always(record: Record, objective: Objective, indicator: Indicator) -> 
 
     Sampling never covers every instant, so if no sample was bad, a gap of up to two samples does not prevent a pass.
     """
-    return structs.replace(_judge_whole_run(record, objective, indicator), invariant=True)
+    result = structs.replace(_judge_whole_run(record, objective, indicator), invariant=True)
+    if result.verdict != "pass":
+        return result
+    began = whole_run_spans(record, indicator)[0].start
+    points = [point for point in observed_points(record, indicator) if point.tick >= began]
+    if doubt := describe_unanswered_probe(record, indicator, points, objective.tolerate.ns if objective.tolerate else 0):
+        sentence = f"it is not known whether {indicator.name} stayed good: {doubt}"
+        return structs.replace(result, verdict="inconclusive", sentence=sentence, hint="raise the probe's `timeout`")
+    return result
 
 
 def _judge_whole_run(record: Record, objective: Objective, indicator: Indicator) -> Finding:

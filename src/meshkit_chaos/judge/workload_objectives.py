@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
@@ -11,7 +11,7 @@ from msgspec import structs
 
 from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
 from meshkit_chaos.consistency.model_registry import MODELS, HistoryResult, check_history
-from meshkit_chaos.consistency.operations import NEVER, Anomaly, Operation, format_value
+from meshkit_chaos.consistency.operations import NEVER, Anomaly, Operation, format_value, hashable
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
@@ -22,6 +22,7 @@ from meshkit_chaos.text_formatting import format_count, format_duration, format_
 _SHORTEST_FAULT_NS: Final = 10**9
 """How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""
 _LAST_CLAIMS: Final = 10
+_NO_CONTENTION: Final = "no client asked a granting member for a lock that another client held"
 _SUSPICIOUS_CAS_FAILURES: Final = 50
 """Contention fails many compare-and-sets, but hardly this many without one success."""
 
@@ -52,7 +53,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     if verdict == "inconclusive":
         sentence = f"{sentence}; but {doubt}" if sentence else doubt
     elif verdict == "pass":
-        sentence += coverage + _describe_unread_members(record, workload)
+        unread_members = format_list(_find_unread_members(record, workload))
+        sentence += coverage + (unread_members and f"; the final read did not succeed on {unread_members}")
     facts = HistoryFacts(
         operations=result.operations,
         acknowledged=result.acknowledged,
@@ -71,8 +73,12 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
 def _evaluate_history(record: Record, workload: Workload) -> tuple[HistoryResult, str]:
     """Return the result for a workload's history, and a clause on what a pass does not cover."""
     operations = read_history(record.histories[workload.name].splitlines(), workload.model, name=workload.name)
-    coverage = _describe_avoided_members(record, workload, operations) + _describe_missing_tokens(workload, operations)
-    return _check_workload(record, workload, operations), coverage
+    gaps = (
+        _describe_avoided_members(record, workload, operations),
+        _describe_outvoted_members(record, workload, operations),
+        _describe_lock_gaps(workload, operations),
+    )
+    return _check_workload(record, workload, operations), "".join(gaps)
 
 
 def _check_workload(record: Record, workload: Workload, operations: Sequence[Operation]) -> HistoryResult:
@@ -111,7 +117,31 @@ def _find_untested_guarantee(workload: Workload, operations: Sequence[Operation]
         return "no read succeeded before the final one; check the workload's `read` and `timeout`"
     if workload.model == "lock" and result.processes == 1 and all(one.value is None for one in operations):
         return "only one client asked for the lock, so it cannot have had two holders"
+    if "acquire" in workload.operations and all(one.value is None for one in operations) and not _was_contended(operations):
+        return f"{_NO_CONTENTION}; use fewer `keys`, more `clients`, or `members: random`"
     return ""
+
+
+def _was_contended(operations: Sequence[Operation]) -> bool:
+    """Return whether a client was refused a lock that another may have held, by a member that also grants locks.
+
+    A replica refuses everybody, and a member that has just been promoted or demoted did so part of the time.
+    """
+    grants = [one for one in operations if (one.f, one.outcome) == ("acquire", "ok")]
+    first_grant = {one.member: one.start for one in reversed(grants)}
+    last_grant = {one.member: one.start for one in grants}
+    holders: dict[Hashable, Operation] = {}
+    for one in operations:
+        holder = holders.get(one.key)
+        if (one.f, one.outcome) == ("acquire", "ok"):
+            holders[one.key] = one
+        elif holder is not None and one.f == "release" and one.process == holder.process:
+            del holders[one.key]
+        elif holder is not None and (one.f, one.outcome) == ("acquire", "fail"):
+            was_granting = first_grant.get(one.member, NEVER) < one.start < last_grant.get(one.member, 0)
+            if was_granting or one.member == holder.member:
+                return True
+    return False
 
 
 def _find_missed_faults(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:
@@ -162,16 +192,29 @@ def _describe_avoided_members(record: Record, workload: Workload, operations: Se
     return f"; no read succeeded on {format_list(unread)} after the fault" if unread else ""
 
 
-def _describe_unread_members(record: Record, workload: Workload) -> str:
-    """Return a clause that names the members which kept refusing the final read, as replicas may, or ""."""
-    unread = [one for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name for one in event.unread]
-    return f"; the final read did not succeed on {format_list(unread)}" if unread else ""
+def _find_unread_members(record: Record, workload: Workload) -> list[str]:
+    """Return the members that kept refusing the final read, as replicas may."""
+    return [one for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name for one in event.unread]
 
 
-def _describe_missing_tokens(workload: Workload, operations: Sequence[Operation]) -> str:
-    """Return a clause if a lock's grants had no fencing tokens, which is easy to overlook, or ""."""
-    has_tokens = any(one.value is not None for one in operations if one.outcome == "ok")
-    return "; no grant had a fencing token (`value`) to check" if workload.model == "lock" and not has_tokens else ""
+def _describe_outvoted_members(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:
+    """Return a clause that names the members which disagreed in the final read and then refused it, or ""."""
+    unread = _find_unread_members(record, workload)
+    reads = (one for one in operations if one.f in ("read", "drain") and one.outcome == "ok" and one.value) if unread else ()
+    answers = {one.member: frozenset(map(hashable, one.value)) for one in reads}
+    agreed = {values for member, values in answers.items() if member not in unread}
+    others = [member for member in unread if member in answers and answers[member] not in agreed]
+    return f"; {format_list(others)} returned other values before refusing the final read" if others else ""
+
+
+def _describe_lock_gaps(workload: Workload, operations: Sequence[Operation]) -> str:
+    """Return a clause if only one of a lock's two guarantees was tested, which is easy to overlook, or ""."""
+    if workload.model != "lock":
+        return ""
+    if all(one.value is None for one in operations if one.outcome == "ok"):
+        return "; no grant had a fencing token (`value`) to check"
+    competing = "acquire" in workload.operations and len({one.process for one in operations}) > 1
+    return f"; {_NO_CONTENTION}, so only fencing tokens were checked" if competing and not _was_contended(operations) else ""
 
 
 def _find_unbounded_loss(result: HistoryResult, may_lose: int) -> str:
@@ -183,7 +226,7 @@ def _find_unbounded_loss(result: HistoryResult, may_lose: int) -> str:
     if result.newest_lost:
         return "the loss had not ended when the clients stopped; add a `wait` step after the fault"
     if result.recurring_loss and result.last_write_ns - (result.recurring_loss.start_ns or 0) < may_lose:
-        return "the losses are far apart, so more may follow; end the scenario with a `wait` step that is longer than `lose`"
+        return "the losses are far apart, so more may follow; lengthen the final `wait` step until `lose` passes without a loss"
     return ""
 
 

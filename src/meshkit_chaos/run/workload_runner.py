@@ -40,6 +40,8 @@ _INSERTIONS: Final = frozenset({"add", "enqueue"})
 _EVENT_TYPES: Final[Mapping[str, Literal["ok", "fail", "info"]]] = {"ok": "ok", "fail": "fail", "unknown": "info"}
 _MAX_ERROR_LENGTH: Final = 160
 _RECENT_OPERATIONS: Final = 20_000
+_STICKY_REFUSALS: Final = 10
+"""After this many declined operations in a row, a sticky client moves on, because its member may be a replica."""
 _FINAL_READ_TIMEOUT: Final = Duration(5 * 10**9)
 """The least time that one attempt at the final read gets, because it may return every value of the run."""
 
@@ -97,6 +99,7 @@ class _RunningWorkload:
         workload, rng = self.workload, Random(f"{self._seed}/{self.workload.name}/{number}")  # noqa: S311  # reproducible
         chooser = OperationChooser(workload, f"{self._prefix}-client-{number}", self._keys, self._numbers, rng)
         client, process, position, due = self._open_client(), number, number, self._clock.monotonic_ns()
+        refusals = 0
         try:
             while not self.stopping:
                 await client.prepare()
@@ -119,7 +122,9 @@ class _RunningWorkload:
                     self._acknowledged = True
                     if not self._starting:
                         self.under_way.set()
-                position += workload.members == "sticky" and reply.outcome != "ok" and not reply.declined
+                refusals = refusals + 1 if reply.declined else 0
+                is_stuck = reply.declined and refusals % _STICKY_REFUSALS == 0
+                position += workload.members == "sticky" and (is_stuck or (reply.outcome != "ok" and not reply.declined))
                 if reply.outcome == "unknown" and workload.model != "lock":  # in Jepsen's shape, that process never returns
                     process = next(self._new_processes)
         finally:

@@ -67,7 +67,7 @@ class RequestClient:
         return Reply("fail" if is_standby else "unknown", error=text)
 
     def _read_result(self, request: Request, template: RequestTemplate, response: bytes) -> Reply:
-        if template.value is None:
+        if template.value is None or (request.f == "dequeue" and not response):  # such as HTTP 204 from an empty queue
             return Reply("ok")
         source = structs.replace(template.value, pattern=template.value.pattern.replace("${key}", request.key))
         many = MODELS[self._workload.model].reads.get(request.f) == "list"

@@ -1,4 +1,4 @@
-"""Tests of how a real server's response to a ``claim`` is classified."""
+"""Tests of how a real server's response to an operation is classified."""
 
 import asyncio
 from pathlib import Path
@@ -10,11 +10,11 @@ from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.workload_clients.request_client import RequestClient
 from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.slo import HttpCheck, TcpCheck
-from meshkit_chaos.slo.workload import Request, RequestTemplate, Workload
+from meshkit_chaos.slo.workload import Request, RequestTemplate, ValueSource, Workload
 
 
-async def claim(response, fail):
-    """Send a claim to a server that answers with a line of text, or with an HTTP status."""
+async def send(f, response, fail="", value=None):
+    """Send an operation to a server that answers with a line of text, or with an HTTP status."""
 
     async def answer(reader, writer):
         await reader.read(4096)
@@ -24,11 +24,12 @@ async def claim(response, fail):
     async with await asyncio.start_server(answer, "127.0.0.1", 0) as server, member_client(None, Path()) as http:
         address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
         tcp = TcpCheck(address=address, send="?", expect="YES", until="\n")
-        template = RequestTemplate(check=tcp if isinstance(response, bytes) else HttpCheck(url=f"http://{address}"), fail=fail)
+        check = tcp if isinstance(response, bytes) else HttpCheck(url=f"http://{address}", status=(200, 204))
+        template = RequestTemplate(check=check, fail=fail, value=value)
         host = SimpleNamespace(connect=asyncio.open_connection)
         access = SimpleNamespace(values={"a": {}}, secrets=Secrets({}, folder=Path()), http=http, location=lambda _: host)
-        client = RequestClient(Workload(name="w", model="lock", operations=("claim",), requests={"claim": template}), access)
-        reply = await client.send("a", Request("claim", "key", None, "client"))
+        client = RequestClient(Workload(name="w", model="queue", operations=(f,), requests={f: template}), access)
+        reply = await client.send("a", Request(f, "key", None, "client"))
         await client.close()
     return "declined" if reply.declined else reply.outcome
 
@@ -48,4 +49,12 @@ async def claim(response, fail):
 )
 def test_an_error_is_not_taken_for_a_no(response, fail, outcome):
     """Otherwise a member that rejects the request would count as a working follower."""
-    assert asyncio.run(claim(response, fail)) == outcome
+    assert asyncio.run(send("claim", response, fail)) == outcome
+
+
+@pytest.mark.parametrize(
+    ("f", "status", "outcome"), [("dequeue", 204, "ok"), ("dequeue", 200, "ok"), ("drain", 200, "unknown")]
+)
+def test_an_empty_response_to_a_dequeue_is_an_empty_queue(f, status, outcome):
+    """An empty drain needs a list, because mistaking it would report every message as lost."""
+    assert asyncio.run(send(f, status, value=ValueSource(path="message"))) == outcome
