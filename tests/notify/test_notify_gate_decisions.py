@@ -14,6 +14,8 @@ from meshkit_chaos.notify.delivery_types import NotifyAction, Receipt
 from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides
 from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status
 from meshkit_chaos.notify.outbox import DROPPED
+from meshkit_chaos.notify.rate_limits import Slot, admit
+from meshkit_chaos.notify.sender_protocol import RateLimit
 from meshkit_chaos.slo import Duration
 
 OVERRIDE = """version: 1
@@ -304,3 +306,19 @@ def test_an_open_gate_is_reported_to_the_scenarios_former_owner() -> None:
         world.take(actions)
         found += occasions(actions)
     assert found == ["gate-blocked", "gate-opened"]
+
+
+@pytest.mark.parametrize("environment_class", ["", "another-1"])
+def test_a_retry_in_another_environment_is_not_a_new_reason(environment_class) -> None:
+    """The same failure still blocks the build."""
+    world = NotifySimulator()
+    notify_gate(world, BLOCKED)
+    items = tuple(structs.replace(one, environment_class=environment_class) for one in BLOCKED.items)
+    assert notify_gate(world, structs.replace(BLOCKED, items=items), days=1) == ()
+
+
+@pytest.mark.parametrize(("ahead", "admitted"), [(0, False), (HOUR // 60, False), (2 * HOUR, True), (400 * DAY, True)])
+def test_requests_from_a_clock_far_ahead_do_not_use_up_a_rate_limit(ahead, admitted) -> None:
+    """A small difference between clocks still counts."""
+    rate = RateLimit(bucket="chat", count=10, per=Duration.parse("1m"))
+    assert isinstance(admit([Slot(NOW + ahead, 10)], rate, NOW), tuple) == admitted

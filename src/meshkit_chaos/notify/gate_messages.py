@@ -82,7 +82,7 @@ def build_override_used_message(routing: Routing, decision: Decision, use: Overr
 def build_override_expiring_message(routing: Routing, entry: Override, *, now: int) -> Message:
     """Build the message that an override expires soon, after which the failure that it accepts blocks again."""
     hours = (entry.expires - now) // (3600 * 10**9)
-    remaining = format_count(hours // 24, "day") if hours >= 48 else format_count(hours, "hour")
+    remaining = format_count(hours // 24, "day") if hours >= 48 else format_count(hours, "hour") if hours else "under an hour"
     return Message(
         title=clip_line(f"{routing.project}: the override {entry.id} expires in {remaining}", 200),
         lead=clip_line(

@@ -10,6 +10,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product
 
+from msgspec import structs
+
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.override_data_model import Override, Overrides
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
@@ -229,9 +231,14 @@ def _should_report_again(context: _GateContext, thread: Thread, causes: tuple[Ca
         return True
     known: set[Cause] = set()
     for delivery in thread.effective:
-        known = known | set(delivery.action.causes) if delivery.action.occasion == "gate-blocked" else set()
+        known = known | _without_class(delivery.action.causes) if delivery.action.occasion == "gate-blocked" else set()
     last = thread.last
-    return last is None or not known.issuperset(causes) or context.now >= last.at + context.routing.rules.digest_every.ns
+    return last is None or not known >= _without_class(causes) or context.now >= last.at + context.routing.rules.digest_every.ns
+
+
+def _without_class(causes: Iterable[Cause]) -> set[Cause]:
+    """Drop the environment class, which is only that of the newest run, and changes with a retry elsewhere."""
+    return {structs.replace(one, environment_class="") for one in causes}
 
 
 def _decide_overrides_used(context: _GateContext, decision: Decision) -> Iterator[NotifyAction]:

@@ -34,7 +34,8 @@ def admit(used: Sequence[Slot], rate: RateLimit, now: int) -> tuple[Slot, ...] |
     ``used`` holds the counts of recent requests per time slot. Returns the updated slots or, if the limit is reached, the time
     from which a request is allowed.
     """
-    live = [slot for slot in used if slot.end > now - rate.per.ns]
+    # A slot far in the future is from a runner whose clock was ahead, and would block the channel until then.
+    live = [slot for slot in used if now - rate.per.ns < slot.end <= now + 2 * rate.per.ns]
     excess = sum(slot.count for slot in live) - rate.count
     if excess < 0:
         if live and live[-1].end > now:
