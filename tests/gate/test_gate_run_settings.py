@@ -393,3 +393,43 @@ def test_a_new_role_on_main_does_not_let_mains_settings_count(tmp_path, monkeypa
     commit_and_push()
     imported_run(commit=build)
     assert blocking_codes(build) == {"a": "other-subject"}
+
+
+@pytest.mark.parametrize("policy", ["", 'branches: [main, "release/*"]\n'], ids=["unlisted", "listed"])
+@pytest.mark.parametrize(("renamed", "used"), [("mesh.yaml", "eu.yaml"), ("mesh.yaml", "copy.yaml"), ("west.yaml", "eu.yaml")])
+@pytest.mark.parametrize(("own", "after_advice"), [(SLOW, {"a": "failed"}), (FAST, {})])
+def test_a_renamed_file_cannot_supply_later_settings(tmp_path, monkeypatch, policy, renamed, used, own, after_advice):
+    """Main renames and tunes the scenario's file or a cluster's. The advice names the file by its path in the hotfix."""
+    start_repository(tmp_path, monkeypatch, policy)
+    replace_in_file("chaos-gate.yaml", '["*"]', '["*"], clusters: [eu]')
+    Path(renamed).write_text(MESH % own)
+    commit_and_push()
+    git("checkout", "-qb", "release/1")
+    build = commit_and_push()
+    git("checkout", "-q", "main")
+    git("mv", renamed, "eu.yaml")
+    Path("eu.yaml").write_text((MESH % FAST).replace("200ms", "100ms"))
+    Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace(renamed, "eu.yaml"))
+    commit_and_push()
+    imported_run("--env", "eu.yaml", "--subject", "cluster=eu")
+    Path(used).write_text(Path("eu.yaml").read_text())
+    imported_run("--env", used, "--subject", "cluster=eu", commit=build, branch="release/1")
+    assert blocking_codes(build) == {"a": "other-subject"}
+    (line,) = follow_advice(build)
+    assert (f"--env {renamed}" in line, blocking_codes(build)) == (True, after_advice)
+
+
+def test_advice_after_a_pass_with_later_settings_keeps_to_the_required_class(tmp_path, monkeypatch):
+    """A plain run of the hotfix would have the old class, and could never count."""
+    start_repository(tmp_path, monkeypatch, "environment_class: new*\n")
+    git("checkout", "-qb", "release/1")
+    build = commit_and_push()
+    git("checkout", "-q", "main")
+    Path("mesh.yaml").write_text((MESH % FAST).replace("200ms", "100ms") + "class: new\n")
+    commit_and_push()
+    imported_run(commit=build, branch="release/1")
+    (item,) = gate_decision(build)["items"]
+    assert (item["code"], item["commands"], "copy the build's own" in item["remedy"]) == ("other-class", [], True)
+    Path("copy.yaml").write_text(MESH % FAST + "class: new\n")
+    imported_run("--env", "copy.yaml", commit=build, branch="release/1")
+    assert gate_decision(build)["open"]

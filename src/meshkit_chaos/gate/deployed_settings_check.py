@@ -132,10 +132,13 @@ class _SettingsComparison:
         paths = dict.fromkeys((self.own.path, *(one.environment for one in self.required)))
         histories = [list(sources.versions(path)) for path in paths]
         versions = list(chain.from_iterable(histories))
-        path = os.path.normpath(self.ran.path)
+        changes = [one for one in sources.environment_changes() if one.own is None or runs_same_programs(one.own, self.ran)]
         # A file that a later commit added, such as that of a new cluster, is usable if the settings have not changed since.
-        if path not in paths and any(changed_settings(self.own, one) for history in histories for _, one in history[:1]):
-            versions += sources.versions(path)
+        if any(changed_settings(self.own, one) for history in histories for _, one in history[:1]) or any(
+            own is not None and (later is None or changed_settings(own, later)) for own, later in changes
+        ):
+            later_paths = (os.path.normpath(self.ran.path), *(later.path for _, later in changes if later is not None))
+            versions += chain.from_iterable(sources.versions(path) for path in dict.fromkeys(later_paths) if path not in paths)
         used = ((commit, one) for commit, one in versions if not changed_settings(one, _without_run_options(self.ran, one)))
         return next((f"{one.path} of commit {commit[:12]}" for commit, one in used), "")
 
@@ -162,7 +165,7 @@ def _compare_settings(evidence: Evidence, sources: ScenarioSources, result: Past
     defined = [one for one in evidence.files.defined if one.scenario.id in names]
     if own is not None and record.default_environment and (swapped := _compare_swapped(ran, own.path, defined, sources)):
         return swapped
-    if own is None:
+    if (own := own or sources.before_rename(os.path.normpath(ran.path))) is None:
         paths = (one.built_environment for one in defined)
         own = next(
             (one for one in map(sources.own_environment, paths) if one is not None and runs_same_programs(one, ran)), None

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from meshkit_chaos.gate.scenario_strictness import STRICTNESS_RULES
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -21,6 +21,16 @@ _CAPABILITIES: Final = ("network", "clock", "disk", "certificates", "tls")
 """Keys without which some faults or probes are rejected."""
 _ONLY_TOOLING: Final = re.compile(r"`(roles|metrics|levers|named_levers|observe|lever_lag|drain|ports|(vars|joined|secrets)\.)")
 """The entries of ``describe_missing_tooling`` that may need an endpoint to be switched on, but change no existing setting."""
+
+
+class EnvironmentChange(NamedTuple):
+    """An environment file that differs between the build (``own``) and the policy's branch (``later``).
+
+    One side is None if the file was added or deleted. The paths differ if it was renamed.
+    """
+
+    own: EnvironmentDescription | None
+    later: EnvironmentDescription | None
 
 
 def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription) -> tuple[str, ...]:

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.commit_name_resolution import full_hash
+from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
 from meshkit_chaos.gate.git_access import read_committed_file
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.recorded_path_resolution import RecordedPathResolver
@@ -91,6 +92,20 @@ class GitScenarios:
         for commit in git_output(Path(), *search).split():
             if (version := self._environment(path, commit)) is not None:
                 yield commit, version
+
+    def environment_changes(self) -> tuple[EnvironmentChange, ...]:
+        """Return the environment files that the policy's branch has edited, renamed, added or deleted since the build."""
+        if not self._commit:
+            return ()
+        options = ("--name-status", "--find-renames=40%", "--relative", "-z", "--end-of-options")
+        words = iter(git_output(Path(), "diff", *options, self._commit, self._ref).split("\0"))
+        changes = []
+        for status in filter(None, words):
+            old = next(words)
+            new = next(words) if status.startswith(("R", "C")) else old
+            if new.lower().endswith((".yaml", ".yml", ".json")):
+                changes.append(EnvironmentChange(self._environment(old, self._commit), self._environment(new, self._ref)))
+        return tuple(one for one in changes if any(one))
 
     def with_env_option(self, defined: DefinedScenario, path: str) -> DefinedScenario:
         """Return a required scenario with the list of files to restore from git before it is rerun with ``--env path``."""

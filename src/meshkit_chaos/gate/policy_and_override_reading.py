@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -180,6 +180,7 @@ def build_scenario_sources(
         named_environments=in_git.named_environments,
         own_environment=in_git.own_environment,
         versions=in_git.environment_versions,
+        environment_changes=cache(in_git.environment_changes),
         with_env_option=in_git.with_env_option,
         deleted=in_git.find_deleted,
         findings=findings,

@@ -14,6 +14,7 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
 from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS, Evidence, SelectedScenarios
 from meshkit_chaos.gate.intermittent_fix_confirmation import results_with_offsets
 from meshkit_chaos.gate.policy_data_model import Policy
@@ -80,11 +81,17 @@ class ScenarioSources:
     named_environments: Callable[[str], frozenset[str]] = lambda _: frozenset()
     own_environment: Callable[[str], EnvironmentDescription | None] = lambda _: None
     versions: Callable[[str], Iterable[tuple[str, EnvironmentDescription]]] = lambda _: ()
+    environment_changes: Callable[[], tuple[EnvironmentChange, ...]] = tuple
     with_env_option: Callable[[DefinedScenario, str], DefinedScenario] = lambda one, _: one
     deleted: Callable[[str, str], DefinedScenario | None] = lambda _scenario, _file: None
     later_labels: LaterLabels = no_later_labels
     findings: Callable[[str], Mapping[str, tuple[Finding, ...]]] = lambda _: {}
     """The findings of an invocation's runs, by run id."""
+
+    def before_rename(self, path: str) -> EnvironmentDescription | None:
+        """Return the build's version of an environment file that got the given path only later."""
+        renamed = (own for own, later in self.environment_changes() if later is not None and later.path == path)
+        return next((own for own in renamed if own is not None and own.path != path), None)
 
 
 def add_relaxations(
@@ -116,6 +123,7 @@ def add_relaxations(
     foreign = evidence.foreign_environments.union(
         _foreign_environments(evidence, policy, subject, sources), _retired_environments(evidence, subject, sources)
     )
+    foreign -= {path for path in foreign if sources.before_rename(path) is not None}  # the advice names the build's own path
     evidence = structs.replace(
         evidence,
         deleted=_find_deleted_scenarios(evidence, sources),
@@ -153,6 +161,8 @@ def _find_environment_paths(evidence: Evidence, sources: ScenarioSources) -> dic
         used = record.environments.get(sample.scenario) if record is not None else None
         if used is not None and used.path.split("/")[-1] == path.split("/")[-1] and sources.in_build(used.path):
             found[path] = used.path
+        elif used is not None and (own := sources.before_rename(path)) is not None:
+            found[path] = own.path
     return found
 
 

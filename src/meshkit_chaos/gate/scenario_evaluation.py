@@ -204,6 +204,8 @@ def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
 
     That is so if it ran with another commit's settings, or is stored under a git name that can move.
     """
+    if case.misplaced and case.requirement.environment_class and not _has_required_class(case):
+        return _wrong_class_item(case, case.misplaced, lacks_suffix=False)
     if case.misplaced:
         return _first_run_item(
             case, "other-subject", case.misplaced, "run it in a checkout of this build, and import the results"
@@ -217,6 +219,12 @@ def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
     return _rerun_item(case, "other-subject", sentence)
 
 
+def _has_required_class(case: RequiredScenario) -> bool:
+    """Return whether the environment that the scenario file names has the class that the policy requires."""
+    default = case.defined.environment_class if case.defined is not None else ""
+    return bool(default) and fnmatchcase(f"{default}-0", case.requirement.environment_class)
+
+
 def _wrong_class_item(case: RequiredScenario, sentence: str, *, lacks_suffix: bool) -> Item:
     """Build the blocking gate check for a scenario that ran in another environment class than the policy requires.
 
@@ -225,14 +233,14 @@ def _wrong_class_item(case: RequiredScenario, sentence: str, *, lacks_suffix: bo
     wanted = case.requirement.environment_class
     if lacks_suffix:
         return make_item(case, "other-class", sentence, remedy=f"write `environment_class: {wanted}-*` in the policy")
-    default = case.defined.environment_class if case.defined is not None else ""
-    if default and fnmatchcase(f"{default}-0", wanted):
+    if _has_required_class(case):
         return _first_run_item(case, "other-class", sentence, _RERUN_REMEDY)
     build = shlex.join(subject_options(case.subject.pairs))
     remedy = (
         f"run it with the --env of an environment whose `class` matches {wanted}, and with {build}; then import the results"
         f"{_each_cluster(case)}. "
-        "If the class was only renamed, use a copy of the build's own environment file with the new `class`"
+        "It needs this build's settings, so copy the build's own environment file, and change only its `class` and what that "
+        "class stands for, such as the number of members"
     )
     return make_item(case, "other-class", sentence, remedy=remedy)
 
@@ -248,6 +256,7 @@ def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remed
     if new := [name for name in case.requirement.clusters if not was_run_in(case, name)]:
         remedy = f"run it for this build in {', '.join(new)}, with that cluster's --env and --subject cluster=NAME"
         remedy += ", and import the results"
+        remedy += " (if the build lacks that file, give a copy of it the settings of the build's own)" * bool(case.misplaced)
         remedy += "; and in the other clusters" if commands else ""
     item = make_item(
         case, code, sentence, remedy=remedy, commands=commands if commands or new else [restore_and_run_command(case)]
