@@ -16,15 +16,15 @@ def perform(operation):
     with connection:  # no timeout is needed, because the runner restarts a program that hangs
         connection.sendall(f"{command}\r\nQUIT\r\n".encode())
         lines = connection.makefile().read().splitlines()
-    if operation["f"] == "read" and "role:master" in lines and lines[-1] == "+OK":
+    errors = [line for line in lines if line.startswith("-")]  # such as -LOADING, which is no empty set
+    if operation["f"] == "read" and "role:master" in lines and lines[-1] == "+OK" and not errors:
         return {"type": "ok", "value": [int(line) for line in lines if line.isdecimal()]}
     if lines[:1] == [":1"]:
         return {"type": "ok"}
-    rejected = bool(lines) and lines[0].startswith(("-READONLY", "-NOREPLICAS", "-ERR unknown command"))
-    return {"type": "fail" if rejected else "info", "error": "".join(lines[:1])}
+    rejected = any(line.startswith(("-READONLY", "-NOREPLICAS", "-LOADING", "-ERR unknown command")) for line in errors)
+    return {"type": "fail" if rejected else "info", "error": "".join(errors or lines[:1])}
 
 
 for line in sys.stdin:
     operation = json.loads(line)
-    sys.stdout.write(json.dumps({"type": "ok"} if operation["f"] == "start" else perform(operation)) + "\n")
-    sys.stdout.flush()
+    print(json.dumps({"type": "ok"} if operation["f"] == "start" else perform(operation)), flush=True)

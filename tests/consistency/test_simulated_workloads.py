@@ -34,6 +34,7 @@ OPERATIONS = {
     "register": ["read", "write", "cas"],
     "queue": ["enqueue", "dequeue"],
     "log": ["enqueue", "drain"],
+    "stream": ["enqueue", "read"],
     "lock": ["acquire", "release"],
     "claims": ["claim"],
 }
@@ -49,7 +50,7 @@ def project(tmp_path, monkeypatch):
 
 
 def make_workload(kind):
-    model = {"log": "queue", "claims": "lock"}.get(kind, kind)
+    model = {"log": "queue", "stream": "queue", "claims": "lock"}.get(kind, kind)
     program = {"command": ["client"], "operations": OPERATIONS[kind]}
     return {"model": model, "every": "100ms", "program": program} | ({"members": "each"} if kind == "claims" else {})
 
@@ -121,7 +122,7 @@ def test_a_scenario_can_replace_or_drop_an_invariant():
     ("kind", "world", "anomalies"),
     [
         *((kind, "", set()) for kind in OPERATIONS),
-        *((kind, "writes are lost: {from: 3s, for: 1s}", {"lost"}) for kind in ("set", "queue", "log")),
+        *((kind, "writes are lost: {from: 3s, for: 1s}", {"lost"}) for kind in ("set", "queue", "log", "stream")),
         ("register", "reads are stale: {from: 3s, for: 1s}", {"not-linearizable"}),
         ("register", "writes are lost: {from: 3s, for: 1s}", {"not-linearizable"}),
         ("lock", "two leaders: {from: 3s, for: 1s}", {"two-holders"}),
@@ -499,7 +500,7 @@ def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives, fail
     assert "never had not recovered" in failure
 
 
-@pytest.mark.parametrize("kind", ["set", "log"])
+@pytest.mark.parametrize("kind", ["set", "log", "stream"])
 @pytest.mark.parametrize("deposed", [0, 2])
 @pytest.mark.parametrize(
     ("deposed_has", "stale_reads", "verdict"),
@@ -949,6 +950,10 @@ def test_a_lock_passes_only_if_clients_competed_for_it(monkeypatch, change, excl
         ("node-3", 10, "3s", "<= 1", "pass"),
         ("node-3", 10, "0s", "<= 2", "pass"),
         ("node-2", 10, "0s", "<= 1", "pass"),
+        ("node-2", 85, "0s", "<= 1", "pass"),
+        ("node-2", 999, "0s", "<= 1", "inconclusive"),
+        ("nobody leads", 0, "0s", "<= 1", "inconclusive"),
+        ("nobody leads", 0, "0s", "== 0", "pass"),
     ],
 )
 def test_a_probe_that_times_out_may_hide_a_second_leader(monkeypatch, slow, checks, tolerate, good, verdict):
@@ -958,11 +963,37 @@ def test_a_probe_that_times_out_may_hide_a_second_leader(monkeypatch, slow, chec
     async def answer(environment, member, check, limit, *, probe):
         if member == slow and 50 <= next(asked) < 50 + checks:
             await asyncio.sleep(limit.seconds)
-        return CheckResult(member == "node-1")
+        return CheckResult(member == "node-1" and slow != "nobody leads")
 
     monkeypatch.setattr(ScriptedEnvironment, "_simulate_check", answer)
     probe = {"http": {"url": "http://${member.host}:1/"}}
     leaders = {"leaders": {"probe": probe, "promql": 'sum(probe_success{probe="leaders"})', "good": good}}
-    steps = [{"fault": "kill", "target": {"names": ["node-2"]}, "hold": "15s"}]
+    steps = [{"fault": "kill", "target": {"names": ["node-2"]}, "hold": "15s"}, {"wait": "15s"}]
     write_scenarios({"always": "leaders", "tolerate": tolerate}, indicators=leaders, steps=steps)
     assert simulate("")["always-leaders"].verdict == verdict
+
+
+@pytest.mark.parametrize("kept", [0, 20])
+def test_a_declared_log_that_shrinks_during_the_final_read_has_lost_messages(monkeypatch, kept):
+    """With ``read``, a shorter second answer cannot mean that the first one removed the messages."""
+    apply, reads = WorkloadStore.apply, count()
+
+    def forget(*given):
+        reply = apply(*given)
+        return Reply("ok", reply.value[:kept]) if given[3].f == "read" and next(reads) else reply
+
+    monkeypatch.setattr(WorkloadStore, "apply", forget)
+    write_scenarios({"consistent": "data"}, workload=make_workload("stream"))
+    history = simulate("")["consistent-data"].history
+    assert history.anomalies == {"lost": history.acknowledged - kept}
+
+
+@pytest.mark.parametrize("kind", ["set", "log"])
+@pytest.mark.parametrize(("lose", "verdict"), [("100ms", "fail"), ("1s", "fail"), ("5s", "pass")])
+def test_an_allowed_loss_does_not_cover_old_data(monkeypatch, kind, lose, verdict):
+    """One write from early in the baseline is lost, and all later ones survive."""
+    apply, writes = WorkloadStore.apply, count()
+    monkeypatch.setattr(WorkloadStore, "apply", lambda *given: Reply("ok") if next(writes) == 10 else apply(*given))
+    write_scenarios({"consistent": "data", "lose": lose}, workload=make_workload(kind))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, finding.history.lost_for) == (verdict, 0 if verdict == "pass" else None)

@@ -302,3 +302,13 @@ def test_a_deposed_redis_primary_does_not_hide_its_loss(sandbox, _run):  # only 
     text["defaults"].pop("rollback", None)
     file.write_text(yaml.safe_dump(text | {"scenarios": [scenario]}))
     assert run(sandbox, file)["consistent-numbers"]["history"]["anomalies"]["lost"] > 100
+
+
+def test_the_example_client_takes_no_error_for_an_empty_set(sandbox, attached_redis):
+    """The server reports its role, but answers ``SMEMBERS`` with an error."""
+    (member,) = yaml.safe_load((attached_redis / "ours.yaml").read_text())["members"]
+    port = str(member["ports"]["main"])
+    subprocess.run(["redis-cli", "-h", member["host"], "-p", port, "SET", "text", "1"], capture_output=True, check=True)
+    lines = "".join(json.dumps({"f": "read", "key": key, "member": member}) + "\n" for key in ("text", "absent"))
+    replies = subprocess.run([sys.executable, CLIENT], input=lines, capture_output=True, text=True, check=True).stdout
+    assert [json.loads(line)["type"] for line in replies.splitlines()] == ["info", "ok"]

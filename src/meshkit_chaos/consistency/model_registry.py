@@ -62,7 +62,7 @@ MODELS: Final[Mapping[ModelName, Model]] = {
         evidence=("enqueue",),
         noun="message",
         summary="each was delivered once, in order",
-        workloads=(("enqueue", "dequeue"), ("enqueue", "drain"), ("enqueue", "dequeue", "drain")),
+        workloads=(("enqueue", "dequeue"), ("enqueue", "drain"), ("enqueue", "dequeue", "drain"), ("enqueue", "read")),
     ),
     "lock": Model(
         writes={"release": "any"},

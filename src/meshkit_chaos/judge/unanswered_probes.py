@@ -1,12 +1,12 @@
-"""Finds probe timeouts that could have hidden the violation of an invariant such as "at most one leader".
+"""Finds failures of a probe that could have hidden the violation of an invariant such as "at most one leader".
 
-A check that times out has a ``probe_success`` of 0, so a sum counts a slow second leader as a follower.
+A check that is wrong or times out has a ``probe_success`` of 0, so a sum counts a second leader as a follower.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
@@ -25,16 +25,19 @@ _TIMEOUT_SHARE: Final = 0.99
 def describe_unanswered_probe(record: Record, indicator: Indicator, points: Sequence[IndicatorPoint], tolerate_ns: int) -> str:
     """Return why an invariant that counts a probe's successes may have been violated unseen, or an empty string.
 
-    That is so if one more success would have been bad, while a member timed out for longer than the invariant tolerates.
-    Targets of faults are expected to time out, and so is a probe that crosses the faulted network.
+    That is so if the invariant allows a success but the probe never had one, which suggests a wrong check. It is also so if
+    one more success would have been bad, while a member timed out for longer than the invariant tolerates. A probe that
+    crosses the faulted network is expected to time out.
     """
     counted = _COUNT_QUERY.fullmatch(indicator.query)
     indicators = record.started.plan.scenario.indicators if record.started else ()
     probe = next((one.probe for one in indicators if counted and one.probe and one.probe.name == counted[1]), None)
+    if probe is not None and indicator.band.assess(1) == "good" and not any(one.value for one in points):
+        return f"the probe {probe.name} never succeeded on any member"
     if probe is None or probe.asked_from:
         return ""
     at_limit = {one.tick for one in points if one.value is not None and indicator.band.assess(one.value + 1) == "bad"}
-    for member, timeouts in _find_timeouts(record, probe).items():
+    for member, timeouts in _find_timeouts(record, probe):
         doubtful = timeouts & at_limit
         for is_doubtful, group in groupby((one.tick for one in points), key=doubtful.__contains__):
             ticks = list(group)
@@ -44,15 +47,17 @@ def describe_unanswered_probe(record: Record, indicator: Indicator, points: Sequ
     return ""
 
 
-def _find_timeouts(record: Record, probe: Probe) -> dict[str, set[int]]:
-    """Return the rounds in which a probe reached its timeout, for each member that no fault targeted."""
-    targets = {member for window in fault_windows(record) for member in window.members}
-    return {
-        label(series.labels, "member"): {
-            tick
-            for tick, took in zip(series.times, series.values, strict=True)
-            if took > _TIMEOUT_SHARE * probe.timeout.seconds
-        }
-        for series in record.samples.named(PROBE_DURATION)
-        if label(series.labels, "probe") == probe.name and label(series.labels, "member") not in targets
-    }
+def _find_timeouts(record: Record, probe: Probe) -> Iterator[tuple[str, set[int]]]:
+    """Yield each member with the rounds in which its probe timed out, unless a fault explains that.
+
+    A fault does so until its target first answers after the revert, or until the revert if it never answers again.
+    """
+    limit = _TIMEOUT_SHARE * probe.timeout.seconds
+    for series in (one for one in record.samples.named(PROBE_DURATION) if label(one.labels, "probe") == probe.name):
+        member, durations = label(series.labels, "member"), dict(zip(series.times, series.values, strict=True))
+        timeouts = {tick for tick, took in durations.items() if took > limit}
+        for window in (one for one in fault_windows(record) if member in one.members):
+            reverted = window.reverted or record.entries[-1].t
+            end = next((tick for tick, took in durations.items() if tick > reverted and took <= limit), reverted)
+            timeouts = {tick for tick in timeouts if not window.intended - probe.timeout.ns <= tick <= end}
+        yield member, timeouts

@@ -41,13 +41,17 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     lost = next((one for one in result.anomalies if one.kind == "lost"), None)
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0
+    is_old = bool(may_lose and lost and _precedes_faults(record, lost, by=may_lose))
+    only_loss = only_loss and not is_old
     if may_lose and lost:
         doubt = doubt or _find_unbounded_loss(result, may_lose)
     verdict: VerdictName = "inconclusive" if doubt else "pass"
     if result.anomalies and not (only_loss and may_lose and lost_for <= may_lose):
         verdict = "fail"
     sentence = result.describe(partial(_describe_when, record)) if result.anomalies or not doubt else ""
-    if lost and may_lose:
+    if is_old:
+        sentence += f" (older than the {format_duration(may_lose)} of writes that a fault may lose)"
+    elif lost and may_lose:
         period = f"at least {format_lower_bound(lost_for)}" if lost.suspects else format_upper_bound(lost_for)
         sentence += f" ({period} of writes; {format_duration(may_lose)} allowed)"
     if verdict == "inconclusive":
@@ -233,6 +237,12 @@ def _find_unbounded_loss(result: HistoryResult, may_lose: int) -> str:
 def _is_everything_lost(result: HistoryResult) -> bool:
     """Return whether the final read lacks every acknowledged write, or every write to one key."""
     return result.emptied or any(one.kind == "lost" and len(one.affected) == result.acknowledged for one in result.anomalies)
+
+
+def _precedes_faults(record: Record, lost: Anomaly, *, by: int) -> bool:
+    """Return whether every lost write was acknowledged more than ``by`` ns before the first fault."""
+    began = min((one.intended for one in fault_windows(record)), default=0)
+    return all((one.end_ns or 0) + by < began for one in lost.suspects or lost.affected)
 
 
 def _shortest_loss(lost: Anomaly) -> int:

@@ -48,6 +48,8 @@ class _Answer:
 class _Drains:
     """The successful drains of one queue, which show whether a drain removes its messages or leaves them, as in a log."""
 
+    leaves: bool
+    """Whether the workload declares a log, by having a ``read``."""
     answers: list[_Answer] = field(default_factory=list)
     seen: set[Hashable] = field(default_factory=set)
     removes: bool = False
@@ -63,7 +65,7 @@ class _Drains:
         self.repeats = 0 if len(distinct) != 1 else self.repeats + 1 if unchanged else 1
         for one in answers:
             before = set(self._latest.get(one.member, ()))
-            self.removes = self.removes or (bool(before) and before.isdisjoint(one.values))
+            self.removes = self.removes or (not self.leaves and bool(before) and before.isdisjoint(one.values))
             self._latest[one.member] = one.values
             self.seen.update(one.values)
         self.answers += answers
@@ -71,11 +73,11 @@ class _Drains:
 
     @property
     def is_empty(self) -> bool:
-        return self.repeats > 0 and not self.answers[-1].values
+        return not self.leaves and self.repeats > 0 and not self.answers[-1].values
 
     @property
     def is_log(self) -> bool:
-        return self.repeats >= _ATTEMPTS and not self.removes and not self.is_empty
+        return self.repeats >= (1 if self.leaves else _ATTEMPTS) and not self.removes and not self.is_empty
 
     def deliveries(self) -> list[_Answer]:
         """Return the drains that belong in the history. Raises IncompleteRead if two members removed the same message.
@@ -115,8 +117,8 @@ class FinalRead:
 
     async def run(self) -> tuple[str, ...]:
         """Read every key, and return the members that kept refusing. Raises IncompleteRead."""
-        readers = {"read": self._read_register, "dequeue": self._dequeue_all, "drain": self._drain_queue}
-        read = self._read_set if self.workload.model == "set" else readers[final_operation(self.workload)]
+        of_queue = self._dequeue_all if final_operation(self.workload) == "dequeue" else self._drain_queue
+        read = {"set": self._read_set, "register": self._read_register}.get(self.workload.model, of_queue)
         self._began = self.clock.monotonic_ns()
         for key in self.expected:
             self._deadline = self.clock.monotonic_ns() + self.within.ns
@@ -221,17 +223,18 @@ class FinalRead:
         Reading a log again is no second delivery, so only the last answer is recorded as a ``drain``, and each different one
         as a ``read``. Nor can an unanswered read take a message.
         """
-        drains, events, kept = _Drains(), list[Event](), list[_Answer]()
+        drains, events, kept = _Drains(leaves="read" in self.workload.operations), list[Event](), list[_Answer]()
         try:
             kept = await self._drain_until_final(key, drains, events.append)
         finally:
             delivered = {one.values for one in kept}
             reads = {one.values: one.process for one in drains.answers if one.values and one.values not in delivered}.values()
-            omitted = {one.process for one in drains.answers} - {one.process for one in kept}
+            names = dict.fromkeys(reads, "read") | {one.process: "drain" for one in kept}
+            answered = {one.process for one in drains.answers}
             for event in events:
-                if event.process in reads:
-                    self.record(structs.replace(event, f="read"))
-                elif event.process not in omitted:
+                if event.process in names:
+                    self.record(structs.replace(event, f=names[event.process]))
+                elif event.process not in answered:
                     self.record(structs.replace(event, type="fail") if drains.is_log and event.type == "info" else event)
 
     async def _drain_until_final(self, key: str, drains: _Drains, record: RecordEvent) -> list[_Answer]:

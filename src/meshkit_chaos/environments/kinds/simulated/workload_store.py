@@ -51,7 +51,7 @@ class WorkloadStore:
             return Reply("ok", next(reversed(values[:-1] if behaviour.stale_reads else values), None))
         if request.f == "dequeue":
             return Reply("ok", values.pop(0) if values else None)
-        return Reply("ok", list(values) if model == "set" else self.values.pop(request.key))
+        return Reply("ok", list(values) if model == "set" or request.f == "read" else self.values.pop(request.key))
 
     def _apply_to_lock(self, member: str, request: Request, behaviour: MemberBehaviour) -> Reply:
         holders = self.holders.setdefault(request.key, set())
