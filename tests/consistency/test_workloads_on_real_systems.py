@@ -106,7 +106,7 @@ def test_stand_in_fails_only_with_a_bug(sandbox, bug, file, scenario, objective,
     """Each bug fails its invariant, and without one every finding passes."""
     findings = run(sandbox, write_pack(sandbox, "meshkit") / f"chaos-scenarios{file}.yaml", scenario, "--var", f"faults={bug}")
     not_passed = {name: one["sentence"] for name, one in findings.items() if one["verdict"] != "pass"}
-    assert findings[objective]["verdict"] == "fail" if bug else not_passed == {}
+    assert findings[objective]["verdict"] == "fail" if bug else not_passed == {}, not_passed
 
 
 @pytest.fixture
