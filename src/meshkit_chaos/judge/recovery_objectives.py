@@ -24,6 +24,7 @@ from meshkit_chaos.judge.recovery_start_points import (
     build_recovery_query,
     find_later_actions,
     find_origins,
+    find_unready_origin,
     observed_points,
     steps_left_to_others,
 )
@@ -66,6 +67,9 @@ def judge_recovery_time(
         return objective_finding(objective, "inconclusive", f"objective {objective.id} has no limit", hint="add `within` to it")
     origins = find_origins(record, objective, objectives)
     result = _judge_origins(record, objective, indicator, origins, objectives)
+    if result.verdict == "inconclusive" and (unready := find_unready_origin(record, objective)):
+        late = _judge_origin(record, objective, indicator, origin=unready, objectives=objectives)
+        return late if late.verdict == "fail" else result
     if result.verdict == "pass" and (left_out := steps_left_to_others(record, objective, objectives)):
         note = f"{format_list(left_out)} is not evaluated here, because another objective names it in `after`"
         return structs.replace(result, sentence=f"{result.sentence}; {note}")

@@ -391,6 +391,7 @@ class FaultExecutor:
         self._active.proofs.pop(node, None)
         calls = self._active.take_revert_calls(injection.proof.fault, members, injection.intent.undo)
         problem, tries, time_left = "", 0, self._plan.scenario.rollback.within.ns
+        began, first_start = self._clock.monotonic_ns(), None
         with self._active.changing(members):
             while time_left:  # time in which the runner was stalled does not count against the limit
                 until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
@@ -399,12 +400,13 @@ class FaultExecutor:
                     tries += 1
                     async with detect_start(self._environment, self._clock, () if command.at_once else calls) as running:
                         problem = await self._try_undo(injection, calls, until=until, last_error=problem)
+                    first_start = first_start or (running.since if (running.since or 0) >= began else None)
                     if not problem or self._clock.monotonic_ns() + _RETRY_INTERVAL_S * 10**9 >= until:
                         break
                     await asyncio.sleep(_RETRY_INTERVAL_S)
                 time_left = self.stalls.total - stalled if problem else 0
         if problem:
-            self._emit(ev.RevertFailed(node=node, reason=problem), sync=True)
+            self._emit(ev.RevertFailed(node=node, reason=problem, running=first_start), sync=True)
             return
         await self._record_replaced_members(identities)
         starting = running.not_before if tries == 1 else None  # an earlier try may have started the members

@@ -133,6 +133,8 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     starting: int | None = None
     failed: str = ""
     revert_failed: str = ""
+    started_unready: int | None = None
+    """When the members were running, if the revert started them and then failed."""
     seqs: tuple[int, ...] = ()
 
     @property
@@ -211,7 +213,7 @@ def _apply_event(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindo
         case ev.RevertDone():
             return replace(window, reverted=t, undone=_action_end(event.running, t), starting=window.starting or event.starting)
         case ev.RevertFailed():
-            return replace(window, revert_failed=event.reason)
+            return replace(window, revert_failed=event.reason, started_unready=window.started_unready or event.running)
 
 
 def _action_end(running: int | None, acknowledged: int) -> int:

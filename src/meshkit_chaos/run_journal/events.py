@@ -222,8 +222,11 @@ class RevertDone(Event, frozen=True, kw_only=True, tag="revert.done"):
 
 
 class RevertFailed(Event, frozen=True, kw_only=True, tag="revert.failed"):
+    """A revert did not finish. If it started members that never became ready, they were running at the time ``running``."""
+
     node: str
     reason: str
+    running: int | None = None
 
 
 class HoldDone(Event, frozen=True, kw_only=True, tag="hold.done"):

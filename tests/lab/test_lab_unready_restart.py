@@ -1,0 +1,54 @@
+"""Tests of a real member that is restarted by a revert, and never becomes ready."""
+
+import json
+import sys
+
+import pytest
+import yaml
+from lab_runs import Sandbox
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
+SERVER = """import http.server, os, sys, time
+if os.path.exists("started"):
+    %s
+open("started", "w").close()
+http.server.ThreadingHTTPServer((sys.argv[1], int(sys.argv[2])), http.server.SimpleHTTPRequestHandler).serve_forever()
+"""
+HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
+
+
+@pytest.mark.parametrize(
+    ("on_restart", "need", "limit", "verdict"),
+    [
+        ("time.sleep(600)", "all", "1s", "fail"),
+        ("time.sleep(1); sys.exit(1)", "all", "1s", "fail"),
+        ("time.sleep(600)", "all", "30s", "inconclusive"),
+        ("time.sleep(600)", "any", "1s", "inconclusive"),
+    ],
+    ids=["hangs", "crashes", "limit-not-reached", "not-needed"],
+)
+def test_a_member_that_never_returns_misses_its_limit(tmp_path, on_restart, need, limit, verdict):
+    """Otherwise a hang would be better than a slow start, because a retry replaces an inconclusive run."""
+    (tmp_path / "server.py").write_text(SERVER % on_restart)
+    command = [sys.executable, "${environment.dir}/server.py", "${member.host}", "${member.port.http}"]
+    environment = {"version": 1, "name": "lab", "kind": "process", "members": ["a", "b"], "ports": ["http"], "command": command}
+    (tmp_path / "lab.yaml").write_text(yaml.safe_dump(environment | {"ready": HTTP | {"within": "20s"}}))
+    scenario = {
+        "id": "killed",
+        "title": "Killed",
+        "steady_state": {"for": "1s", "within": "20s", "indicators": ["serving"]},
+        "steps": [{"fault": "kill", "target": {"names": ["a"]}, "hold": "1s"}],
+        "objectives": [{"recover": "serving", "within": limit}],
+        "rollback": {"within": "4s"},
+    }
+    indicators = {"serving": {"probe": HTTP | {"need": need, "every": "500ms", "timeout": "2s"}}}
+    file = {"version": 1, "environment": "lab.yaml", "indicators": indicators, "scenarios": [scenario]}
+    (tmp_path / "s.yaml").write_text(yaml.safe_dump(file))
+    sandbox = Sandbox(tmp_path)
+    try:
+        _, _, stderr = sandbox.command("run", "--file", str(tmp_path / "s.yaml"), "--out", str(tmp_path / "out"), within=120)
+        assert (tmp_path / "out/verdict.json").exists(), stderr
+        (run,) = json.loads((tmp_path / "out/verdict.json").read_text())["runs"]
+        assert (run["verdict"], bool(sandbox.left())) == (verdict, False), run["findings"]
+    finally:
+        sandbox.sweep()
