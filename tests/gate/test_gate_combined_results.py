@@ -312,3 +312,10 @@ def test_a_pass_by_digest_at_another_commit_is_noted(commits, noted):
     """The binaries are the same, but the settings in git may not be."""
     decision = check(policy(match="digest"), *(result("pass", 1 + age, commit=one) for age, one in enumerate(commits)))
     assert (decision.open, any("other commits" in note for note in decision.notes)) == (True, noted)
+
+
+@pytest.mark.parametrize(("earlier", "noted"), [("inconclusive", True), ("pass", False)])
+def test_a_replaced_inconclusive_result_is_noted(earlier, noted):
+    """The retry may have been lucky."""
+    decision = check(policy(), result(earlier, 2), result("pass", 1))
+    assert (decision.open, any("replaced" in note for note in decision.items[0].notes)) == (True, noted)

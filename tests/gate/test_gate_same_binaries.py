@@ -21,7 +21,7 @@ STORE = "dependencies: [{name: store, command: [/opt/store, '--ttl=%d']}]\n"
 FAILED_SCENARIO = SCENARIOS + SCENARIO.format(one=Scenario(0, "leader-killed", 5))
 
 
-def is_open(*, required=FAILED_SCENARIO, program="/opt/meshd", changed=(), dependencies=("", ""), held_to_git=True):
+def is_open(*, required=FAILED_SCENARIO, program="/opt/meshd", changed=(), dependencies=("", ""), held_to_git=True, script=""):
     """Return whether the gate opens for a build that passed, after another commit took 8 s against a limit of 5 s."""
     old, new = (load_scenarios(text.encode(), path="s.yaml").value.scenarios[0] for text in (FAILED_SCENARIO, required))
     records = {
@@ -37,7 +37,9 @@ def is_open(*, required=FAILED_SCENARIO, program="/opt/meshd", changed=(), depen
     )
     files = ScenarioFiles(where="main", defined=(DefinedScenario(scenario=new, file="s.yaml", commit="1" * 40),))
     evidence = structs.replace(gather_evidence(reader, make_policy(), SUBJECT, now=NOW, files=files), held_to_git=held_to_git)
-    sources = ScenarioSources(records.get, changed_files=lambda _one, _other: changed)
+    sources = ScenarioSources(
+        records.get, changed_files=lambda _one, _other: changed, text_in_build=lambda path: script * (path == "ctl.sh")
+    )
     return decide(
         make_policy(), add_identical_build_failures(evidence, reader, make_policy(), SUBJECT, sources), subject=SUBJECT, now=NOW
     ).open
@@ -82,3 +84,18 @@ def test_a_changed_launcher_script_makes_a_new_build(program, changed, opens):
 def test_a_changed_dependency_makes_a_new_build(ttl, opens):
     """A changed dependency makes a new build, because a shorter lease in the store may be the fix."""
     assert is_open(dependencies=(STORE % 10, STORE % ttl)) == opens
+
+
+@pytest.mark.parametrize(
+    ("script", "changed", "opens"),
+    [
+        ('#!/bin/sh\nexec python3 "$(dirname "$0")/server.py" "$@"', "lib/anything.py", True),
+        ("#!/usr/bin/env python3\nimport server", "server.py", True),
+        ("#!/bin/bash\nexec /usr/bin/java -jar app.jar", "src/App.java", True),
+        ('#!/bin/sh\nexec etcd --config-file "$dir/etcd.conf"', "conf/etcd.conf", True),
+        ("#!/usr/bin/env bash\n# not python\nexec etcd", "README.md", False),
+    ],
+)
+def test_a_launcher_script_shows_what_else_belongs_to_the_build(script, changed, opens):
+    """The recorded digest may be an interpreter's, and the script may name a configuration file."""
+    assert is_open(program="${environment.dir}/ctl.sh", changed=(changed,), script=script) == opens

@@ -443,3 +443,12 @@ def test_a_dirty_environment_is_reported_clean_by_another_owners_scenario() -> N
     world = NotifySimulator(make_routing(routes="[{id: own, to: [chat], owners: [mesh-team]}]"))
     assert "environment-dirty" in occasions(world.night(0, replace(PASSES, environment="dirty")))
     assert occasions(world.night(1, ScenarioSpec("other", owner="bo"))) == ["recovered"]
+
+
+@pytest.mark.parametrize(("nightly", "branch", "recovers"), [(False, "", False), (False, "main", False), (True, "", True)])
+def test_a_manual_pass_without_a_branch_does_not_resolve_a_nightly_failure(nightly, branch, recovers):
+    """It may have tested a hotfix of an old tag."""
+    world = NotifySimulator(make_routing("{close_after: 1}", more="nightly: {trigger: nightly}"))
+    world.night(0, FAILS, trigger="nightly")
+    sent = world.night(1, PASSES, branch=branch, trigger="nightly" if nightly else "manual")
+    assert ("recovered" in occasions(sent)) == recovers

@@ -82,6 +82,11 @@ class GitScenarios:
             return True
         return False if git_output(Path(), "log", "-1", "--all", "--format=%H", "--", f":(literal){path}") else None
 
+    def script_in_build(self, path: str) -> str:
+        """Return the text of a script in the build, or an empty string if the file is missing or is not a script."""
+        data = read_committed_file(Path(), self._commit, f"./{path}") if self._commit else None
+        return data.decode(errors="replace") if data is not None and data.startswith(b"#!") else ""
+
     def own_environment(self, path: str) -> EnvironmentDescription | None:
         """Return the build's version of an environment file."""
         return self._environment(path, self._commit)

@@ -7,6 +7,7 @@ configuration files that it names, must be the same too.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Mapping
 from fnmatch import fnmatchcase
@@ -30,6 +31,9 @@ _T = TypeVar("_T")
 _INTERPRETERS: Final = re.compile(
     r"(python|pypy|java|node|deno|bun|ruby|perl|php|lua|dotnet|mono|erl|beam|julia|pwsh|bash|dash|zsh|sh|busybox|env)[\d.]*"
 )
+_SHELLS: Final = re.compile(r"bash|dash|zsh|sh|env")
+_COMMENT_LINE: Final = re.compile(r"(?m)^\s*#(?!!).*")
+_SCRIPT_WORD: Final = re.compile(r"[\w./-]+")
 _VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
 _PLACEHOLDER: Final = re.compile(r"\$\{[^}]+\}")
 _SEPARATORS: Final = re.compile(r"""[\s=,:'"]""")
@@ -131,11 +135,23 @@ def _has_same_settings(failed: PastScenario, own: PastScenario, sources: Scenari
     environment = _recorded_environment(sources.recorded, own)
     if environment is None or not _is_same_system(_recorded_environment(sources.recorded, failed), environment):
         return False
-    if not (patterns := _config_file_globs(environment)):
+    launchers = "\n".join(map(sources.text_in_build, _launcher_paths(environment)))
+    called = {word.rpartition("/")[2] for word in _SCRIPT_WORD.findall(_COMMENT_LINE.sub("", launchers))}
+    if any(_INTERPRETERS.fullmatch(word) and not _SHELLS.fullmatch(word) for word in called):
+        return False  # the digest is the interpreter's
+    if not (patterns := _config_file_globs(environment) | {word for word in called if "." in word.strip(".")}):
         return True
     changed = sources.changed_files(failed.subject.get("commit", ""), own.subject.get("commit", ""))
     names = {name for path in changed or () for name in path.split("/")}
     return not any(fnmatchcase(name, pattern) for name in names for pattern in patterns)
+
+
+def _launcher_paths(environment: EnvironmentDescription) -> set[str]:
+    """Return the repository paths of the members' programs, which may be scripts that start something else."""
+    programs = {_expand_variables(environment, member.command[0]) for member in environment.members if member.command}
+    folder = os.path.dirname(environment.path)  # noqa: PTH120  # a path in git
+    inside = (program.replace("${environment.dir}", ".") for program in programs if "/" in program)
+    return {os.path.normpath(f"{folder or '.'}/{program}") for program in inside if not program.startswith("/")}
 
 
 def _config_file_globs(environment: EnvironmentDescription) -> set[str]:

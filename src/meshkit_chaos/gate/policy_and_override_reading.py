@@ -180,6 +180,7 @@ def build_scenario_sources(
         named_environments=in_git.named_environments,
         own_environment=in_git.own_environment,
         versions=in_git.environment_versions,
+        text_in_build=cache(in_git.script_in_build),
         environment_changes=cache(in_git.environment_changes),
         with_env_option=in_git.with_env_option,
         deleted=in_git.find_deleted,

@@ -130,7 +130,7 @@ def _with_result_details(
         environment_class=newest.environment_class if newest else "",
         first_bad=first_bad,
         last_good=last_good,
-        notes=(*item.notes, *_invalidation_notes(case)),
+        notes=(*item.notes, *_invalidation_notes(case), *_replacement_notes(case)),
         simulated=simulated or item.simulated,
         sentence=f"{item.sentence}; simulated" if simulated else item.sentence,
     )
@@ -148,6 +148,14 @@ def _invalidation_notes(case: RequiredScenario) -> tuple[str, ...]:
     does = "does" if len(harmless) == 1 else "do"
     why = "; ".join(reasons)
     return (f"{format_count(len(harmless), 'result')} of this build {does} not count, because runs were marked invalid: {why}",)
+
+
+def _replacement_notes(case: RequiredScenario) -> Iterator[str]:
+    """Yield a remark on the build's inconclusive results that a newer one replaced, because a retry may have hidden a bug."""
+    current = case.current_results
+    if replaced := [one for one in case.own if one.verdict == "inconclusive" and one not in current]:
+        newest = f"{format_utc_minute(replaced[0].at)} ({replaced[0].invocation})"
+        yield f"a newer result replaced {format_count(len(replaced), 'inconclusive result')}, the last from {newest}"
 
 
 def _check_missing_result(case: RequiredScenario) -> Item | None:

@@ -390,6 +390,8 @@ def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int
     last = next((one for one in results if has_cause(one, cause)), None)
     nights = [one for one in results if _is_nightly(one, past.nightly)]
     strict = branch == OTHER_BRANCHES and past.nightly
+    if not branch and not nights and any(_is_nightly(one, past.nightly) for one in past.results_for(cause, branch_only=False)):
+        return 0  # a run without a `branch` label stands for the default branch, whose nightly runs have that label
     if strict:  # a passing release branch may lack the faulty change
         nights = [one for one in nights if not is_release_branch(branch_of(one), past.nightly)]
         nights = [one for one in nights if is_default_branch(branch_of(one), past.nightly)] or nights
