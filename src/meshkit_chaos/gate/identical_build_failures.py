@@ -7,7 +7,7 @@ configuration files that it names, must be the same too.
 
 from __future__ import annotations
 
-import os
+import posixpath
 import re
 from collections.abc import Callable, Mapping
 from fnmatch import fnmatchcase
@@ -149,9 +149,9 @@ def _has_same_settings(failed: PastScenario, own: PastScenario, sources: Scenari
 def _launcher_paths(environment: EnvironmentDescription) -> set[str]:
     """Return the repository paths of the members' programs, which may be scripts that start something else."""
     programs = {_expand_variables(environment, member.command[0]) for member in environment.members if member.command}
-    folder = os.path.dirname(environment.path)  # noqa: PTH120  # a path in git
+    folder = posixpath.dirname(environment.path)
     inside = (program.replace("${environment.dir}", ".") for program in programs if "/" in program)
-    return {os.path.normpath(f"{folder or '.'}/{program}") for program in inside if not program.startswith("/")}
+    return {posixpath.normpath(posixpath.join(folder, program)) for program in inside if not program.startswith("/")}
 
 
 def _config_file_globs(environment: EnvironmentDescription) -> set[str]:
