@@ -101,3 +101,13 @@ def test_queue(text, expected):
 def test_lock(text, expected):
     """A client holds the lock from the end of its acquire to the start of its release."""
     assert summarise(text, "lock") == expected
+
+
+@pytest.mark.parametrize(
+    ("read", "anomalies"),
+    [("[1,2,3]", []), ("[1,3]", []), ("[2,1,3]", ["reordered"]), ("[3,2]", ["reordered"]), ("[1,2,1]", ["duplicated"])],
+)
+def test_a_log_has_one_order_for_concurrent_messages(read, anomalies):
+    """Any order is allowed, but every reader must see the same one."""
+    sends = "; ".join(f"{number} {kind} enqueue {number}" for kind in ("invoke", "ok") for number in (1, 2, 3))
+    assert [one.kind for one in check(f"{sends}; 4 read {read}; 5 drain [1,2,3]", "queue").anomalies] == anomalies

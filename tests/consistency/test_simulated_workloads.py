@@ -20,6 +20,7 @@ from meshkit_chaos.environments.kinds.simulated.workload_store import SimulatedC
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.project_store_opener import read_history
 from meshkit_chaos.input_files import load_scenarios_and_environment
+from meshkit_chaos.metric_collection.prober import Prober
 from meshkit_chaos.report.console import _describe_other_objectives
 from meshkit_chaos.report.html_view_models import _summarise_untimed_finding
 from meshkit_chaos.run.workload_operations import OperationChooser
@@ -997,3 +998,27 @@ def test_an_allowed_loss_does_not_cover_old_data(monkeypatch, kind, lose, verdic
     write_scenarios({"consistent": "data", "lose": lose}, workload=make_workload(kind))
     finding = simulate("")["consistent-data"]
     assert (finding.verdict, finding.history.lost_for) == (verdict, 0 if verdict == "pass" else None)
+
+
+@pytest.mark.parametrize(
+    ("late", "tolerate", "verdict"),
+    [({58}, "2500ms", "inconclusive"), ({55, 60, 61}, "2s", "inconclusive"), ({58}, "5s", "pass"), ((), "2500ms", "fail")],
+)
+def test_a_timeout_does_not_split_a_violation(monkeypatch, late, tolerate, verdict):
+    """The third member leads too for 18 checks, or 3.6 s, and answers some of them too late."""
+    asked = count()
+
+    async def answer(environment, member, check, limit, *, probe):
+        number = next(asked) if member == "node-3" else 0
+        if number in late:
+            await asyncio.sleep(limit.seconds + 1)
+        return CheckResult(member == "node-1" or 50 <= number < 68)
+
+    monkeypatch.setattr(ScriptedEnvironment, "_simulate_check", answer)
+    probe = {"http": {"url": "http://${member.host}:1/"}}
+    query = 'sum(probe_success{probe="leaders"})'
+    indicators = {"leaders": {"probe": probe, "promql": query, "good": "<= 1"}}
+    steps = [{"fault": "kill", "target": {"names": ["node-2"]}, "hold": "15s"}]
+    write_scenarios({"always": "leaders", "tolerate": tolerate}, indicators=indicators, steps=steps)
+    monkeypatch.setattr(Prober, "set_accelerated", lambda *_, **__: None)
+    assert simulate("")["always-leaders"].verdict == verdict

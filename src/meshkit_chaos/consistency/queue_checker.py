@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
-from itertools import chain
+from itertools import chain, pairwise
 from typing import NamedTuple
 
 from msgspec import structs
@@ -45,7 +45,22 @@ def check_queue(operations: Sequence[Operation]) -> KeyResult:
     for received in chain([delivered], (_group_received([one]) for one in operations if one.f == "read")):
         for anomaly in (*_find_surplus(sent, received), *_find_reordered(sent, received)):
             anomalies.setdefault(anomaly.kind, anomaly)  # several reads show the same messages, which count once
+    for anomaly in _find_other_orders(operations):
+        anomalies.setdefault(anomaly.kind, anomaly)
     return KeyResult(tuple(anomalies.values()), loss.doubt)
+
+
+def _find_other_orders(operations: Sequence[Operation]) -> Iterator[Anomaly]:
+    """Find the reads that show two messages in another order than the last drain. A log has one order for all readers."""
+    answers = [one for one in operations if one.outcome == "ok" and one.f in ("read", "drain") and one.value]
+    if (drain := next((one for one in reversed(answers) if one.f == "drain"), None)) is None:
+        return
+    position = {value: number for number, value in enumerate(dict.fromkeys(map(hashable, drain.value)))}
+    for read in (one for one in answers if one.f == "read"):
+        common = {hashable(value): value for value in read.value if hashable(value) in position}
+        if swapped := [(common[one], common[other]) for one, other in pairwise(common) if position[one] > position[other]]:
+            witness = (structs.replace(read, value=list(swapped[0])), structs.replace(drain, value=list(swapped[0][::-1])))
+            yield Anomaly(kind="reordered", affected=(read,) * len(swapped), witness=in_order(witness))
 
 
 def _group_received(operations: Sequence[Operation]) -> _Received:

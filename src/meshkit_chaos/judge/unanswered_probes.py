@@ -26,7 +26,7 @@ def describe_unanswered_probe(record: Record, indicator: Indicator, points: Sequ
     """Return why an invariant that counts a probe's successes may have been violated unseen, or an empty string.
 
     That is so if the invariant allows a success but the probe never had one, which suggests a wrong check. It is also so if
-    one more success would have been bad, while a member timed out for longer than the invariant tolerates. A probe that
+    a violation would have lasted longer than the invariant tolerates, had a member's timeouts been successes. A probe that
     crosses the faulted network is expected to time out.
     """
     counted = _COUNT_QUERY.fullmatch(indicator.query)
@@ -37,13 +37,14 @@ def describe_unanswered_probe(record: Record, indicator: Indicator, points: Sequ
     if probe is None or probe.asked_from:
         return ""
     at_limit = {one.tick for one in points if one.value is not None and indicator.band.assess(one.value + 1) == "bad"}
+    bad = {one.tick for one in points if one.state == "bad"}
     for member, timeouts in _find_timeouts(record, probe):
-        doubtful = timeouts & at_limit
-        for is_doubtful, group in groupby((one.tick for one in points), key=doubtful.__contains__):
+        doubtful = (timeouts & at_limit) - bad
+        for _, group in groupby((one.tick for one in points), key=(doubtful | bad).__contains__):
             ticks = list(group)
-            if is_doubtful and len(ticks) > _TOLERATED_ROUNDS and ticks[-1] - ticks[0] > tolerate_ns:
+            if not doubtful.isdisjoint(ticks) and len(ticks) > _TOLERATED_ROUNDS and ticks[-1] - ticks[0] > tolerate_ns:
                 lasting = format_duration(ticks[-1] - ticks[0])
-                return f"{member} did not answer the probe {probe.name} for {lasting}, and may have counted too"
+                return f"it may have been bad for {lasting}, because {member} did not always answer the probe {probe.name}"
     return ""
 
 
