@@ -17,7 +17,7 @@ from meshkit_chaos.environments.protocol import Environment, PullsTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState
 from meshkit_chaos.faults.effect_evidence import InjectionProof
-from meshkit_chaos.faults.member_action_types import find_lasting_call
+from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_call
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
 from meshkit_chaos.plan import (
     AdjustNode,
@@ -406,7 +406,10 @@ class FaultExecutor:
                     await asyncio.sleep(_RETRY_INTERVAL_S)
                 time_left = self.stalls.total - stalled if problem else 0
         if problem:
-            self._emit(ev.RevertFailed(node=node, reason=problem, running=first_start), sync=True)
+            was_down = isinstance(
+                find_lasting_call(injection.intent.calls), Kill | Stop
+            )  # otherwise the process may not be new
+            self._emit(ev.RevertFailed(node=node, reason=problem, running=first_start if was_down else None), sync=True)
             return
         await self._record_replaced_members(identities)
         starting = running.not_before if tries == 1 else None  # an earlier try may have started the members
