@@ -10,6 +10,7 @@ from gate_repository import git
 from in_process_cli import command
 from life_model import FAST, MESH, SLOW
 from real_repository import (
+    APPROVAL_OPTIONS,
     REFS,
     blocking_codes,
     commit_and_push,
@@ -433,3 +434,34 @@ def test_advice_after_a_pass_with_later_settings_keeps_to_the_required_class(tmp
     Path("copy.yaml").write_text(MESH % FAST + "class: new\n")
     imported_run("--env", "copy.yaml", commit=build, branch="release/1")
     assert gate_decision(build)["open"]
+
+
+@pytest.mark.parametrize("options", [(), ("--env", "mesh.yaml")])
+def test_advice_has_no_variable_that_the_build_lacks(tmp_path, monkeypatch, options):
+    """Main's nightly run sets a variable that was added after the release branch forked."""
+    start_repository(tmp_path, monkeypatch)
+    git("checkout", "-qb", "release/1")
+    build = commit_and_push()
+    git("checkout", "-q", "main")
+    Path("mesh.yaml").write_text(WITH_VARIABLE)
+    commit_and_push()
+    imported_run(*options, "--var", "tier=big", "--subject", "trigger=nightly")
+    assert ("--var" in follow_advice(build)[0], blocking_codes(build)) == (False, {})
+
+
+@pytest.mark.parametrize(("own", "after_advice"), [(FAST, {}), (SLOW + 2, {"a": "failed"})])
+def test_an_accepted_failure_with_later_settings_is_no_result_of_the_build(tmp_path, monkeypatch, own, after_advice):
+    """The build may be slower than the time that the override accepts."""
+    start_repository(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text(MESH % own)
+    build = commit_and_push()
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    commit_and_push()
+    imported_run(commit=build)
+    assert blocking_codes(build) == {"a": "failed"}
+    accept = ("--within", f"{SLOW + 1}s", "--subject", f"commit={build}")
+    assert command("gate", "override", "a", "converge-one-leader", *accept, *APPROVAL_OPTIONS).code == 0
+    commit_and_push()
+    assert blocking_codes(build) == {"a": "other-subject"}
+    follow_advice(build)
+    assert blocking_codes(build) == after_advice

@@ -15,6 +15,7 @@ from msgspec import structs
 
 from meshkit_chaos.gate.environment_file_diff import changed_settings, may_need_settings, runs_same_programs
 from meshkit_chaos.gate.evidence_collection import Evidence
+from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
@@ -25,14 +26,14 @@ from meshkit_chaos.text_formatting import format_list
 
 
 def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Evidence:
-    """Remove from the gate's evidence the passes that ran with the environment settings of another commit.
+    """Remove from the build's own results those that ran with the environment settings of another commit.
 
     Other differences from the build's environment file are added as remarks for the decision.
     """
     if policy.match != "commit" or evidence.files is None:
         return evidence
     tested, trail, misplaced = dict(evidence.tested), dict(evidence.trail), {}
-    notes: dict[str, list[str]] = {}
+    against, notes = dict(evidence.against), dict[str, list[str]]()
     for name, results in evidence.tested.items():
         samples = {_settings_key(one): one for one in reversed(results) if one.runs}
         for key, sample in samples.items():
@@ -43,15 +44,19 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
                         name
                     )
                 continue
-            dropped = tuple(one for one in results if one.verdict == "pass" and _settings_key(one) == key)
+            dropped = tuple(one for one in results if one.verdict in ("pass", "fail") and _settings_key(one) == key)
             if dropped and (source := run.source_of_settings(sources)):
                 tested[name] = tuple(one for one in tested[name] if one not in dropped)
                 trail[name] = tuple(
                     sorted(_unique_by_invocation((*dropped, *trail.get(name, ()))), key=lambda one: one.at, reverse=True)
                 )
+                # A failure still blocks, but an override of it must not stand in for a run with the build's own settings.
+                failures = [one for one in dropped if one.verdict == "fail"]
+                why = f"it failed with the settings in {source}"
+                against[name] = (*against.get(name, ()), *(AttributedFailure(result=one, why=why) for one in failures))
                 misplaced[name] = (
-                    f"a passing run does not count, because it used the settings in {source}, which differ from this build's "
-                    f"{run.own.path} in: {format_list(run.changed)}"
+                    f"a {'failed' if len(failures) == len(dropped) else 'passing'} run does not count, because it used the "
+                    f"settings in {source}, which differ from this build's {run.own.path} in: {format_list(run.changed)}"
                 )
             else:
                 for difference in (*run.describe_differences(), *_describe_other_file(evidence, sources, sample, run.own)):
@@ -60,6 +65,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
         evidence,
         tested={name: results for name, results in tested.items() if results},
         trail=trail,
+        against={name: failures for name, failures in against.items() if failures},
         misplaced=misplaced,
         other_settings=tuple(f"{format_list(dict.fromkeys(names))} ran with {how}" for how, names in notes.items()),
         foreign_environments=frozenset(_foreign_environment_paths(evidence, sources, chain.from_iterable(trail.values()))),

@@ -15,7 +15,7 @@ from meshkit_chaos.gate.moved_scenario_files import with_moved_files
 from meshkit_chaos.gate.override_data_model import Overrides, SignatureCheck
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
-from meshkit_chaos.gate.recorded_run_details import with_environment_files, with_verdict_reasons
+from meshkit_chaos.gate.recorded_run_details import with_environment_files, with_verdict_reasons, without_unknown_variables
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, add_relaxations
 from meshkit_chaos.gate.renamed_scenario_results import merge_renamed_results, with_merged_ids
 from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
@@ -54,6 +54,7 @@ def evaluate_gate(
         evidence = with_moved_files(evidence, sources)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
         evidence = add_identical_build_failures(evidence, reader, policy, subject, sources)
+        evidence = without_unknown_variables(evidence, sources)
         evidence = with_verdict_reasons(evidence, sources)
         evidence = mark_untimed_failures(evidence, sources.findings)
     return decide(policy, evidence, subject=subject, now=now, overrides=overrides, checked=checked)

@@ -51,6 +51,23 @@ def _with_environment_file(context: RunContext, deployed: EnvironmentDescription
     return structs.replace(context, built_from=deployed.path if was_built else context.built_from)
 
 
+def without_unknown_variables(evidence: Evidence, sources: ScenarioSources) -> Evidence:
+    """Remove from other builds' results the ``--var`` options that this build's environment file would reject."""
+    own = {result.invocation for results in evidence.tested.values() for result in results}
+
+    def restrict(result: PastScenario) -> PastScenario:
+        if result.invocation in own or not result.context.variables or evidence.files is None:
+            return result
+        defined = evidence.files.find(evidence.stands_for.get(result.scenario, result.scenario))
+        path = result.context.with_paths(evidence.environment_paths).environment or (defined and defined.built_environment)
+        if not path or (environment := sources.own_environment(path)) is None:
+            return result
+        known = {name: value for name, value in result.context.variables.items() if name in environment.vars}
+        return structs.replace(result, context=result.context.with_variables(known))
+
+    return _map_results(evidence, restrict)
+
+
 def with_verdict_reasons(evidence: Evidence, sources: ScenarioSources) -> Evidence:
     """Make the sentence of each objective that the gate may quote explain that objective's verdict.
 
