@@ -134,8 +134,10 @@ def test_a_momentary_fault_may_leave_the_start_to_its_revert(installed):
     site = [installed, install_fake_package(source, faults="blink")]
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text().replace("fault: hung-restart", "fault: blink").replace(", hold: 3s", ""))
-    code, output = run_with_plugins("run", site=site)
-    assert code == 0, output
+    _, output = run_with_plugins("run", "--out", "out", site=site)
+    (run,) = json.loads(Path("out/verdict.json").read_text())["runs"]
+    not_passed = {finding["id"]: finding["verdict"] for finding in run["findings"] if finding["verdict"] != "pass"}
+    assert not_passed in ({}, {"recover-answers": "inconclusive"}), output  # the outage may fall between two samples
 
 
 @pytest.mark.slow
