@@ -99,6 +99,33 @@ def test_override_of_the_builds_failure_also_covers_failed_nights() -> None:
     assert make_decision(held, file=make_overrides(overrides_yaml(override_entry()))).open
 
 
+def with_time(result: PastScenario, seconds: int | None) -> PastScenario:
+    """Give the last run of a result another recovery time, or no measured end."""
+    *others, last = result.runs
+    slow = structs.replace(last.objectives[0], lo=6 * SECOND, hi=seconds and seconds * SECOND)
+    return structs.replace(result, runs=(*others, structs.replace(last, objectives=(slow,))))
+
+
+@pytest.mark.parametrize(
+    ("earlier", "strikes", "opens"), [(9, 5, True), (10, 5, False), (None, 5, False), (10, REQUIRED_PASSES, True)]
+)
+def test_override_of_the_builds_failure_does_not_hide_a_worse_night(earlier, strikes, opens) -> None:
+    """The build may have the worse defect too, until enough runs were within the accepted 9 s."""
+    held = make_history(
+        nightly_result("fail", 0, strikes=strikes, commit="c0ffee"), with_time(nightly_result("fail", 1), earlier)
+    )
+    assert make_decision(held, file=make_overrides(overrides_yaml(override_entry()))).open is opens
+
+
+def test_suggested_override_covers_a_worse_night_and_says_so() -> None:
+    """One approval is enough, and the approver sees the longest time."""
+    held = make_history(nightly_result("fail", 0, commit="c0ffee"), with_time(nightly_result("fail", 1), 12))
+    (item,) = make_decision(held).items
+    assert "--within 12s" in item.commands[0]
+    assert "earlier build" in item.notes[0]
+    assert make_decision(held, file=make_overrides(overrides_yaml(override_entry().replace("9s", "12s")))).open
+
+
 def test_failures_of_a_former_stricter_limit_are_ignored() -> None:
     """Nights that took 1 s against a mistaken limit of 500 ms do not count as failures now that the limit is 5 s."""
 

@@ -44,6 +44,72 @@ def test_a_timing_dependent_failure_is_merged_with_its_branch(tmp_path, monkeypa
         assert gate_decision()["open"]
 
 
+def fail_on_a_branch(content):
+    """Commit ``content`` to the file ``code`` on the branch ``pr``, record a timing-dependent failure, and return to main."""
+    git("checkout", "-qb", "pr")
+    Path("code").write_bytes(content)
+    commit = commit_and_push()
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    imported_run("--spread", "3s", branch="pr")
+    git("checkout", "-q", "--", "mesh.yaml")
+    git("checkout", "-q", "main")
+    return commit
+
+
+CODE = b"".join(b"line %d\n" % number for number in range(20))
+
+
+@pytest.mark.parametrize(
+    ("on_branch", "edited", "on_main", "name", "blocks"),
+    [
+        (CODE + b"bug\n", None, b"first\n" + CODE + b"bug\n", "code", True),
+        (CODE + b"bug\n", None, CODE + b"    bug\n", "renamed", True),
+        (CODE + b"bug\n", CODE + b"reviewed\n", b"first\n" + CODE + b"reviewed\n", "code", True),
+        (CODE.replace(b"line 7\n", b""), None, CODE.replace(b"line 7\n", b"") + b"last\n", "code", True),
+        (b"\0bug", None, b"\0bug", "code", True),
+        (CODE, None, CODE + b"other\n", "code", True),
+        (b"\0bug", None, b"\0other", "code", False),
+        (CODE + b"bug\n}\n", None, CODE + b"other\n}\n", "code", False),
+    ],
+    ids=["moved", "renamed", "edited", "removal", "binary", "unchanged", "other-binary", "unrelated"],
+)
+def test_a_squash_is_recognized_after_main_has_moved(tmp_path, monkeypatch, on_branch, edited, on_main, name, blocks):
+    """The squash has other files than the branch, so only the changed lines link the two."""
+    start_repository(tmp_path, monkeypatch)
+    Path("code").write_bytes(CODE)
+    commit_and_push()
+    fail_on_a_branch(on_branch)
+    if edited:
+        git("checkout", "-q", "pr")
+        Path("code").write_bytes(edited)
+        commit_and_push()
+        git("checkout", "-q", "main")
+    Path("code").rename(name)
+    Path("notes").write_text("main moves on")
+    commit_and_push()
+    Path(name).write_bytes(on_main)
+    commit_and_push()
+    imported_run("--spread", "3s")
+    (item,) = gate_decision()["items"]
+    assert (item["code"] == "failed") == ("of the branch pr" in item["sentence"]) == blocks
+
+
+def test_a_failure_of_a_deleted_branch_counts_until_the_build_has_passed_enough_runs(tmp_path, monkeypatch):
+    """The clone lacks the failing commit, so the branch may have been squashed."""
+    start_repository(tmp_path, monkeypatch)
+    failed = fail_on_a_branch(b"bug\n")
+    git("branch", "-qD", "pr")
+    git("update-ref", "-d", "refs/remotes/origin/pr")
+    git("reflog", "expire", "--expire=now", "--all")
+    git("gc", "-q", "--prune=now")
+    imported_run("--spread", "3s")
+    (item,) = gate_decision()["items"]
+    assert item["code"] == "failed"
+    assert f"git fetch origin {failed}" in item["notes"][0]
+    imported_run("--spread", "3s", "--repeat", "11")
+    assert gate_decision()["open"]
+
+
 @pytest.mark.parametrize(
     ("runs", "advises_dev"),
     [([NIGHTLY, DEV, DEV], False), ([(), DEV], False), ([DEV, DEV, ()], True), ([DEV + NIGHTLY, ()], True)],

@@ -99,3 +99,12 @@ def test_a_changed_dependency_makes_a_new_build(ttl, opens):
 def test_a_launcher_script_shows_what_else_belongs_to_the_build(script, changed, opens):
     """The recorded digest may be an interpreter's, and the script may name a configuration file."""
     assert is_open(program="${environment.dir}/ctl.sh", changed=(changed,), script=script) == opens
+
+
+@pytest.mark.parametrize(
+    ("changed", "opens"),
+    [((), False), (("ci/chaos-overrides.yaml",), False), (("chaos-overrides.yaml", "server.py"), True), (None, True)],
+)
+def test_interpreted_code_is_the_same_if_only_the_overrides_changed(changed, opens):
+    """An empty commit or a merged override fixes nothing. ``None``: git does not know the commits."""
+    assert is_open(program="python3", changed=changed) == opens

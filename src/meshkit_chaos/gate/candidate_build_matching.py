@@ -26,6 +26,12 @@ def is_same_commit(commit: str, other: str) -> bool:
     )
 
 
+def commit_hash_of(result: PastScenario) -> str:
+    """Return a result's ``commit`` label in lower case, or an empty string if the label is not a commit hash."""
+    commit = result.subject.get("commit", "").strip().lower()
+    return commit if len(commit) >= MIN_HASH_LENGTH and _HASH.fullmatch(commit) else ""
+
+
 class Subject(Struct, frozen=True, kw_only=True):
     """The build that a gate decision is about, identified by its labels and binary digests.
 
@@ -33,7 +39,7 @@ class Subject(Struct, frozen=True, kw_only=True):
     any member may have run. ``aliases``: the commit's full hash, if git knows it. ``movable``: names that point to the commit
     now, such as tags. ``committed``: the commit's date in ns, or 0. ``ancestors``: the commit and its recent first parents,
     newest first. ``shallow``: the clone may lack some of them. ``merged``: for each commit that was merged into them, the
-    index of the one that merged it.
+    index of the one that merged it. ``possibly_merged``: the keys of ``merged`` that git lacks, so it cannot rule them out.
 
     ``branches``: the branches on which the build was tested. ``lines``: the release branches on which the commit was made.
     ``forked``: the date of its newest ancestor on the default branch, or 0. ``branch``: the branch that the build belongs to,
@@ -52,6 +58,7 @@ class Subject(Struct, frozen=True, kw_only=True):
     unmerged: bool = False
     ancestors: tuple[str, ...] = ()
     merged: dict[str, int] = {}
+    possibly_merged: tuple[str, ...] = ()
     shallow: bool = False
     members: dict[str, str] = {}
     digests: tuple[str, ...] = ()
@@ -64,23 +71,19 @@ class Subject(Struct, frozen=True, kw_only=True):
 
     def distance(self, result: PastScenario) -> int | None:
         """Return how many commits lie between a result's commit and this build, or None if it is no first-parent ancestor."""
-        result_commit = result.subject.get("commit", "").strip().lower()
-        found = (number for number, commit in enumerate(self.ancestors) if commit.startswith(result_commit))
-        return next(found, None) if len(result_commit) >= MIN_HASH_LENGTH else None
+        tested = commit_hash_of(result)
+        found = (number for number, commit in enumerate(self.ancestors) if commit.startswith(tested))
+        return next(found, None) if tested else None
 
     def merge_distance(self, result: PastScenario) -> int | None:
         """Like ``distance``, but a commit of a merged branch has the distance of the commit that merged it."""
-        result_commit = result.subject.get("commit", "").strip().lower()
-        found = (number for commit, number in self.merged.items() if commit.startswith(result_commit))
-        return next(found, self.distance(result)) if len(result_commit) >= MIN_HASH_LENGTH else None
+        tested = commit_hash_of(result)
+        found = (number for commit, number in self.merged.items() if commit.startswith(tested))
+        return next(found, self.distance(result)) if tested else None
 
     def may_descend_from(self, result: PastScenario) -> bool:
         """Return whether a result's commit is a first-parent ancestor of the build, or git cannot rule that out."""
-        is_hash = (
-            _HASH.fullmatch(result_commit := result.subject.get("commit", "").strip().lower())
-            and len(result_commit) >= MIN_HASH_LENGTH
-        )
-        return not is_hash or not self.ancestors or self.shallow or self.distance(result) is not None
+        return not commit_hash_of(result) or not self.ancestors or self.shallow or self.distance(result) is not None
 
     def with_resolved_branch(self, tested_branches: Iterable[str]) -> Subject:
         """Return this build with the git branch that it belongs to filled in.

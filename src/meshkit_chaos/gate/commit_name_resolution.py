@@ -83,33 +83,16 @@ def _ordered_commit_date(commit: str, folder: Path) -> int:
 
 
 def _find_merged_commits(ancestors: Sequence[str], folder: Path) -> dict[str, int]:
-    """Map the commits that were merged into a first-parent line to the index of the commit that merged them.
-
-    A squash or a rebase leaves no link, so a branch also counts as merged by a commit that arrives at the same files.
-    """
-    log = git_output(folder, "log", "--no-show-signature", "--format=%H %T %P", f"-{_MAX_ANCESTORS}", "--all", *ancestors[:1])
-    trees, parents, by_tree = dict[str, str](), dict[str, list[str]](), dict[str, list[str]]()
-    for commit, tree, *own_parents in map(str.split, log.splitlines()):
-        trees[commit], parents[commit] = tree, own_parents
-        by_tree.setdefault(tree, []).append(commit)
+    """Map the commits that were merged into a first-parent line to the index of the merge commit."""
+    log = git_output(folder, "rev-list", "--parents", f"--max-count={_MAX_ANCESTORS}", *ancestors[:1])
+    parents = {commit: own_parents for commit, *own_parents in map(str.split, log.splitlines())}
     line, merged = set(ancestors), dict[str, int]()
-
-    def new_commits(tips: Sequence[str]) -> set[str]:
-        found, pending = set[str](), list(tips)
-        while pending:
-            if (one := pending.pop()) in parents and not (one in line or one in merged or one in found):
-                found.add(one)
-                pending += parents[one]
-        return found
-
-    unvisited = set(ancestors)
     for index, commit in reversed(list(enumerate(ancestors))):
-        merged |= dict.fromkeys(new_commits(parents.get(commit, [])), index)
-        for twin in by_tree.pop(trees.get(commit, ""), ()):
-            branch = new_commits([twin])
-            if not any(parent in unvisited for one in branch for parent in parents[one]):  # it forked before this commit
-                merged |= dict.fromkeys(branch, index)
-        unvisited.remove(commit)
+        pending = parents.get(commit, [])[1:]
+        while pending:
+            if (one := pending.pop()) not in line and one not in merged:
+                merged[one] = index
+                pending += parents.get(one, [])
     return merged
 
 

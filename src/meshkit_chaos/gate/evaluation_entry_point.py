@@ -12,6 +12,7 @@ from meshkit_chaos.gate.deployed_settings_check import check_run_settings
 from meshkit_chaos.gate.evidence_collection import gather_evidence, tested_branches
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures, without_withdrawn_digest_matches
 from meshkit_chaos.gate.moved_scenario_files import with_moved_files
+from meshkit_chaos.gate.nightly_failure_limit_check import with_squashed_failures
 from meshkit_chaos.gate.override_data_model import Overrides, SignatureCheck
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
@@ -53,8 +54,9 @@ def evaluate_gate(
         sources = with_merged_ids(sources, evidence.merged_ids)
         evidence = with_moved_files(evidence, sources)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
-        evidence = add_identical_build_failures(evidence, reader, policy, subject, sources)
+        evidence = add_identical_build_failures(evidence, reader, policy, subject, sources, overrides_file=overrides.source)
         evidence = without_unknown_variables(evidence, sources)
         evidence = with_verdict_reasons(evidence, sources)
         evidence = mark_untimed_failures(evidence, sources.findings)
+        subject = with_squashed_failures(subject, evidence, policy, sources)
     return decide(policy, evidence, subject=subject, now=now, overrides=overrides, checked=checked)

@@ -116,13 +116,13 @@ def _same_binary_failures(own: tuple[PastScenario, ...], failing: Iterable[PastS
             yield same_binary_failure(result)
 
 
-def same_binary_failure(result: PastScenario) -> AttributedFailure:
+def same_binary_failure(result: PastScenario, what: str = "binaries") -> AttributedFailure:
     """Attribute a failure of the same binaries under another commit to this build.
 
     The failure counts even if it was marked as invalid, because ignoring it requires an approval.
     """
     name = result.subject.get("commit") or ", ".join(f"{key}={value}" for key, value in result.subject.items())
-    why = f"the same binaries failed in {f'the build {name}' if name else 'an unnamed build'} at {format_utc_minute(result.at)}"
+    why = f"the same {what} failed in {f'the build {name}' if name else 'an unnamed build'} at {format_utc_minute(result.at)}"
     return AttributedFailure(
         result=result, why=why if result.counts else f"{why}, {_describe_invalidation(result)}", of_other_commit=True
     )

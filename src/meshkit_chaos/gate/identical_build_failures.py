@@ -2,7 +2,7 @@
 
 Binaries that an environment declares are identified by their digests alone. For other binaries, the digest is not enough: an
 interpreter stays the same while its script changes, and a server's settings are half of a build. So the environment, and the
-configuration files that it names, must be the same too.
+configuration files that it names, must be the same too. For an interpreter, all of the commit's files must be the same.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, no_committed_s
 from meshkit_chaos.gate.scenario_strictness import has_gentler_steps
 from meshkit_chaos.gate.untimed_failures import without_misleading_times
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
+from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import Scenario
 
@@ -40,13 +41,19 @@ _SEPARATORS: Final = re.compile(r"""[\s=,:'"]""")
 
 
 def add_identical_build_failures(
-    evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, sources: ScenarioSources
+    evidence: Evidence,
+    reader: HistoryReader,
+    policy: Policy,
+    subject: Subject,
+    sources: ScenarioSources,
+    *,
+    overrides_file: str = "",
 ) -> Evidence:
     """Add to the gate's evidence the failures of other commits that ran the same binaries and settings as this build.
 
     With ``match: digest``, those failures already belong to the build.
     """
-    newest = {name: results[0] for name, results in evidence.tested.items() if _undeclared_binary_digests(results[0])}
+    newest = {name: results[0] for name, results in evidence.tested.items() if _has_undeclared_program(results[0])}
     if policy.match == "digest" or not newest:
         return _without_withdrawn_tests(evidence, sources)
     against = dict(evidence.against)
@@ -59,8 +66,11 @@ def add_identical_build_failures(
     failures = [one for one in reader.results(query) if not subject.tested_by(one, policy.match)]
     for name, failed in ((name, one) for name, others in names.items() for one in failures if one.scenario in others):
         own = newest[name]
-        if _undeclared_binary_digests(failed) == _undeclared_binary_digests(own) and _has_same_settings(failed, own, sources):
-            failure = same_binary_failure(structs.replace(failed, scenario=name))
+        if not _has_undeclared_program(failed) or _binary_digests(failed) != _binary_digests(own):
+            continue
+        same_files = _has_same_files(failed, own, sources, overrides_file or OVERRIDES)
+        if same_files or (_binary_digests(own) and _has_same_settings(failed, own, sources)):
+            failure = same_binary_failure(structs.replace(failed, scenario=name), "code" if same_files else "binaries")
             failure = failure if failed.scenario == name else with_former_id(failed.scenario, failure)
             against[name] = (*against.get(name, ()), failure)
     return _without_withdrawn_tests(structs.replace(evidence, against=against), sources)
@@ -130,10 +140,20 @@ def _was_harder_than(failed: PastScenario, required: Scenario, evidence: Evidenc
     return ran is not None and has_gentler_steps(required, than=ran)
 
 
+def _has_same_files(failed: PastScenario, own: PastScenario, sources: ScenarioSources, overrides_file: str) -> bool:
+    """Return whether two results ran in equal environments, at commits that differ at most in the overrides file."""
+    changed = sources.changed_files(failed.subject.get("commit", ""), own.subject.get("commit", ""))
+    if changed is None or any(posixpath.basename(path) != posixpath.basename(overrides_file) for path in changed):
+        return False
+    return _is_same_system(_recorded_environment(sources.recorded, failed), _recorded_environment(sources.recorded, own))
+
+
 def _has_same_settings(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> bool:
     """Return whether two results ran in equal environments, with no known change to the files that those refer to."""
     environment = _recorded_environment(sources.recorded, own)
     if environment is None or not _is_same_system(_recorded_environment(sources.recorded, failed), environment):
+        return False
+    if not all(_is_compiled_program(environment, member.command) for member in environment.members):
         return False
     launchers = "\n".join(map(sources.text_in_build, _launcher_paths(environment)))
     called = {word.rpartition("/")[2] for word in _SCRIPT_WORD.findall(_COMMENT_LINE.sub("", launchers))}
@@ -184,19 +204,19 @@ def _recorded_environment(
     return record.environments.get(result.scenario) if record is not None else None
 
 
-def _undeclared_binary_digests(result: PastScenario) -> frozenset[tuple[str, str]]:
-    """Return the (member, binary digest) pairs of a result whose environment file does not declare its binaries.
+def _has_undeclared_program(result: PastScenario) -> bool:
+    """Return whether a result ran a real system whose environment file does not declare its binaries."""
+    return bool(result.runs) and not result.simulated and not any(run.executables for run in result.runs)
 
-    The set is empty if the result is simulated, or if its executables are declared.
-    """
-    if result.simulated or any(run.executables for run in result.runs):
-        return frozenset()
+
+def _binary_digests(result: PastScenario) -> frozenset[tuple[str, str]]:
+    """Return the (member, binary digest) pairs of a result."""
     return frozenset(pair for run in result.runs for pair in run.binaries.items())
 
 
 def _is_same_system(first: EnvironmentDescription | None, second: EnvironmentDescription | None) -> bool:
-    """Return whether two environments run the same compiled programs with the same settings."""
-    if first is None or second is None or not all(_is_compiled_program(first, member.command) for member in first.members):
+    """Return whether two environments run the same commands with the same settings."""
+    if first is None or second is None:
         return False
     return all(getattr(first, key) == getattr(second, key) for key in ("members", "dependencies", "vars", "env", "joined"))
 

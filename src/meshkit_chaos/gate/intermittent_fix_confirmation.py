@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.policy_data_model import FailureLimit
-from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.injection_window_grouping import injection_window
 
 DEFAULT_FAILURE_LIMIT: Final = FailureLimit(at_most=0, nights=10)
@@ -42,6 +42,30 @@ def apply_current_limits(nights: Iterable[PastScenario], build_results: Sequence
     """Re-evaluate past nightly results with the build's time limits, turning failures that meet them into passes."""
     limits = {one.name: one.limit or 0 for result in build_results[:1] for run in result.runs for one in run.objectives}
     return tuple(structs.replace(one, verdict="pass") if would_pass(one, limits) else one for one in nights)
+
+
+def apply_accepted_failures(results: Iterable[PastScenario], accepted: Mapping[str, int | None]) -> tuple[PastScenario, ...]:
+    """Turn into passes the failed runs that are no worse than overrides accept, and the results that have no other failure.
+
+    ``accepted``: by objective, the longest accepted time in ns, or None for any failure.
+    """
+
+    def is_accepted(one: PastObjective) -> bool:
+        longest = accepted.get(one.name, 0)
+        return longest is None or (one.hi is not None and one.hi <= longest and one.name in accepted)
+
+    def accept(run: PastRun) -> PastRun:
+        missed = [one for one in run.objectives if one.verdict == "fail" and not one.informational]
+        return (
+            structs.replace(run, verdict="pass") if run.verdict == "fail" and missed and all(map(is_accepted, missed)) else run
+        )
+
+    def evaluate(result: PastScenario) -> PastScenario:
+        runs = tuple(map(accept, result.runs))
+        cleared = result.verdict == "fail" and runs != result.runs and all(run.verdict != "fail" for run in runs)
+        return structs.replace(result, runs=runs, verdict="pass" if cleared else result.verdict)
+
+    return tuple(map(evaluate, results) if accepted else results)
 
 
 def would_pass(result: PastScenario, limits: Mapping[str, int]) -> bool:

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import chain
 
 from msgspec import structs
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.candidate_build_matching import Subject, commit_hash_of
 from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Item
+from meshkit_chaos.gate.evidence_collection import Evidence
 from meshkit_chaos.gate.failed_night_counts import first_night_start, tally_nights
 from meshkit_chaos.gate.intermittent_fix_confirmation import (
     DEFAULT_FAILURE_LIMIT,
     REQUIRED_PASSES,
+    apply_accepted_failures,
     apply_current_limits,
     count_passes_since_failure,
     last_failure_window,
@@ -22,6 +25,7 @@ from meshkit_chaos.gate.intermittent_fix_confirmation import (
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.override_validation import OverrideRejection, accepts_failed_nights, find_runs_to_accept
 from meshkit_chaos.gate.policy_data_model import FailureLimit, Policy
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.remedy_commands import nights_override_command, spread_rerun_command
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, describe_pass, make_item
 from meshkit_chaos.gate.scenario_selection import group_by_file
@@ -31,6 +35,26 @@ from meshkit_chaos.text_formatting import format_count
 
 _ONE_NIGHT_NS = 86_400 * 10**9
 """A release branch inherits the nights of the default branch up to the one that tested its fork point."""
+
+
+def with_squashed_failures(subject: Subject, evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Subject:
+    """Mark as merged each commit with a timing-dependent failure whose changes may have been copied into the build.
+
+    The commit of a deleted branch is often missing from the clone. Git then cannot rule out that the build itself merged it.
+    """
+    merged, unknown = dict[str, int](), dict[str, None]()
+    for result in results_with_offsets(chain(*evidence.nights.values())) if subject.ancestors else ():
+        if result.verdict != "fail" or not (commit := commit_hash_of(result)) or subject.merge_distance(result) is not None:
+            continue
+        branch = result.subject.get("branch", "")
+        is_topic = bool(branch) and not policy.protects(branch)
+        try:
+            if (index := sources.find_squash(commit, subject, is_topic)) is not None:
+                merged[commit] = index
+        except LookupError:
+            if is_topic and result.at <= subject.committed + _ONE_NIGHT_NS:  # a run can start after the merge
+                merged[commit], unknown[commit] = 0, None
+    return structs.replace(subject, merged=subject.merged | merged, possibly_merged=tuple(unknown))
 
 
 def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
@@ -45,14 +69,12 @@ def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
         f"{format_utc_minute(failed[0].at)}"
     )
     sentence += f" in {cluster_of(failed[0])}" if cluster_of(failed[0]) else ""
+    sentence += _describe_merge(case.subject, failed[0])
     allowed = f"at most {limit.at_most} of {limit.nights} nights may fail"
     remedy = "fix the cause, and wait for enough passing nightly runs"
     commands: list[str] = []
     if case.requirement.failures is None:
-        unconfirmed = [
-            (*found, one) for one in _split_by_failing_file(case, failed) for found in _unconfirmed_fixes(one, policy, limit)
-        ]
-        if not unconfirmed:
+        if not (unconfirmed := _unconfirmed_by_file(case, policy, failed)):
             return None
         passed, _, cluster, _ = min(unconfirmed, key=lambda one: one[0])
         where = f" in {cluster}" if cluster else ""
@@ -73,7 +95,41 @@ def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
     item = make_item(
         case, "failed", f"{describe_pass(case)}, but {sentence}; {allowed}", remedy=remedy, commands=accept, verdict="pass"
     )
-    return structs.replace(item, commands=(*commands, *accept))
+    return structs.replace(item, commands=(*commands, *accept), notes=_missing_commit_notes(case.subject, failed))
+
+
+def _describe_merge(subject: Subject, failure: PastScenario) -> str:
+    """Return a suffix that explains why a failure on another branch counts for the build, or an empty string."""
+    if subject.distance(failure) is not None or subject.merge_distance(failure) is None:
+        return ""
+    commit, branch = commit_hash_of(failure), failure.subject.get("branch", "")
+    where = f" on commit {commit[:12]}" + (f" of the branch {branch}" if branch else "")
+    how = "which may have been merged" if commit in subject.possibly_merged else "from which this build has changes"
+    return f"{where}, {how}"
+
+
+def _missing_commit_notes(subject: Subject, failed: Sequence[PastScenario]) -> tuple[str, ...]:
+    """Return a remark on the failures that count only because the clone lacks their commits."""
+    missing = " ".join(dict.fromkeys(one for one in map(commit_hash_of, failed) if one in subject.possibly_merged))
+    advice = f"this clone cannot show whether the failing commit was squashed into the build; try `git fetch origin {missing}`"
+    return (advice,) if missing else ()
+
+
+def _unconfirmed_by_file(
+    case: RequiredScenario, policy: Policy, failed: Sequence[PastScenario]
+) -> list[tuple[int, int, str, RequiredScenario]]:
+    """Return the entries of ``_unconfirmed_fixes`` for each scenario file that failed, with that file's scenario."""
+    files = _split_by_failing_file(case, failed)
+    return [(*found, one) for one in files for found in _unconfirmed_fixes(one, policy, DEFAULT_FAILURE_LIMIT)]
+
+
+def find_unconfirmed_failures(case: RequiredScenario, policy: Policy) -> tuple[PastScenario, ...]:
+    """Return the timing-dependent failures of other builds that this build has not yet been shown to be free of."""
+    failed = find_failed_nights(case, policy)[0] if case.requirement.failures is None else ()
+    if not failed or not _unconfirmed_by_file(case, policy, failed):
+        return ()
+    since = first_night_start(DEFAULT_FAILURE_LIMIT, now=case.now)
+    return tuple(one for one in _relevant_nightly_results(case, policy) if one.verdict == "fail" and one.at >= since)
 
 
 def _split_by_failing_file(case: RequiredScenario, failed: Sequence[PastScenario]) -> list[RequiredScenario]:
@@ -98,9 +154,10 @@ def _unconfirmed_fixes(case: RequiredScenario, policy: Policy, limit: FailureLim
     relevant, since = _relevant_nightly_results(case, policy), first_night_start(limit, now=case.now)
     failing = {cluster_of(one) for one in relevant if one.verdict == "fail" and one.at >= since}
     required = case.defined.scenario.spread.ns if case.defined is not None else 0  # `--spread` cannot widen it
+    accepted = apply_accepted_failures(case.own, _accepted_times(case))
     found: list[tuple[int, int, str]] = []
     for cluster in (*sorted(failing.intersection(case.requirement.clusters)), ""):
-        own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (case.own, relevant))
+        own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (accepted, relevant))
         window = min(last_failure_window(every), required) if required else last_failure_window(every)
         related = _results_leading_to(case.subject, case.without_weaker_runs(every))
         passed = count_passes_since_failure(case.without_weaker_runs(own), related, window)
@@ -131,11 +188,16 @@ def _results_leading_to(subject: Subject, results: Sequence[PastScenario]) -> Se
 def effective_failure_limit(case: RequiredScenario) -> FailureLimit | None:
     """Return the limit on how many recent nightly runs of a scenario may have failed, or None if there is none.
 
-    Without a limit in the policy, a failure at a random injection offset counts until enough injections have passed. A build
-    whose own failure was accepted is exempt, because it did not pass by luck.
+    Without a limit in the policy, a failure at a random injection offset counts until enough injections have passed.
     """
-    accepted = any(one.verdict == "fail" for one in case.own)
-    return case.requirement.failures or (DEFAULT_FAILURE_LIMIT if results_with_offsets(case.nights) and not accepted else None)
+    return case.requirement.failures or (DEFAULT_FAILURE_LIMIT if results_with_offsets(case.nights) else None)
+
+
+def _accepted_times(case: RequiredScenario) -> dict[str, int | None]:
+    """Return the time in ns that overrides accept for each objective that failed, or None if they accept any failure."""
+    failed = {name for one in case.own for name, verdict in one.objectives.items() if verdict == "fail"}
+    waivers = ((name, entry.accept.within) for name, entry in case.waivers.items())
+    return {name: within.ns if within else None for name, within in waivers if within or name in failed}
 
 
 def find_failed_nights(case: RequiredScenario, policy: Policy) -> tuple[tuple[PastScenario, ...], int]:
@@ -153,7 +215,7 @@ def check_remaining_allowance(entry: Override, case: RequiredScenario, policy: P
     The override accepts a fixed number of failures, and the nights that failed before it was created use up part of that.
     """
     own, earlier = (tuple(one for one in results if one.at < entry.created) for results in (case.own, case.nights))
-    at_creation = replace(case, own=own, nights=earlier)
+    at_creation = replace(case, own=own, nights=earlier, waivers={entry.objective: entry})
     failed, _ = find_failed_nights(at_creation, policy)
     later = find_runs_to_accept((one for one in case.every if one.at >= entry.created), entry.objective)
     if accepts_failed_nights(entry, failed, effective_failure_limit(at_creation)) and len(failed) + len(later) > (
@@ -170,7 +232,7 @@ def _relevant_nightly_results(case: RequiredScenario, policy: Policy) -> Sequenc
     """Return a scenario's recent nightly results that count towards the failure limit on the build's branch.
 
     An unprotected branch shares the results of the protected ones. If the policy sets no limit, only results with injection
-    offsets count, evaluated with the current limits.
+    offsets count, evaluated with the current limits and overrides. The build's own failures have a check of their own.
     """
     own = case.subject.branch or (case.newest.subject.get("branch", "") if case.newest is not None else "")
     is_protected = bool(own) and policy.protects(own)
@@ -189,7 +251,11 @@ def _relevant_nightly_results(case: RequiredScenario, policy: Policy) -> Sequenc
         return branch == own or (of_default and inherited)
 
     relevant = list(filter(is_relevant, case.nights))
-    return relevant if case.requirement.failures is not None else results_with_offsets(apply_current_limits(relevant, case.own))
+    if case.requirement.failures is not None:
+        return relevant
+    own_failures = {one.invocation for one in case.own if one.verdict == "fail"}
+    relevant = [one for one in relevant if one.invocation not in own_failures]
+    return results_with_offsets(apply_accepted_failures(apply_current_limits(relevant, case.own), _accepted_times(case)))
 
 
 def apply_nightly_overrides(item: Item, case: RequiredScenario) -> Item:

@@ -160,6 +160,7 @@ def build_scenario_sources(
     from meshkit_chaos.gate.git_scenario_loader import GitScenarios  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.recorded_run_details import load_findings  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.squash_detection import find_squash  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.trusted_scenario_commit import unfetched_commit  # noqa: PLC0415  # starts git
     from meshkit_chaos.history.recorded_scenarios import load_recorded_scenarios  # noqa: PLC0415  # start-up time
 
@@ -185,6 +186,7 @@ def build_scenario_sources(
         with_env_option=in_git.with_env_option,
         deleted=in_git.find_deleted,
         findings=findings,
+        find_squash=lambda failed, build, later: find_squash(failed, build, Path(), with_later_commits=later),
     )
     if ref is None:
         return of_build

@@ -29,6 +29,7 @@ from meshkit_chaos.gate.nightly_failure_limit_check import (
     check_remaining_allowance,
     effective_failure_limit,
     find_failed_nights,
+    find_unconfirmed_failures,
 )
 from meshkit_chaos.gate.override_data_model import Override, Overrides, SignatureCheck
 from meshkit_chaos.gate.override_renewals import count_renewals_across_renames, needs_second_approver
@@ -142,20 +143,15 @@ class _OverrideTracker:
         """Attach to a required scenario the gate overrides that accept the build's results, and record their use."""
         waivers: dict[str, Override] = {}
         standby: dict[str, Override] = {}
-        nightly: dict[str, Override] = {}
-        failed, _ = find_failed_nights(case, policy)
+        usable: list[Override] = []
         for entry in self.file.entries:
             if entry.scenario not in (case.scenario, *case.merged_ids) or not self._is_relevant(entry, case):
                 continue
             general = check_override(entry, self.file, self.subject, now=self.now, checked=self.checked)
             why = general or check_results_accepted(entry, case.every, repeated=case.repeated_run_ids)
             why = why or check_raised_limit(entry, case.own, case.relaxed) or check_remaining_allowance(entry, case, policy)
-            if (
-                not general
-                and (why is None or why.code != "beyond")
-                and accepts_failed_nights(entry, failed, effective_failure_limit(case))
-            ):
-                nightly.setdefault(entry.objective, entry)
+            if not general and (why is None or why.code != "beyond"):
+                usable.append(entry)
             if entry.objective in waivers:
                 continue
             if why is None:
@@ -167,12 +163,16 @@ class _OverrideTracker:
             if why.code == "unused" and covers_all_times(entry, case.own):
                 standby.setdefault(entry.objective, entry)
             self.refused.setdefault(entry.id, why)
+        case = replace(case, waivers=waivers)
+        failed, _ = find_failed_nights(case, policy)
+        limit = effective_failure_limit(case)
+        nightly = {entry.objective: entry for entry in reversed(usable) if accepts_failed_nights(entry, failed, limit)}
         each_night = all(any(one.objectives.get(name) == "fail" for name in nightly) for one in failed)
         named = (self.subject.branch, self.subject.pairs.get("branch", ""), *self.subject.branches)
         branch = next((name for name in named if name and policy.protects(name)), "")
         return replace(
             case,
-            waivers=waivers,
+            unconfirmed=find_unconfirmed_failures(case, policy),
             standby=standby,
             nightly_overrides=tuple(nightly.values()) if each_night else (),
             branch=branch,

@@ -88,6 +88,8 @@ class ScenarioSources:
     later_labels: LaterLabels = no_later_labels
     findings: Callable[[str], Mapping[str, tuple[Finding, ...]]] = lambda _: {}
     """The findings of an invocation's runs, by run id."""
+    find_squash: Callable[[str, Subject, bool], int | None] = lambda _commit, _build, _later: None
+    """See ``squash_detection.find_squash``."""
 
     def before_rename(self, path: str) -> EnvironmentDescription | None:
         """Return the build's version of an environment file that got the given path only later."""

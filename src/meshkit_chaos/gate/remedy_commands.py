@@ -22,6 +22,7 @@ from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.rerun_command_line import format_run_command, subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_duration
 
 _ROUNDING_NS: Final = 10**7
 """Accepted times are rounded up to hundredths of a second."""
@@ -42,13 +43,29 @@ def override_commands(case: RequiredScenario, objectives: Sequence[str]) -> list
         bad = [one for _, one in find_runs_to_accept(case.every, name) if one is not None]
         ends = [one.hi for one in bad if one.hi is not None]
         if ends and len(ends) == len(bad):
-            times[name] = max((*ends, *_times_under_raised_limit(case, name)))
+            times[name] = max((*ends, *_times_under_raised_limit(case, name), *_unconfirmed_times(case, name)))
         else:
             counts[name] = max(1, len(bad))
     commands = [_format_override_command(case, tuple(times), _within_option(max(times.values())))] if times else []
     return commands + (
         [_format_override_command(case, tuple(counts), f"--failing-runs {max(counts.values())}")] if counts else []
     )
+
+
+def earlier_time_notes(case: RequiredScenario) -> Iterator[str]:
+    """Yield a remark for each objective whose suggested override accepts a longer time than the build took."""
+    for name in dict.fromkeys(name for one in case.every for name in one.objectives if name not in case.waivers):
+        own = [one.hi for _, one in find_runs_to_accept(case.every, name) if one is not None]
+        if own and all(own) and (longest := max(_unconfirmed_times(case, name), default=0)) > max(filter(None, own)):
+            yield (
+                f"the suggested time also covers an earlier build, where {name} took up to {format_duration(longest)} at some "
+                "injection offsets; with a shorter time, this build needs further runs"
+            )
+
+
+def _unconfirmed_times(case: RequiredScenario, objective: str) -> list[int]:
+    """Return an objective's times in the timing-dependent failures of other builds, which also close the gate."""
+    return [one.hi for _, one in find_runs_to_accept(case.unconfirmed, objective) if one is not None and one.hi is not None]
 
 
 def _times_under_raised_limit(case: RequiredScenario, objective: str) -> list[int]:

@@ -52,6 +52,8 @@ class RequiredScenario:
     relaxed: RelaxedScenario | None = None
     attributed: tuple[AttributedFailure, ...] = ()
     nights: tuple[PastScenario, ...] = ()
+    unconfirmed: tuple[PastScenario, ...] = ()
+    """The timing-dependent failures of other builds that this build may also have."""
     nightly_overrides: tuple[Override, ...] = ()
     branch: str = ""
     renewed: frozenset[str] = frozenset()

@@ -27,6 +27,7 @@ from meshkit_chaos.gate.override_validation import find_runs_to_accept, has_late
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.remedy_commands import (
+    earlier_time_notes,
     further_run_commands,
     override_commands,
     rerun_command,
@@ -335,7 +336,8 @@ def _check_failures(case: RequiredScenario) -> Item | None:
                 if commands
                 else _FIX_REMEDY
             )
-            return make_item(case, "failed", sentence, remedy=remedy, commands=commands, verdict="fail")
+            item = make_item(case, "failed", sentence, remedy=remedy, commands=commands, verdict="fail")
+            return _replace_item(item, notes=tuple(earlier_time_notes(case)) if commands else ())
     return None
 
 
