@@ -9,10 +9,11 @@ from synthetic_run import ERRORS, MS, S, SyntheticRun
 
 from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
 from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
 from meshkit_chaos.run_journal.sample_data_types import Round
-from meshkit_chaos.slo import Band, Indicator
+from meshkit_chaos.slo import Band, Indicator, Objective
 
 EVERY_MS = 200
 
@@ -84,3 +85,17 @@ def test_a_restart_between_two_scrapes_hides_no_increase(good: str, before: int,
 class AlwaysScraped(SyntheticRun):
     def _silent(self, member: str, at: int) -> str:
         return ""
+
+
+class BackInOneRound(SyntheticRun):
+    def _silent(self, member: str, at: int) -> str:
+        return "connection refused" if member == "m1" and 3 * S < at <= 7 * S else ""
+
+
+@pytest.mark.parametrize(("during", "verdict"), [("hold", "pass"), ("revert", "inconclusive"), ("settle", "inconclusive")])
+def test_a_doubtful_increase_belongs_to_the_time_in_which_the_member_ran(during: str, verdict: str) -> None:
+    """The last scrape of the hold is at 6.9 s and the next finds m1 back, but a stopped process counted nothing."""
+    stay = Objective(id="quiet", form="stay", indicator="errors", during=during)
+    series = {"errors_total": lambda member, _: 1}
+    run = BackInOneRound(objectives=(stay,), indicators=(ERRORS,), series=series, verify=(), every=460 * MS)
+    assert judge_stay(run.record(), stay, ERRORS).verdict == verdict

@@ -56,7 +56,8 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
     """The total increase of an indicator's counters between two scrape rounds.
 
     If it is unknown, ``increase`` is None and ``reason`` is set. ``doubt`` is why the true increase may be larger. ``rose``
-    holds the time ranges in which the increase can have happened.
+    holds the time ranges in which the increase can have happened. ``may_have_risen`` also covers the doubtful increases; it is
+    empty if they may have happened at any time.
     """
 
     tick: int
@@ -66,6 +67,7 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
     reason: str = ""
     doubt: str = ""
     rose: _Spans = ()
+    may_have_risen: _Spans = ()
     per_interval: IntervalBounds = IntervalBounds(0, 0, 0)
     staggered: StaggeredBounds | None = None
 
@@ -79,6 +81,8 @@ class _Step(Struct, frozen=True):
     rise: float
     doubt: str
     when: _Spans
+    doubted: _Spans
+    """When the further increase that ``doubt`` describes can have happened."""
     recent: tuple[Increase, ...]
     rise_before: float = 0
 
@@ -185,13 +189,15 @@ class CounterTracker:
             return None
         rise, doubt = _series_increase(labels, later.values[labels], last, later, facts.windows, continuous=continuous)
         when: _Spans = ((self._since, later.round.end),)
+        doubted = when
         if last is not None and (earlier.reason or not continuous):
             unseen, kept = (min(last.since, self._since), later.round.end), 0 < last.value <= later.values[labels]
             when = _counting_periods(label(labels, "member"), *unseen, facts.windows, counter_kept=kept)
+            doubted = _counting_periods(label(labels, "member"), *unseen, facts.windows, counter_kept=False)
         if last is None or not self._every:
-            return _Step(rise, doubt, when, (Increase(rise),))
+            return _Step(rise, doubt, when, doubted, (Increase(rise),))
         recent = recent_increases(rise, last.read, read, last.step.recent if last.step else (), every=self._every)
-        return _Step(rise, doubt, when, recent, last.step.rise if last.step else rise)
+        return _Step(rise, doubt, when, doubted, recent, last.step.rise if last.step else rise)
 
 
 def _read_timing(a_round: Round, sampled: int, durations: SeriesLike | None) -> ReadTiming:
@@ -264,11 +270,12 @@ def _build_span(earlier: _RoundCounters, later: _RoundCounters, steps: list[_Ste
         return CounterSpan(tick=later.round.tick, start=start, end=end, increase=None, reason=reason)
     increase, uncertainties = sum((step.rise for step in steps), 0.0), [step.doubt for step in steps]
     missing = later.lack or earlier.lack
-    uncertainties += [
+    gaps = [
         missing or _describe_vanished_counter(labels, later.held) for labels in earlier.values.keys() - later.values.keys()
     ] or [missing]
-    uncertainty = "; ".join(sorted(set(filter(None, uncertainties))))
-    rises = [step for step in steps if step.rise]
+    uncertainty = "; ".join(sorted(set(filter(None, (*uncertainties, *gaps)))))
+    rose = {span for step in steps if step.rise for span in step.when}
+    doubted = {span for step in steps if step.doubt for span in step.doubted}
     bounds = [bound_per_interval(step.recent) for step in steps]
     return CounterSpan(
         tick=later.round.tick,
@@ -276,7 +283,8 @@ def _build_span(earlier: _RoundCounters, later: _RoundCounters, steps: list[_Ste
         end=end,
         increase=increase,
         doubt=uncertainty,
-        rose=tuple(sorted({span for step in rises for span in step.when})),
+        rose=tuple(sorted(rose)),
+        may_have_risen=() if any(gaps) else tuple(sorted(rose | doubted)),
         per_interval=IntervalBounds(*(sum(one[bound] for one in bounds) for bound in range(3))),
     )
 

@@ -52,8 +52,8 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
     query reads any.
 
     ``value`` is the query's value, or the counter's increase. ``reason`` explains an unknown or bad state. ``lost`` is true if
-    the state is unknown because the probe itself failed. ``rose`` holds the time ranges in which a bad increase can have
-    happened.
+    the state is unknown because the probe itself failed. ``rose`` holds the time ranges in which a bad or doubtful increase
+    can have happened.
     """
 
     tick: int
@@ -273,7 +273,8 @@ def _classify_span(span: CounterSpan, band: Band) -> IndicatorPoint:
     """
     state = band.assess(span.increase)
     reason = span.reason if state == "unknown" else ""
-    if state != "unknown" and span.doubt and not _exceeds_threshold(span.increase or 0, band):
+    doubtful = state != "unknown" and bool(span.doubt) and not _exceeds_threshold(span.increase or 0, band)
+    if doubtful:
         state, reason = "unknown", span.doubt
     elif state != "unknown" and not _holds_for_one_interval(span, band):
         state, reason = "unknown", "samples were late or missing, so the increase within one interval is unknown"
@@ -281,6 +282,7 @@ def _classify_span(span: CounterSpan, band: Band) -> IndicatorPoint:
         state, reason = "unknown", "the members were scraped at different times, and their rates changed in between"
     rose = span.rose if state == "bad" and band.assess(0) == "good" else ()
     start, end = (min(rose)[0], max(until for _, until in rose)) if rose else (span.start, span.end)
+    rose = span.may_have_risen if doubtful and band.assess(0) == "good" else rose
     return IndicatorPoint(tick=span.tick, start=start, end=end, value=span.increase, state=state, reason=reason, rose=rose)
 
 

@@ -297,7 +297,8 @@ def _find_counter_outages(
     phase ``spans`` is certain.
     """
     possible = [when for point in points if point.state != "good" for when in point.rose or ((point.start, point.end),)]
-    possible += [(sample.start, sample.end) for sample in samples if sample.state == "unknown"]
+    located = {point.tick for point in points if point.rose}
+    possible += [(sample.start, sample.end) for sample in samples if sample.state == "unknown" and sample.end not in located]
     union = _merge_intervals(possible)
     ongoing = union[-1:] if samples[-1].state != "good" else []
     doubtful = tuple(_Outage(*when, (0, 0), when, unknown=False, unfinished=when in ongoing) for when in union)
@@ -526,7 +527,7 @@ def _build_stay_finding(
     hints += [f"unknown because {reasons}"] if reasons and verdict == "inconclusive" else []
     if verdict == "inconclusive" and (all_points := observed_points(record, indicator)) and all_points[-1].state == "bad":
         hints.append(f"{name} was still bad when the run ended, so the length of that outage is unknown")
-    if verdict == "inconclusive" and any(point.rose for point in points):
+    if verdict == "inconclusive" and any(point.rose and point.state == "bad" for point in points):
         hints.append("a counter shows only that it rose between two scrapes; scrape more often to narrow down the time")
     if tolerated[1] and objective.tolerate is None and objective.during:
         hints.append("by default, an outage of two samples is tolerated; set `tolerate: 0s` to tolerate none")
