@@ -1,4 +1,4 @@
-"""Tests of a real member that is restarted by a revert, and never becomes ready."""
+"""Tests of a real member that is restarted by a revert or a fault, and never becomes ready."""
 
 import json
 import sys
@@ -14,30 +14,34 @@ if os.path.exists("started"):
 open("started", "w").close()
 http.server.ThreadingHTTPServer((sys.argv[1], int(sys.argv[2])), http.server.SimpleHTTPRequestHandler).serve_forever()
 """
+KILL = {"fault": "kill", "hold": "1s"}
 HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
 
 
 @pytest.mark.parametrize(
-    ("on_restart", "need", "limit", "verdict"),
+    ("on_restart", "need", "limit", "verdict", "step"),
     [
-        ("time.sleep(600)", "all", "1s", "fail"),
-        ("time.sleep(1); sys.exit(1)", "all", "1s", "fail"),
-        ("time.sleep(600)", "all", "30s", "inconclusive"),
-        ("time.sleep(600)", "any", "1s", "inconclusive"),
+        ("time.sleep(600)", "all", "1s", "fail", KILL),
+        ("time.sleep(1); sys.exit(1)", "all", "1s", "fail", KILL),
+        ("time.sleep(600)", "all", "30s", "inconclusive", KILL),
+        ("time.sleep(600)", "any", "1s", "inconclusive", KILL),
+        ("time.sleep(600)", "all", "1s", "fail", {"fault": "restart"}),
+        ("time.sleep(2); sys.exit(1)", "all", "1s", "fail", {"fault": "restart"}),
+        ("time.sleep(600)", "any", "1s", "inconclusive", {"fault": "restart"}),
     ],
-    ids=["hangs", "crashes", "limit-not-reached", "not-needed"],
+    ids=["hangs", "crashes", "limit-not-reached", "not-needed", "restart-hangs", "restart-crashes", "restart-not-needed"],
 )
-def test_a_member_that_never_returns_misses_its_limit(tmp_path, on_restart, need, limit, verdict):
+def test_a_member_that_never_returns_misses_its_limit(tmp_path, on_restart, need, limit, verdict, step):
     """Otherwise a hang would be better than a slow start, because a retry replaces an inconclusive run."""
     (tmp_path / "server.py").write_text(SERVER % on_restart)
     command = [sys.executable, "${environment.dir}/server.py", "${member.host}", "${member.port.http}"]
     environment = {"version": 1, "name": "lab", "kind": "process", "members": ["a", "b"], "ports": ["http"], "command": command}
-    (tmp_path / "lab.yaml").write_text(yaml.safe_dump(environment | {"ready": HTTP | {"within": "20s"}}))
+    (tmp_path / "lab.yaml").write_text(yaml.safe_dump(environment | {"ready": HTTP | {"within": "8s"}}))
     scenario = {
         "id": "killed",
         "title": "Killed",
         "steady_state": {"for": "1s", "within": "20s", "indicators": ["serving"]},
-        "steps": [{"fault": "kill", "target": {"names": ["a"]}, "hold": "1s"}],
+        "steps": [step | {"target": {"names": ["a"]}}],
         "objectives": [{"recover": "serving", "within": limit}],
         "rollback": {"within": "4s"},
     }

@@ -67,7 +67,7 @@ def judge_recovery_time(
         return objective_finding(objective, "inconclusive", f"objective {objective.id} has no limit", hint="add `within` to it")
     origins = find_origins(record, objective, objectives)
     result = _judge_origins(record, objective, indicator, origins, objectives)
-    if result.verdict == "inconclusive" and (unready := find_unready_origin(record, objective)):
+    if result.verdict != "fail" and (unready := find_unready_origin(record, objective)):
         late = _judge_origin(record, objective, indicator, origin=unready, objectives=objectives)
         return late if late.verdict == "fail" else result
     if result.verdict == "pass" and (left_out := steps_left_to_others(record, objective, objectives)):

@@ -140,22 +140,23 @@ def find_main_origin(record: Record, objective: Objective) -> Origin | str:
 
 
 def find_unready_origin(record: Record, objective: Objective) -> Origin | None:
-    """Return the revert from which an objective is measured, if it started its members but they never became ready.
+    """Return the revert or restart from which an objective is measured, if it started its members but they never became ready.
 
     Such a run cannot pass, but its samples can show that the limit was missed.
     """
     windows = [one for one in find_injections(record) if objective.after in (None, step_of(one.node))]
-    pending = [one for one in windows if one.undone is None]
+    pending = [one for one in windows if one.undone is None or one.failed]
     if objective.type.starts_at == "injection" or len(pending) != 1:
         return None
     (window,) = pending
-    if window.started_unready is None or window.revert_intended is None:
+    begun = window.intended if window.failed else window.revert_intended
+    if window.started_unready is None or begun is None:
         return None
     return Origin(
         name=f"{window.node} started the new process",
         node=window.node,
         since=window.intended,
-        begun=window.revert_intended,
+        begun=begun,
         acknowledged=window.started_unready,
         seqs=window.seqs,
     )

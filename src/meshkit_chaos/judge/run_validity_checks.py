@@ -233,6 +233,10 @@ def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | 
     """Judge whether the fault of one inject node was injected, took effect on all targets, and lasted."""
     name = f"fault-bit-{node.id}"
     failed = [(entry.seq, event.reason) for entry, event in record.of(ev.FaultFailed) if event.node == node.id]
+    if failed and window is not None and window.restarts and window.started_unready is not None:
+        # An invalid run would hide the failure of a `recover` objective.
+        sentence = f"{node.step.fault} ({node.id}) started a new process, which did not become ready: {failed[0][1]}"
+        return assumption_finding(name, "inconclusive", sentence, (failed[0][0],))
     if failed:
         return assumption_finding(
             name, "invalid", f"{node.step.fault} ({node.id}) could not be injected: {failed[0][1]}", (failed[0][0],)

@@ -38,7 +38,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
     find_changed_members,
     run_undo_calls,
 )
-from meshkit_chaos.run.member_restart_timing import detect_start
+from meshkit_chaos.run.member_restart_timing import StartTimeBounds, detect_start
 from meshkit_chaos.run.runner_stall_detection import StallDetector
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, kind_of
@@ -98,7 +98,7 @@ class FaultExecutor:
         """
         node = next(node for node in self._plan.nodes if node.id == command.node)
         assert isinstance(node, InjectNode)
-        limit = self._lever_timeout(1)
+        limit, began, running = self._lever_timeout(1), self._clock.monotonic_ns(), StartTimeBounds()
         try:
             before = await self._observe()
             members, roles = await self._resolve_target(node, command, down=self._find_already_down(before, command))
@@ -109,7 +109,7 @@ class FaultExecutor:
                 async with detect_start(self._environment, self._clock, calls, replacing=before) as running:
                     await self._pull_levers(calls, limit, lasting=_hold_duration(node.step, node.deadline))
         except (ChaosError, TimeoutError) as error:
-            self._emit(ev.FaultFailed(node=node.id, reason=_describe_error(error, limit)))
+            self._emit(ev.FaultFailed(node=node.id, reason=_describe_error(error, limit), running=running.since_after(began)))
             return
         self._emit(ev.FaultInjected(node=node.id, running=running.since, starting=running.not_before))
         await self._await_effect(node.id, node.id)
@@ -400,15 +400,14 @@ class FaultExecutor:
                     tries += 1
                     async with detect_start(self._environment, self._clock, () if command.at_once else calls) as running:
                         problem = await self._try_undo(injection, calls, until=until, last_error=problem)
-                    first_start = first_start or (running.since if (running.since or 0) >= began else None)
+                    first_start = first_start or running.since_after(began)
                     if not problem or self._clock.monotonic_ns() + _RETRY_INTERVAL_S * 10**9 >= until:
                         break
                     await asyncio.sleep(_RETRY_INTERVAL_S)
                 time_left = self.stalls.total - stalled if problem else 0
         if problem:
-            was_down = isinstance(
-                find_lasting_call(injection.intent.calls), Kill | Stop
-            )  # otherwise the process may not be new
+            # After any other fault, the running process may not be new.
+            was_down = isinstance(find_lasting_call(injection.intent.calls), Kill | Stop)
             self._emit(ev.RevertFailed(node=node, reason=problem, running=first_start if was_down else None), sync=True)
             return
         await self._record_replaced_members(identities)

@@ -28,6 +28,10 @@ class StartTimeBounds:
         self.not_before: int | None = None
         self.since: int | None = None
 
+    def since_after(self, began: int) -> int | None:
+        """Return ``since``, unless the processes were already running at the time ``began``."""
+        return self.since if (self.since or 0) >= began else None
+
 
 @contextlib.asynccontextmanager
 async def detect_start(
@@ -44,11 +48,13 @@ async def detect_start(
         yield bounds
         return
     if isinstance(environment, SeesStarts):
-        yield bounds
-        start_times = [since for member in members if (since := environment.running_since(member)) is not None]
-        bounds.since = max(start_times) if len(start_times) == len(members) else None
-        if isinstance(environment, BoundsStarts) and bounds.since is not None:
-            bounds.not_before = max(environment.started_after(member) or 0 for member in members) or None
+        try:
+            yield bounds
+        finally:  # an action that fails may still have started the members
+            start_times = [since for member in members if (since := environment.running_since(member)) is not None]
+            bounds.since = max(start_times) if len(start_times) == len(members) else None
+            if isinstance(environment, BoundsStarts) and bounds.since is not None:
+                bounds.not_before = max(environment.started_after(member) or 0 for member in members) or None
         return
     poller = asyncio.create_task(_poll_until_started(environment, clock, bounds, _identities(members, replacing)))
     try:

@@ -134,7 +134,7 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     failed: str = ""
     revert_failed: str = ""
     started_unready: int | None = None
-    """When the members were running, if the revert started them and then failed."""
+    """When the members were running, if the injection or the revert started them and then failed."""
     seqs: tuple[int, ...] = ()
 
     @property
@@ -207,7 +207,7 @@ def _apply_event(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindo
         case ev.FaultInjected():
             return replace(window, injected=t, acted=_action_end(event.running, t), starting=event.starting)
         case ev.FaultFailed():
-            return replace(window, failed=event.reason)
+            return replace(window, failed=event.reason, started_unready=event.running)
         case ev.RevertIntended():
             return window if window.revert_intended is not None else replace(window, revert_intended=t)
         case ev.RevertDone():

@@ -185,10 +185,13 @@ class AdjustDone(Event, frozen=True, kw_only=True, tag="adjust.done"):
 
 
 class FaultFailed(Event, frozen=True, kw_only=True, tag="fault.failed"):
-    """An injection failed, or its target could not be resolved. In the second case, there is no ``fault.intended`` entry."""
+    """An injection failed, or its target could not be resolved. In the second case, there is no ``fault.intended`` entry.
+    If it restarted members that never became ready, they were running at the time ``running``.
+    """
 
     node: str
     reason: str
+    running: int | None = None
 
 
 class EffectObserved(Event, frozen=True, kw_only=True, tag="effect.observed"):
