@@ -2,11 +2,12 @@
 
 import json
 import re
+import time
 from pathlib import Path
 
 import pytest
 from gate_repository import git
-from life_model import FAST, MESH, SLOW
+from life_model import FAST, MESH, POLICY, SLOW
 from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
 from test_gate_advice import merge_suggested_override
 
@@ -186,3 +187,39 @@ def test_a_branch_cannot_hide_failed_runs_with_retries(tmp_path, monkeypatch, wa
         )
         merge_suggested_override(build)
     assert gate_decision(build)["open"]
+
+
+def test_the_advice_after_a_rename_covers_each_cluster(tmp_path, monkeypatch):
+    """The runs under the old id show each cluster's ``--env``."""
+    start_repository(tmp_path, monkeypatch)
+    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
+    for cluster in ("eu", "us"):
+        Path(f"{cluster}.yaml").write_text(MESH % FAST)
+    commit_and_push()
+    for cluster in ("eu", "us"):
+        imported_run("--env", f"{cluster}.yaml", "--subject", f"cluster={cluster}")
+    write_scenarios("b", more="    was: a\n")
+    (item,) = gate_decision(commit_and_push())["items"]
+    assert [re.search(r"run b .*--env (\S+)", line)[1] for line in item["commands"]] == ["eu.yaml", "us.yaml"]
+
+
+def test_the_advice_restores_a_deleted_scenario_from_main(tmp_path, monkeypatch):
+    """A pull request has a newer and relaxed version."""
+    start_repository(tmp_path, monkeypatch, "fresh: 1h\n")
+    Path("slow.yaml").write_text(MESH % SLOW)
+    build = commit_and_push()
+    write_scenarios("a", "late")
+    reviewed = commit_and_push()
+    with monkeypatch.context() as earlier:
+        earlier.setattr(time, "time_ns", lambda now=time.time_ns: now() - 2 * 3600 * 10**9)
+        imported_run("late", "--env", "slow.yaml", commit=build)
+    git("checkout", "-qb", "pr")
+    write_scenarios("a", "late", limit=9)
+    with monkeypatch.context() as later:
+        later.setenv("GIT_COMMITTER_DATE", "2037-01-01T00:00:00Z")
+        commit_and_push()
+    git("checkout", "-q", "main")
+    write_scenarios("a")
+    commit_and_push()
+    (item,) = (one for one in gate_decision(build)["items"] if one["scenario"] == "late")
+    assert f"git restore --source {reviewed[:12]}" in item["remedy"]

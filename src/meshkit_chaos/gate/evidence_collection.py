@@ -180,7 +180,7 @@ def gather_evidence(
         tested=tested,
         set_aside=_group_by_scenario(one for one in found if not one.counts),
         vanished=_find_vanished_results(reader, subject, recent, found=found),
-        trail=_load_preceding_results(reader, tuple(dict.fromkeys((*suspects, *with_variables))), tested, selections),
+        trail=_load_preceding_results(reader, tuple(dict.fromkeys((*suspects, *with_variables))), tested, selections, names),
         baseline=_load_baseline(reader, policy, subject, selections=selections, renamed=renamed, now=now),
         exercised=_last_exercised_times(reader, policy, known, now=now),
         nightly_expected=at,
@@ -251,6 +251,7 @@ def _load_preceding_results(
     not_passed: tuple[str, ...],
     tested: dict[str, tuple[PastScenario, ...]],
     selections: tuple[SelectedScenarios, ...],
+    renamed: Mapping[str, tuple[str, ...]],
 ) -> dict[str, tuple[PastScenario, ...]]:
     """Load the recent results, from any build, of the scenarios that this build did not pass, by scenario.
 
@@ -275,7 +276,7 @@ def _load_preceding_results(
                 missing_by_cluster.setdefault(cluster, {})[name] = None
     # Earlier runs in a cluster show which environment a suggested command must use there.
     queries += [
-        restrict_to_cluster(cluster, ResultQuery(scenarios=tuple(names), newest=MAX_EARLIER_RESULTS))
+        restrict_to_cluster(cluster, ResultQuery(scenarios=_with_other_ids(names, renamed), newest=MAX_EARLIER_RESULTS))
         for cluster, names in missing_by_cluster.items()
     ]
     queries += [ResultQuery(scenarios=tuple(names), before=before, newest=TRAIL_LENGTH) for before, names in until.items()]

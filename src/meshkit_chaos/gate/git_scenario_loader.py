@@ -147,9 +147,13 @@ class GitScenarios:
         return self._environment(used.path, definition.commit)
 
     def find_deleted(self, scenario: str, file: str) -> DefinedScenario | None:
-        """Return the last version of a scenario that ``file`` once had on any branch, with the files that a rerun needs."""
-        search = ("log", "--all", "--full-history", "--format=%H", f"--max-count={_MAX_RELABELS}", "--", f":(literal){file}")
-        versions = (one for commit in git_output(Path(), *search).split() for one in self._scenarios_at(commit))
+        """Return the last version of a scenario that ``file`` once had, with the files that a rerun needs.
+
+        Reviewed versions come first, because a pull request may have relaxed the scenario.
+        """
+        options = ("--full-history", "--format=%H", f"--max-count={_MAX_RELABELS}", "--", f":(literal){file}")
+        commits = (commit for refs in (self._ref, "--all") for commit in git_output(Path(), "log", refs, *options).split())
+        versions = (one for commit in commits for one in self._scenarios_at(commit))
         found = next((one for one in versions if (one.file, one.scenario.id) == (os.path.normpath(file), scenario)), None)
         return self._restores().plan_restores([found])[0] if found is not None else None
 

@@ -80,13 +80,15 @@ class RequiredScenario:
     """See ``Evidence``."""
     merged_ids: tuple[str, ...] = ()
     """The scenario's other ids under which some of ``own`` were recorded."""
+    former_trail: tuple[PastScenario, ...] = ()
+    """The newest results under the scenario's other ids. They show how it is tested in each cluster."""
     misplaced: str = ""
     """Why a pass that was recorded for the build tested another commit's settings."""
 
     @property
     def command_templates(self) -> tuple[PastScenario, ...]:
         """The earlier results whose command-line options a suggested rerun command can copy, best first."""
-        usable = [one for one in self.trail if one.context.environment not in self.foreign_environments]
+        usable = [one for one in (*self.trail, *self.former_trail) if one.context.environment not in self.foreign_environments]
         siblings = (one for one in self.siblings if in_required_class(self.requirement, one))
         earlier = [one for one in usable if in_required_class(self.requirement, one)]
         return (*self.own, *usual_environment_first((*siblings, *usable), earlier))
@@ -177,6 +179,9 @@ def build_required_scenario(
         vanished=tuple(one for one in evidence.vanished.get(scenario, ()) if one.invocation not in ignored),
         other_class=tuple(one for one in tested if one not in own),
         trail=_filter_trail(requirement, evidence.trail.get(scenario, ())),
+        former_trail=_filter_trail(
+            requirement, tuple(one for name in evidence.names.get(scenario, ()) for one in evidence.trail.get(name, ()))
+        ),
         now=now,
         set_aside=evidence.set_aside.get(scenario, ()),
         relaxed=evidence.eased.get(scenario),
