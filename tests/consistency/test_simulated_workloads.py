@@ -723,7 +723,9 @@ def test_every_member_must_answer_claims(monkeypatch, outcome, times, verdict):
 
     monkeypatch.setattr(WorkloadStore, "apply", stay_silent)
     write_scenarios(workload=make_workload("claims"), steps=[{"wait": "2s"}], objectives=[{"consistent": "data"}])
-    assert simulate("")["consistent-data"].verdict == verdict
+    finding = simulate("")["consistent-data"]
+    assert finding.verdict == verdict
+    assert verdict != "pass" or ("node-3 did not answer" in finding.history.untested) == (outcome == "unknown")
 
 
 @pytest.mark.parametrize("members", ["sticky", "each", "random"])
@@ -1004,12 +1006,15 @@ def test_an_allowed_loss_does_not_cover_old_data(monkeypatch, kind, lose, verdic
     ("late", "tolerate", "verdict"),
     [({58}, "2500ms", "inconclusive"), ({55, 60, 61}, "2s", "inconclusive"), ({58}, "5s", "pass"), ((), "2500ms", "fail")],
 )
-def test_a_timeout_does_not_split_a_violation(monkeypatch, late, tolerate, verdict):
-    """The third member leads too for 18 checks, or 3.6 s, and answers some of them too late."""
+@pytest.mark.parametrize("error", ["timeout", "closed"])
+def test_an_error_does_not_split_a_violation(monkeypatch, late, tolerate, verdict, error):
+    """The third member leads too for 18 checks, or 3.6 s, and does not answer some of them."""
     asked = count()
 
     async def answer(environment, member, check, limit, *, probe):
         number = next(asked) if member == "node-3" else 0
+        if number in late and error == "closed":
+            return CheckResult(False, "the connection was closed")
         if number in late:
             await asyncio.sleep(limit.seconds + 1)
         return CheckResult(member == "node-1" or 50 <= number < 68)
@@ -1022,3 +1027,21 @@ def test_a_timeout_does_not_split_a_violation(monkeypatch, late, tolerate, verdi
     write_scenarios({"always": "leaders", "tolerate": tolerate}, indicators=indicators, steps=steps)
     monkeypatch.setattr(Prober, "set_accelerated", lambda *_, **__: None)
     assert simulate("")["always-leaders"].verdict == verdict
+
+
+@pytest.mark.parametrize(("early", "mentioned"), [(range(2, 6), True), ((), False)])
+def test_a_pass_mentions_a_violation_before_the_last_baseline(monkeypatch, early, mentioned):
+    """Two members lead while the system starts, so the baseline begins again."""
+    asked = count()
+
+    async def answer(environment, member, check, limit, *, probe):
+        return CheckResult(member == "node-1" or (member == "node-3" and next(asked) in early))
+
+    monkeypatch.setattr(ScriptedEnvironment, "_simulate_check", answer)
+    probe = {"http": {"url": "http://${member.host}:1/"}}
+    indicators = {"leaders": {"probe": probe, "promql": 'sum(probe_success{probe="leaders"})', "good": "<= 1"}}
+    steady = {"for": "2s", "within": "9s", "indicators": ["leaders"]}
+    steps = [{"fault": "kill", "target": {"names": ["node-2"]}, "hold": "2s"}]
+    write_scenarios({"always": "leaders"}, indicators=indicators, steps=steps, steady_state=steady)
+    finding = simulate("")["always-leaders"]
+    assert (finding.verdict, "before the system became steady" in finding.sentence) == ("pass", mentioned)

@@ -34,18 +34,25 @@ def describe_unanswered_probe(record: Record, indicator: Indicator, points: Sequ
     probe = next((one.probe for one in indicators if counted and one.probe and one.probe.name == counted[1]), None)
     if probe is not None and indicator.band.assess(1) == "good" and not any(one.value for one in points):
         return f"the probe {probe.name} never succeeded on any member"
-    if probe is None or probe.asked_from:
+    if probe is None:
         return ""
     at_limit = {one.tick for one in points if one.value is not None and indicator.band.assess(one.value + 1) == "bad"}
     bad = {one.tick for one in points if one.state == "bad"}
-    for member, timeouts in _find_timeouts(record, probe):
-        doubtful = (timeouts & at_limit) - bad
+    interruptions = _find_interruptions(points)
+    for member, timeouts in (("a member", set[int]()), *(() if probe.asked_from else _find_timeouts(record, probe))):
+        doubtful = ((timeouts | interruptions) & at_limit) - bad
         for _, group in groupby((one.tick for one in points), key=(doubtful | bad).__contains__):
             ticks = list(group)
             if not doubtful.isdisjoint(ticks) and len(ticks) > _TOLERATED_ROUNDS and ticks[-1] - ticks[0] > tolerate_ns:
                 lasting = format_duration(ticks[-1] - ticks[0])
                 return f"it may have been bad for {lasting}, because {member} did not always answer the probe {probe.name}"
     return ""
+
+
+def _find_interruptions(points: Sequence[IndicatorPoint]) -> set[int]:
+    """Return the rounds of each very short gap between two violations, which an error such as a closed connection can cause."""
+    runs = [(is_bad, [one.tick for one in group]) for is_bad, group in groupby(points, key=lambda one: one.state == "bad")]
+    return {tick for is_bad, ticks in runs[1:-1] if not is_bad and len(ticks) <= _TOLERATED_ROUNDS for tick in ticks}
 
 
 def _find_timeouts(record: Record, probe: Probe) -> Iterator[tuple[str, set[int]]]:

@@ -22,6 +22,7 @@ from meshkit_chaos.text_formatting import format_count, format_duration, format_
 _SHORTEST_FAULT_NS: Final = 10**9
 """How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""
 _LAST_CLAIMS: Final = 10
+_UNANSWERED_CLAIMS: Final = 3
 _NO_CONTENTION: Final = "no client asked a granting member for a lock that another client held"
 _SUSPICIOUS_CAS_FAILURES: Final = 50
 """Contention fails many compare-and-sets, but hardly this many without one success."""
@@ -81,6 +82,7 @@ def _evaluate_history(record: Record, workload: Workload) -> tuple[HistoryResult
         _describe_avoided_members(record, workload, operations),
         _describe_outvoted_members(record, workload, operations),
         _describe_lock_gaps(workload, operations),
+        _describe_unanswered_claims(record, operations),
     )
     return _check_workload(record, workload, operations), "".join(gaps)
 
@@ -176,6 +178,18 @@ def _find_silent_members(record: Record, operations: Sequence[Operation]) -> str
 
     silent = sorted(member for member, own in claims.items() if is_silent(own))
     return f"{format_list(silent)} gave no usable answer to `claim`, and may have held the lock too" if silent else ""
+
+
+def _describe_unanswered_claims(record: Record, operations: Sequence[Operation]) -> str:
+    """Return a clause that names the members which left several claims in a row unanswered without being faulted, or ""."""
+    faults = [(one.members, one.intended, one.reverted or NEVER) for one in fault_windows(record)]
+    streaks, silent = Counter[str](), set[str]()
+    for one in (one for one in operations if one.f == "claim"):
+        member, start, end = one.member or "", one.start_ns or 0, one.end_ns or NEVER
+        faulted = any(member in members and began <= end and start <= ended for members, began, ended in faults)
+        streaks[member] = streaks[member] + 1 if one.outcome == "unknown" and not faulted else 0
+        silent |= {member} if streaks[member] >= _UNANSWERED_CLAIMS else set()
+    return f"; {format_list(sorted(silent))} did not answer some claims, and may have held the lock then" if silent else ""
 
 
 def _describe_avoided_members(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:
