@@ -223,3 +223,25 @@ def test_the_advice_restores_a_deleted_scenario_from_main(tmp_path, monkeypatch)
     commit_and_push()
     (item,) = (one for one in gate_decision(build)["items"] if one["scenario"] == "late")
     assert f"git restore --source {reviewed[:12]}" in item["remedy"]
+
+
+def test_a_run_records_the_files_of_its_commit(tmp_path, monkeypatch):
+    """The gate needs them once a squash has replaced the commit."""
+    start_repository(tmp_path, monkeypatch)
+    started = json.loads(Path(imported_run(), "invocation.jsonl").read_text().splitlines()[0])
+    assert git("rev-parse", "HEAD^{tree}") in json.dumps(started)
+
+
+@pytest.mark.parametrize("mistake", ["titel:", "title: ["])
+def test_a_broken_file_of_a_hotfix_gets_no_command_for_a_scenario_of_main(tmp_path, monkeypatch, mistake):
+    """The command would fail, because the branch does not have that scenario."""
+    start_repository(tmp_path, monkeypatch, 'branches: [main, "release/*"]\n')
+    git("branch", "release/1")
+    write_scenarios("a", "b")
+    commit_and_push()
+    imported_run()
+    git("checkout", "-q", "release/1")
+    Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("title:", mistake))
+    decision = gate_decision(commit_and_push())
+    assert not decision["open"]
+    assert not [line for item in decision["items"] for line in item["commands"] if "run b" in line]

@@ -8,12 +8,15 @@ from life_model import SCENARIO, SCENARIOS
 from life_oracle import Scenario
 from msgspec import structs
 
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
-from meshkit_chaos.history.data_model import RecordedScenarios
+from meshkit_chaos.history.data_model import RecordedScenarios, RunContext
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 ENVIRONMENT = "version: 1\nname: lab\nkind: process\nmembers: {count: 1, name: node}\ncommand: ['%s']\n"
@@ -108,3 +111,26 @@ def test_a_launcher_script_shows_what_else_belongs_to_the_build(script, changed,
 def test_interpreted_code_is_the_same_if_only_the_overrides_changed(changed, opens):
     """An empty commit or a merged override fixes nothing. ``None``: git does not know the commits."""
     assert is_open(program="python3", changed=changed) == opens
+
+
+@pytest.mark.parametrize("declared", [False, True])
+@pytest.mark.parametrize(
+    ("pruned", "later_failures", "tree", "opens"),
+    [(False, 0, "same", False), (True, 0, "same", False), (False, 30, "same", False), (True, 0, "other", True)],
+)
+def test_the_same_code_is_recognized_without_its_commit_or_record(declared, pruned, later_failures, tree, opens):
+    """The clone lacks the failing commit, and the failure may be pruned or followed by those of many pull requests."""
+
+    def result(verdict, code, **details):
+        made = make_result(verdict, **details)
+        facts = BinaryFacts(path="meshd", digest=code, size=1, format="elf", binary_class="native", name="meshd")
+        executables = (facts,) if declared else ()
+        runs = tuple(structs.replace(run, executables=executables) for run in made.runs)
+        return structs.replace(made, runs=runs, context=RunContext(tree=code, settings="equal"))
+
+    failed = result("fail", tree, commit="002471e", hours=40, invocation="old")
+    others = [result("fail", f"pr{n}", commit=f"pr{n}", hours=2 + n, invocation=f"pr{n}") for n in range(later_failures)]
+    reader = make_history(result("pass", "same", hours=1, invocation="new"), *others, *([] if pruned else [failed]))
+    reader.pruned_failures = lambda: (failed,) if pruned else ()
+    decision = evaluate_gate(reader, make_policy(), SUBJECT, NOW, Overrides(), sources=ScenarioSources(lambda _: None))
+    assert decision.open == opens

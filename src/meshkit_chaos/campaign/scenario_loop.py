@@ -90,8 +90,8 @@ class Campaign:
 
     ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
-    chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from`` and
-    ``ci_run`` are only recorded, as ``InvocationStarted`` describes.
+    chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
+    ``ci_run`` and ``tree`` are only recorded, as ``InvocationStarted`` describes.
     """
 
     out: Path
@@ -117,6 +117,7 @@ class Campaign:
     options: tuple[str, ...] | None = None
     built_from: str = ""
     ci_run: str = ""
+    tree: str = ""
 
 
 def run_campaign(campaign: Campaign, clock: Clock) -> InvocationVerdict:
@@ -154,6 +155,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         options=campaign.options,
         built_from=campaign.built_from,
         ci_run=campaign.ci_run,
+        tree=campaign.tree,
         scenarios=tuple(
             AnnouncedScenario(
                 id=scenario.id,

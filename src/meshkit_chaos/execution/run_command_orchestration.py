@@ -34,6 +34,7 @@ from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTar
 from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results
 from meshkit_chaos.execution.run_progress_output import live_progress
 from meshkit_chaos.exit_status import note_results_directory
+from meshkit_chaos.gate.commit_name_resolution import tree_hash
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
@@ -160,6 +161,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     options=tuple(map(redact_text, target.to_arguments())),
                     built_from=portable_path(run_target.description.path) if target.built else "",
                     ci_run=ci_run_url(os.environ),
+                    tree=tree_hash(options.subject.get("commit", ""), Path()),
                     control=options.control,
                     moment=options.moment,
                     stop_reason=signals.stop_reason,

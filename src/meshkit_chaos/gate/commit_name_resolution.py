@@ -26,6 +26,13 @@ def full_hash(name: str, folder: Path) -> str:
     )
 
 
+def tree_hash(name: str, folder: Path) -> str:
+    """Return the hash of a commit's files, or an empty string if git does not know the commit. ``name`` may be such a hash."""
+    return (
+        git_output(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{tree}}") if name.strip() else ""
+    )
+
+
 def pin_subject(labels: dict[str, str], folder: Path) -> dict[str, str]:
     """Return the labels that identify a build, with git names that can move replaced, ready to be stored.
 

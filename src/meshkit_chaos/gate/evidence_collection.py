@@ -36,7 +36,7 @@ LOOKBACK: Final = Duration.parse("14d")
 MAX_DIGEST_RESULTS: Final = 30
 """The number of newest results per scenario that are searched for a digest. A commit's results have no limit."""
 MAX_FAILURES: Final = 10
-"""The number of other commits' failures per scenario that are searched for the build's binaries, with ``match: commit``."""
+"""With ``match: commit``, how many of a scenario's failures before ``LOOKBACK`` are searched for the build's binaries."""
 TRAIL_LENGTH: Final = 20
 """The number of a scenario's newest results that are read to find when a problem began."""
 _FULL_HASH_LENGTH: Final = 40
@@ -142,7 +142,8 @@ def gather_evidence(
     by_name = _load_commit_results(reader, subject)
     by_commit = tuple(one for one in by_name if subject.tested_by(one, "commit"))
     unknown = _find_unknown_scenarios(recent, subject, {one.scenario for one in (*known, *by_commit)})
-    pruned = tuple(one for one in reader.pruned_failures() if subject.tested_by(one, policy.match))
+    all_pruned = reader.pruned_failures()
+    pruned = tuple(one for one in all_pruned if subject.tested_by(one, policy.match))
     labelled = (*known, *by_commit, *pruned, *_load_protected_labels(reader, policy, known))
     defined = {one.scenario.id for one in files.defined} if files else set()
     labels = [one.labels for one in files.defined] if files else []
@@ -164,11 +165,11 @@ def gather_evidence(
     if files:  # the build may have run a scenario under another id
         scenarios = _with_other_ids(scenarios, renamed)
     names = {name: renamed[name] for name in scenarios if name in renamed}
-    failing = _load_failures(reader, policy, _with_other_ids(scenarios, names))
+    failing = _load_failures(reader, policy, _with_other_ids(scenarios, names), now=now)
     found = _load_build_results(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now)
     found = tuple(with_required_tolerance(one, files, renamed.get(one.scenario, ())) for one in found)
     tested = _group_by_scenario(one for one in found if one.counts)
-    against = find_attributed_failures(subject, policy.match, found=found, pruned=pruned, failing=failing, names=names)
+    against = find_attributed_failures(subject, policy.match, found=found, pruned=all_pruned, failing=failing, names=names)
     suspects = tuple(name for name in scenarios if name in against or not _all_real_results_pass(tested.get(name, ())))
     # Advice copies a run's variables only if earlier runs show that they are usual.
     with_variables = (name for name in scenarios if any(one.context.variables for one in tested.get(name, ())))
@@ -357,14 +358,17 @@ def _load_protected_labels(reader: HistoryReader, policy: Policy, known: tuple[P
         yield from reader.results(ResultQuery(scenarios=unselected, newest=MAX_EARLIER_RESULTS, invalidated=True))
 
 
-def _load_failures(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...]) -> tuple[PastScenario, ...]:
+def _load_failures(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...], *, now: int) -> tuple[PastScenario, ...]:
     """Load the failures of each scenario, from any build.
 
-    Any of them may match this build by digest, so all are loaded then. Otherwise the newest are enough.
+    Any of them may match this build by digest, so all are loaded then. Otherwise the recent ones and a few more are enough.
     """
-    newest = None if policy.match == "digest" else MAX_FAILURES * policy.cluster_count
-    query = ResultQuery(scenarios=scenarios, verdicts=("fail",), newest=newest, invalidated=True)
-    return reader.results(query) if scenarios else ()
+    query = ResultQuery(scenarios=scenarios, verdicts=("fail",), invalidated=True)
+    if not scenarios or policy.match == "digest":
+        return reader.results(query) if scenarios else ()
+    since, older = _lookback_start(policy, now), MAX_FAILURES * policy.cluster_count
+    recent = reader.results(structs.replace(query, since=since))
+    return (*recent, *reader.results(structs.replace(query, before=since, newest=older)))
 
 
 def _load_unselected_failures(
@@ -372,7 +376,8 @@ def _load_unselected_failures(
 ) -> tuple[PastScenario, ...]:
     """Load the failures that may match the build by digest, for the scenarios that the policy does not select."""
     unselected = tuple(one.scenario for one in known if one.scenario not in selected)
-    return _load_failures(reader, policy, unselected) if policy.match == "digest" else ()
+    query = ResultQuery(scenarios=unselected, verdicts=("fail",), invalidated=True)
+    return reader.results(query) if unselected and policy.match == "digest" else ()
 
 
 def _find_unknown_scenarios(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.commit_name_resolution import full_hash
+from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
 from meshkit_chaos.gate.git_access import read_committed_file
 from meshkit_chaos.gate.policy_data_model import Policy
@@ -333,8 +333,8 @@ class GitScenarios:
         return frozenset(one.environment for one in self._scenarios_at(full_hash(commit, self._folder)))
 
     def changed_files(self, commit: str, other: str) -> tuple[str, ...] | None:
-        """Return the files that differ between two commits, or None if git does not know both."""
-        commits = [full_hash(name, self._folder) for name in (commit, other)]
+        """Return the files that differ between two commits or trees, or None if git does not know both."""
+        commits = [tree_hash(name, self._folder) for name in (commit, other)]
         if not all(commits):
             return None
         names = git_output(self._folder, "diff", "--name-only", "--no-renames", "--no-relative", "-z", *commits)

@@ -40,10 +40,11 @@ def find_attributed_failures(
     """Return, by scenario, the failures that count against a build although they are not among its ordinary results.
 
     These were marked as invalid, were pruned, are stored under a scenario's other id, or come from the same binaries under
-    another commit. ``found``: the build's results. ``failing``: failures of any build, some of which may have the same
-    binaries. ``names``: the other ids of each renamed scenario.
+    another commit. ``found``: the build's results. ``pruned`` and ``failing``: failures of any build, some of which may
+    have the same binaries. ``names``: the other ids of each renamed scenario.
     """
-    own, pruned_results, failed = tuple(found), tuple(pruned), tuple(failing)
+    own, pruned_results = tuple(found), tuple(pruned)
+    failed = (*failing, *(one for one in pruned_results if not subject.tested_by(one, match)))
     failures = [
         *_invalidated_failures(own),
         *_pruned_failures(pruned_results, subject, match),

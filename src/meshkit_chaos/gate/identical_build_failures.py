@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 from msgspec import structs
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.evidence_collection import LOOKBACK, MAX_FAILURES, Evidence
+from meshkit_chaos.gate.evidence_collection import LOOKBACK, Evidence
 from meshkit_chaos.gate.hidden_failure_detection import same_binary_failure, with_former_id
 from meshkit_chaos.gate.intermittent_fix_confirmation import would_pass
 from meshkit_chaos.gate.policy_data_model import Policy
@@ -60,10 +60,9 @@ def add_identical_build_failures(
     since = min(one.at for one in newest.values()) - LOOKBACK.ns
     names = {name: (name, *evidence.names.get(name, ())) for name in newest}
     every = tuple(dict.fromkeys(other for others in names.values() for other in others))
-    query = ResultQuery(
-        scenarios=every, verdicts=("fail",), since=since, newest=MAX_FAILURES * policy.cluster_count, invalidated=True
-    )
-    failures = [one for one in reader.results(query) if not subject.tested_by(one, policy.match)]
+    stored = reader.results(ResultQuery(scenarios=every, verdicts=("fail",), since=since, invalidated=True))
+    pruned = (one for one in reader.pruned_failures() if one.at >= since)
+    failures = [one for one in (*stored, *pruned) if not subject.tested_by(one, policy.match)]
     for name, failed in ((name, one) for name, others in names.items() for one in failures if one.scenario in others):
         own = newest[name]
         if not _has_undeclared_program(failed) or _binary_digests(failed) != _binary_digests(own):
@@ -142,18 +141,38 @@ def _was_harder_than(failed: PastScenario, required: Scenario, evidence: Evidenc
 
 def _has_same_files(failed: PastScenario, own: PastScenario, sources: ScenarioSources, overrides_file: str) -> bool:
     """Return whether two results ran in equal environments, at commits that differ at most in the overrides file."""
-    changed = sources.changed_files(failed.subject.get("commit", ""), own.subject.get("commit", ""))
+    changed = _changed_files(failed, own, sources)
     if changed is None or any(posixpath.basename(path) != posixpath.basename(overrides_file) for path in changed):
         return False
-    return _is_same_system(_recorded_environment(sources.recorded, failed), _recorded_environment(sources.recorded, own))
+    return _has_same_environment(failed, own, sources)
+
+
+def _changed_files(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> tuple[str, ...] | None:
+    """Return the files that differ between two results' commits, or None if that is unknown.
+
+    A clone lacks the commits of a deleted branch, but has their tree if a squash kept it.
+    """
+    if failed.context.tree and failed.context.tree == own.context.tree:
+        return ()
+    return sources.changed_files(*(one.context.tree or one.subject.get("commit", "") for one in (failed, own)))
+
+
+def _has_same_environment(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> bool:
+    """Return whether two results ran the same commands with the same settings. A pruned result has only a digest of them."""
+    if failed.context.settings and failed.context.settings == own.context.settings:
+        return True
+    first, second = (_recorded_environment(sources.recorded, one) for one in (failed, own))
+    if first is None or second is None:
+        return False
+    return all(getattr(first, key) == getattr(second, key) for key in ("members", "dependencies", "vars", "env", "joined"))
 
 
 def _has_same_settings(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> bool:
     """Return whether two results ran in equal environments, with no known change to the files that those refer to."""
     environment = _recorded_environment(sources.recorded, own)
-    if environment is None or not _is_same_system(_recorded_environment(sources.recorded, failed), environment):
+    if environment is None or not all(_is_compiled_program(environment, member.command) for member in environment.members):
         return False
-    if not all(_is_compiled_program(environment, member.command) for member in environment.members):
+    if not _has_same_environment(failed, own, sources):
         return False
     launchers = "\n".join(map(sources.text_in_build, _launcher_paths(environment)))
     called = {word.rpartition("/")[2] for word in _SCRIPT_WORD.findall(_COMMENT_LINE.sub("", launchers))}
@@ -161,8 +180,7 @@ def _has_same_settings(failed: PastScenario, own: PastScenario, sources: Scenari
         return False  # the digest is the interpreter's
     if not (patterns := _config_file_globs(environment) | {word for word in called if "." in word.strip(".")}):
         return True
-    changed = sources.changed_files(failed.subject.get("commit", ""), own.subject.get("commit", ""))
-    names = {name for path in changed or () for name in path.split("/")}
+    names = {name for path in _changed_files(failed, own, sources) or () for name in path.split("/")}
     return not any(fnmatchcase(name, pattern) for name in names for pattern in patterns)
 
 
@@ -212,13 +230,6 @@ def _has_undeclared_program(result: PastScenario) -> bool:
 def _binary_digests(result: PastScenario) -> frozenset[tuple[str, str]]:
     """Return the (member, binary digest) pairs of a result."""
     return frozenset(pair for run in result.runs for pair in run.binaries.items())
-
-
-def _is_same_system(first: EnvironmentDescription | None, second: EnvironmentDescription | None) -> bool:
-    """Return whether two environments run the same commands with the same settings."""
-    if first is None or second is None:
-        return False
-    return all(getattr(first, key) == getattr(second, key) for key in ("members", "dependencies", "vars", "env", "joined"))
 
 
 def _is_compiled_program(environment: EnvironmentDescription, command: tuple[str, ...]) -> bool:

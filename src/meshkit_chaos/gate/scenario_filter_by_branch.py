@@ -52,6 +52,11 @@ def restrict_to_branch(
     if evidence.tested:
         unsure = (name for name, has in present.items() if has is None and name not in evidence.tested)
         remedies |= dict.fromkeys(unsure, _UNKNOWN_BRANCH_REMEDY.format(where))
+    if evidence.files is not None and evidence.files.invalid:
+        undefined = (name for name in left if present.get(name, True) is None and name not in evidence.tested)
+        remedies |= dict.fromkeys(
+            undefined, f"first repair {', '.join(evidence.files.invalid)}, which may define this scenario"
+        )
     not_required = tuple(sorted(absent - left - renames.keys()))
     stands_for = {old_id: name for name, old_id in ran_as.items()}
     return structs.replace(

@@ -80,7 +80,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     ``options``: the options of ``run`` that a repetition needs. ``built_from``: the environment file, if the run used a native
     build of it. ``settings``: a digest of the plan without the binaries under test. ``ci_run``: the CI run's URL. ``shard``:
-    the value of ``--shard``.
+    the value of ``--shard``. ``tree``: git's hash of the commit's files, which outlives a squash or an amendment.
     """
 
     options: tuple[str, ...] = ()
@@ -88,6 +88,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     settings: str = ""
     ci_run: str = ""
     shard: str = ""
+    tree: str = ""
 
     @property
     def file(self) -> str:

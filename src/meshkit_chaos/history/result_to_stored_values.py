@@ -99,6 +99,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         built_from=started.built_from,
         settings=plan_digest(record, binaries=False) if record is not None else "",
         ci_run=started.ci_run,
+        tree=started.tree,
         shard=next((one.removeprefix("shard:") for one in started.selection if one.startswith("shard:")), ""),
     )
     return context.with_file(started.file)
