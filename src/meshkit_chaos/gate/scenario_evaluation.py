@@ -198,8 +198,8 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
             case, "other-subject", f"the newest result is for {tested_build}, from {format_utc_minute(last.at)}", _RERUN_REMEDY
         )
     where = f"it is defined in {case.defined.file}, but " if case.defined is not None else ""
-    remedy = "run it for this build, and import the results"
-    return _first_run_item(case, "missing", f"{where}the history has no result for it", remedy)
+    scope = "of this build" if case.former_trail else "for it"
+    return _first_run_item(case, "missing", f"{where}the history has no result {scope}", _RERUN_REMEDY)
 
 
 def _each_cluster(case: RequiredScenario) -> str:
