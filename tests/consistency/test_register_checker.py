@@ -84,3 +84,8 @@ def test_verdicts(text, verdict):
 def test_an_exhausted_budget_is_inconclusive():
     """Without enough states, a history neither passes nor fails."""
     assert check("0 write 1; 0 read 1; 0 write 2; 0 read 2", "register", budget=1).verdict == "inconclusive"
+
+
+def test_a_value_that_nobody_wrote_needs_no_search():
+    """The budget does not reach the last read."""
+    assert check("0 write 1; 0 read 1; 0 write 2; 0 read 2; 0 write 1; 0 read 3", "register", budget=1).verdict == "fail"

@@ -626,7 +626,7 @@ def test_a_queue_is_not_read_from_one_member_only(monkeypatch, kind, own, verdic
 
 
 @pytest.mark.parametrize(("kind", "removes"), [("set", False), ("log", False), ("log", True)])
-@pytest.mark.parametrize(("delay_s", "anomalies"), [(2, set()), (9, {"lost"})])
+@pytest.mark.parametrize(("delay_s", "anomalies"), [(2, set()), (9, set()), (999, {"lost"})])
 def test_the_final_read_waits_for_writes_that_become_visible_late(monkeypatch, kind, removes, delay_s, anomalies):
     """A system that applies its writes asynchronously has not lost the last ones."""
     apply = WorkloadStore.apply
@@ -1045,3 +1045,45 @@ def test_a_pass_mentions_a_violation_before_the_last_baseline(monkeypatch, early
     write_scenarios({"always": "leaders"}, indicators=indicators, steps=steps, steady_state=steady)
     finding = simulate("")["always-leaders"]
     assert (finding.verdict, "before the system became steady" in finding.sentence) == ("pass", mentioned)
+
+
+@pytest.mark.parametrize("kind", ["set", "log"])
+@pytest.mark.parametrize("keys", [1, 3])
+def test_each_key_gets_time_for_its_values_to_appear(monkeypatch, kind, keys):
+    """The first read of a key is stale, and starts a repair that takes 3 s."""
+    apply, first_read = WorkloadStore.apply, {}
+
+    def repair_on_read(store, model, member, request, behaviour):
+        reply = apply(store, model if request.value is not None else "set", member, request, behaviour)
+        if request.value is not None or reply.outcome != "ok":
+            return reply
+        now = asyncio.get_running_loop().time()
+        return Reply("ok", reply.value[:-2]) if now < first_read.setdefault(request.key, now) + 3 else reply
+
+    monkeypatch.setattr(WorkloadStore, "apply", repair_on_read)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind) | {"keys": keys})
+    assert simulate("")["consistent-data"].verdict == "pass"
+
+
+@pytest.mark.parametrize(
+    ("batch", "pause_s", "dropped", "verdict"),
+    [(50, 0.1, 0, "pass"), (200, 2, 0, "pass"), (1, 2, 0, "inconclusive"), (50, 0.1, 7, "fail")],
+)
+def test_an_empty_batch_does_not_end_a_drain(monkeypatch, batch, pause_s, dropped, verdict):
+    """The queue hands out one batch at a time, and nothing in between."""
+    apply, waiting, ready = WorkloadStore.apply, [], [0]
+
+    def pace(store, model, member, request, behaviour):
+        reply = apply(store, model, member, request, behaviour)
+        if request.value is not None or reply.outcome != "ok":
+            return reply
+        waiting.extend(reply.value[dropped:])
+        if (now := asyncio.get_running_loop().time()) < ready[0]:
+            return Reply("ok", [])
+        ready[0], taken, waiting[:] = now + pause_s, waiting[:batch], waiting[batch:]
+        return Reply("ok", taken)
+
+    monkeypatch.setattr(WorkloadStore, "apply", pace)
+    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, finding.history.anomalies.get("lost", 0)) == (verdict, dropped)

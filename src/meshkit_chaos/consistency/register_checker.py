@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.consistency.linearizability_search import SearchBudget, is_linearizable
-from meshkit_chaos.consistency.operations import MAX_WITNESS, NEVER, Anomaly, KeyResult, Operation, in_order
+from meshkit_chaos.consistency.operations import MAX_WITNESS, NEVER, Anomaly, KeyResult, Operation, hashable, in_order
 
 _WITNESS_BUDGET: Final = 300_000
 """The number of operations and states that the search for a smaller proof may visit."""
@@ -21,6 +21,8 @@ def check_register(operations: Sequence[Operation], *, budget: int, witness: boo
     With ``witness``, also find the first operation that makes it impossible, and with ``minimise`` a small proof of that.
     """
     linearizable = is_linearizable(operations, SearchBudget(budget))
+    if linearizable is None and (impossible := _find_read_of_unwritten_value(operations)):
+        return KeyResult((Anomaly(kind="not-linearizable", affected=(impossible,), witness=(impossible,) if witness else ()),))
     if linearizable is None:
         return KeyResult(doubt=f"the search was stopped after {budget:,} states")
     if linearizable:
@@ -28,6 +30,15 @@ def check_register(operations: Sequence[Operation], *, budget: int, witness: boo
     proof = _find_witness(operations, budget, minimise=minimise) if witness else ()
     last = max((one for one in proof or operations if one.outcome == "ok"), key=lambda one: one.end)
     return KeyResult((Anomaly(kind="not-linearizable", affected=(last,), witness=proof),))
+
+
+def _find_read_of_unwritten_value(operations: Sequence[Operation]) -> Operation | None:
+    """Return the first read of a value that no operation can have written. It is an anomaly in any order."""
+    writes = (one for one in operations if one.f != "read" and one.outcome != "fail")
+    written = {None, *(hashable(one.value[1] if one.f == "cas" else one.value) for one in writes)}
+    return next(
+        (one for one in operations if (one.f, one.outcome) == ("read", "ok") and hashable(one.value) not in written), None
+    )
 
 
 def _find_witness(operations: Sequence[Operation], budget: int, *, minimise: bool) -> tuple[Operation, ...]:

@@ -39,6 +39,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     ends = [(entry.seq, event.final_read) for entry, event in record.of(ev.WorkloadFinished) if event.workload == name]
     unread = "a lock was not granted again after the rollback" if workload.model == "lock" else "there is no final read"
     doubt = result.doubt or ("" if any(read for _, read in ends) else unread)
+    if doubt.startswith("there is no final read") and record.first(ev.FinalReadStarted):
+        doubt = "the final read did not finish"
     lost = next((one for one in result.anomalies if one.kind == "lost"), None)
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0

@@ -28,11 +28,13 @@ _LONG_PAUSE_S: Final = 1.0
 _ATTEMPTS: Final = 3
 """How often a member must refuse, or repeat its answer, before that is taken for its lasting state."""
 _PATIENCE_NS: Final = 5 * 10**9
-"""How long to wait for acknowledged values that are missing, because they may only be late."""
+"""How long to wait for the next of a key's missing values, because they may only be late."""
+_EMPTY_PAUSE_S: Final = 0.2
+"""The pause before an empty queue is drained again. It may hand out its messages in batches."""
 
 
 class IncompleteRead(Exception):
-    """The final state is not known. The message is empty unless members disagreed."""
+    """The final state is not known. The message is empty unless members disagreed, or their values kept changing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +110,9 @@ class FinalRead:
     clock: Clock
     within: Duration
     aborted: Callable[[], bool]
-    _began: int = field(default=0, init=False)
+    _missing: int | None = field(default=None, init=False)
+    """The smallest number of the current key's values that a read has lacked."""
+    _patient_until: int = field(default=0, init=False)
     _deadline: int = field(default=0, init=False)
     _position: int = field(default=0, init=False)
     """The index of the member to ask next, for operations that need only one answer."""
@@ -119,9 +123,8 @@ class FinalRead:
         """Read every key, and return the members that kept refusing. Raises IncompleteRead."""
         of_queue = self._dequeue_all if final_operation(self.workload) == "dequeue" else self._drain_queue
         read = {"set": self._read_set, "register": self._read_register}.get(self.workload.model, of_queue)
-        self._began = self.clock.monotonic_ns()
         for key in self.expected:
-            self._deadline = self.clock.monotonic_ns() + self.within.ns
+            self._deadline, self._missing = self.clock.monotonic_ns() + self.within.ns, None
             await read(key)
         return tuple(member for member in self.members if self._refusals[member])
 
@@ -173,14 +176,21 @@ class FinalRead:
         self._position += 1
         return False
 
-    async def _is_final(self, key: str, values: Collection[Hashable], *, read_at: int) -> bool:
-        """Return whether the values that were read at ``read_at`` are final. If some may be late, first wait for those."""
-        visible_at = self._began + self._patience_ns
-        if read_at >= visible_at or self.expected[key] <= set(values):
-            return True
-        while self.clock.monotonic_ns() < visible_at and not self.aborted():  # noqa: ASYNC110  # an abort sets no event
+    def _is_final(self, key: str, values: Collection[Hashable], *, read_at: int) -> bool:
+        """Return whether the values that were read at ``read_at`` are final: none is missing, or none has arrived for a while.
+
+        Raises IncompleteRead if values are still arriving when the time is up.
+        """
+        missing = len(self.expected[key] - set(values))
+        if missing and (self._missing is None or missing < self._missing):
+            if self._missing is not None and read_at > self._deadline:
+                raise IncompleteRead(f"missing values were still appearing in the final read after {self.within}")
+            self._missing, self._patient_until = missing, self.clock.monotonic_ns() + self._patience_ns
+        return not missing or read_at >= self._patient_until
+
+    async def _wait_for_late_values(self) -> None:
+        while self.clock.monotonic_ns() < self._patient_until and not self.aborted():  # noqa: ASYNC110  # aborts set no event
             await asyncio.sleep(RETRY_PAUSE_S)
-        return False
 
     async def _ask_all_members(self, key: str, record: RecordEvent) -> list[_Answer]:
         """Return the answers of all members, except those that keep refusing, as replicas do."""
@@ -214,8 +224,10 @@ class FinalRead:
             if len({frozenset(one.values) for one in answers}) != 1:
                 self._require_time_left(answers)
                 await asyncio.sleep(_LONG_PAUSE_S if answers else RETRY_PAUSE_S)
-            elif await self._is_final(key, answers[0].values, read_at=read_at):
+            elif self._is_final(key, answers[0].values, read_at=read_at):
                 return
+            else:
+                await self._wait_for_late_values()
 
     async def _drain_queue(self, key: str) -> None:
         """Drain a queue on all members, until it is empty or they keep returning the same log.
@@ -244,8 +256,9 @@ class FinalRead:
             has_new = drains.add_round(answers)
             if drains.is_empty or drains.is_log:
                 kept = drains.deliveries()
-                if await self._is_final(key, [message for one in kept for message in one.values], read_at=read_at):
+                if self._is_final(key, [message for one in kept for message in one.values], read_at=read_at):
                     return kept
+                await (asyncio.sleep(_EMPTY_PAUSE_S) if drains.is_empty else self._wait_for_late_values())
             elif not ((is_first and answers) or 1 < drains.repeats < _ATTEMPTS):
                 self._require_time_left(() if drains.removes else answers)
                 await asyncio.sleep(0 if has_new else _LONG_PAUSE_S if answers else RETRY_PAUSE_S)
