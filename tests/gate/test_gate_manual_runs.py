@@ -9,7 +9,7 @@ import pytest
 from gate_repository import git
 from life_model import FAST, MESH, POLICY, SLOW
 from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
-from test_gate_advice import merge_suggested_override
+from test_gate_advice import merge_suggested_override, run_suggested_command
 
 DEV, NIGHTLY = ("--env", "dev.yaml"), ("--subject", "trigger=nightly")
 
@@ -71,8 +71,9 @@ CODE = b"".join(b"line %d\n" % number for number in range(20))
         (CODE, None, CODE + b"other\n", "code", True),
         (b"\0bug", None, b"\0other", "code", False),
         (CODE + b"bug\n}\n", None, CODE + b"other\n}\n", "code", False),
+        (CODE.replace(b"line 7", b"bug"), None, CODE.replace(b"line 7", b"other"), "code", False),
     ],
-    ids=["moved", "renamed", "edited", "removal", "binary", "unchanged", "other-binary", "unrelated"],
+    ids=["moved", "renamed", "edited", "removal", "binary", "unchanged", "other-binary", "unrelated", "same-line"],
 )
 def test_a_squash_is_recognized_after_main_has_moved(tmp_path, monkeypatch, on_branch, edited, on_main, name, blocks):
     """The squash has other files than the branch, so only the changed lines link the two."""
@@ -245,3 +246,22 @@ def test_a_broken_file_of_a_hotfix_gets_no_command_for_a_scenario_of_main(tmp_pa
     decision = gate_decision(commit_and_push())
     assert not decision["open"]
     assert not [line for item in decision["items"] for line in item["commands"] if "run b" in line]
+
+
+@pytest.mark.parametrize("ran_in", [["eu"], []])
+@pytest.mark.parametrize("file", ["chaos-scenarios.yaml", "chaos/moved.yaml"])
+def test_the_advice_for_a_missing_cluster_works_after_a_later_rename(tmp_path, monkeypatch, ran_in, file):
+    """The command restores main's file, so it must use main's id."""
+    start_repository(tmp_path, monkeypatch)
+    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
+    build = commit_and_push()
+    for cluster in ran_in:
+        imported_run("--subject", f"cluster={cluster}")
+    Path("chaos-scenarios.yaml").unlink()
+    write_scenarios("b", file=file, more="    was: a\n")
+    commit_and_push()
+    for cluster in ("eu", "us"):
+        imported_run("--file", file, "--subject", f"cluster={cluster}")
+    for line in gate_decision(build)["items"][0]["commands"]:
+        run_suggested_command(build, re.sub(r"( --subject commit=.*)( --subject cluster=\w+)", r"\2\1", line))
+    assert gate_decision(build)["open"]

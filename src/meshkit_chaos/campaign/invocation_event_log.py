@@ -44,7 +44,8 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     to run. ``lease``: the name of the lock on a shared environment, or empty. ``fencing``: that lock's fencing token, or 0.
     ``options``: the options besides ``--file`` that are needed to repeat the invocation; None if they were not recorded.
     ``built_from``: the environment file that declares the binaries, if ``--built`` supplied them. ``ci_run``: the URL of the CI
-    run. ``tree``: git's hash of the files in the subject's commit, if git knew that commit.
+    run. ``tree``: git's hash of the files in the subject's commit, if git knew that commit. ``out``: the results directory,
+    which ``recover`` needs.
     """
 
     schema: int = 1
@@ -65,6 +66,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     built_from: str = ""
     ci_run: str = ""
     tree: str = ""
+    out: str = ""
 
 
 class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):

@@ -156,6 +156,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         built_from=campaign.built_from,
         ci_run=campaign.ci_run,
         tree=campaign.tree,
+        out=str(campaign.out),
         scenarios=tuple(
             AnnouncedScenario(
                 id=scenario.id,

@@ -118,14 +118,20 @@ def rerun_command(case: RequiredScenario, *extra: str, cluster: str = "", runs: 
     if case.scenario in defined.in_build and defined.commit not in case.subject.aliases and not defined.stricter:
         own = structs.replace(defined, file=defined.in_build[case.scenario], own_environment="")
         return _format_run_command(replace(case, defined=own), extra, cluster, runs)
-    return " && ".join(
-        [*_restore_commands(defined), _format_run_command(replace(case, scenario=defined.scenario.id), extra, cluster, runs)]
-    )
+    return _restore_and_run(case, extra, cluster, runs)
 
 
 def restore_and_run_command(case: RequiredScenario, cluster: str = "") -> str:
     """Return the shell command that restores the required version of a scenario's files from git, and then runs it."""
-    return " && ".join([*_restore_commands(_restore_plan_for(case, cluster)), _format_run_command(case, (), cluster, 0)])
+    return _restore_and_run(case, (), cluster, 0)
+
+
+def _restore_and_run(case: RequiredScenario, extra: Sequence[str], cluster: str, runs: int) -> str:
+    """Build that command with the id that the restored file has, which may differ from the id that the build ran."""
+    required = replace(case, scenario=case.defined.scenario.id) if case.defined is not None else case
+    return " && ".join(
+        [*_restore_commands(_restore_plan_for(case, cluster)), _format_run_command(required, extra, cluster, runs)]
+    )
 
 
 def further_run_commands(suggested: Iterable[str], candidates: Iterable[str]) -> list[str]:

@@ -416,7 +416,7 @@ def _check_newest_result(case: RequiredScenario) -> Item | None:
     if lacking:
         sentence = f"it has no objective {format_list(lacking)} that counts towards its verdict"
         if case.defined is not None and {one.id for one in case.defined.scenario.objectives}.issuperset(lacking):
-            command = restore_and_run_command(replace(case, scenario=case.defined.scenario.id))
+            command = restore_and_run_command(case)
             remedy = "test this build again with the current version of the scenario"
             return make_item(case, "no-objective", sentence, remedy=remedy, commands=[command])
         remedy = "add that objective to the scenario on the build's branch, keeping the others, and test the new build"
@@ -487,7 +487,7 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
     if lacking is None:
         return None
     sentence = f"{lacking.file} has a different scenario or environment with this id, which did not run"
-    variant = replace(case, scenario=lacking.scenario.id, defined=lacking)
+    variant = replace(case, defined=lacking)
     sharing = (
         result for one in case.variants if one.environment == lacking.environment for result in filter(one.produced, passed)
     )
@@ -603,8 +603,7 @@ def _check_strictness(case: RequiredScenario) -> Item | None:
     missed = any(one.missed for one in relaxations)
     rerun = []
     if case.defined is not None and not (missed and commands):
-        required = replace(case, scenario=case.defined.scenario.id)
-        rerun = list(dict.fromkeys(restore_and_run_command(required, one) for one in case.relaxed.clusters or ("",)))
+        rerun = list(dict.fromkeys(restore_and_run_command(case, one) for one in case.relaxed.clusters or ("",)))
     again = "test this build again with the scenario as it is defined there" + (f": {'; and '.join(rerun)}" if rerun else "")
     if missed:
         again = f"{_FIX_REMEDY}; or, because an override needs such a run, first {again}" if rerun else _FIX_REMEDY

@@ -38,10 +38,13 @@ def find_squash(commit: str, subject: Subject, folder: Path, *, with_later_commi
     index = {one: number for number, one in enumerate(subject.ancestors)}
     if not (wanted := set(_changes(git_output(folder, "diff", *_PATCH, fork, known)))):
         return subject.merged.get(fork, index.get(fork))  # it has the files of its fork point
-    if with_later_commits:
-        listing = ("for-each-ref", "--format=%(objectname)", "--contains", known, "--no-contains", build)
-        for tip in sorted(set(git_output(folder, *listing, "refs/heads", "refs/remotes").split()))[:_MAX_BRANCHES]:
-            wanted.update(_changes(git_output(folder, "diff", *_PATCH, f"{build}...{tip}")))
+    listing = ("for-each-ref", "--format=%(objectname)", "--contains", known, "--no-contains", build)
+    tips = sorted(set(git_output(folder, *listing, "refs/heads", "refs/remotes").split())) if with_later_commits else []
+    for tip in tips[:_MAX_BRANCHES]:
+        wanted.update(_changes(git_output(folder, "diff", *_PATCH, f"{build}...{tip}")))
+    if tips or not with_later_commits:  # all versions are known, so another replacement of the same line is unrelated
+        extended = {path for path, line in wanted if line.startswith("+")}
+        wanted = {(path, line) for path, line in wanted if not (line.startswith("-") and path in extended)}
     renamed = _renamed_files(git_output(folder, "diff", *_PATCH, "--diff-filter=R", fork, build))
     wanted |= {(renamed[path], line) for path, line in wanted if path in renamed}
     since = f"--max-age={commit_date(known, folder) // 10**9}"  # an older commit is the source of a backport

@@ -81,6 +81,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ``options``: the options of ``run`` that a repetition needs. ``built_from``: the environment file, if the run used a native
     build of it. ``settings``: a digest of the plan without the binaries under test. ``ci_run``: the CI run's URL. ``shard``:
     the value of ``--shard``. ``tree``: git's hash of the commit's files, which outlives a squash or an amendment.
+    ``out``: the results directory, only if the environment needs recovery.
     """
 
     options: tuple[str, ...] = ()
@@ -89,6 +90,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ci_run: str = ""
     shard: str = ""
     tree: str = ""
+    out: str = ""
 
     @property
     def file(self) -> str:

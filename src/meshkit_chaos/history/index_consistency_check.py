@@ -87,8 +87,7 @@ def _without_unindexed_fields(evaluated: PastScenario, indexed: PastScenario | N
     with_offset = {run.run for run in indexed.runs if run.moment is not None}
     runs = (run if run.run in with_offset else structs.replace(run, moment=None, spread=None) for run in evaluated.runs)
     context = evaluated.context if indexed.context != RunContext() else indexed.context
-    context = context if indexed.context.shard else structs.replace(context, shard="")
-    context = context if indexed.context.tree else structs.replace(context, tree="")
+    context = structs.replace(context, **{name: "" for name in ("shard", "tree", "out") if not getattr(indexed.context, name)})
     return structs.replace(evaluated, was=evaluated.was if indexed.was else "", runs=tuple(runs), context=context)
 
 

@@ -63,6 +63,8 @@ def _to_past_scenario(
     """Convert the combined verdict of a scenario's repeated runs into the result that the history stores."""
     announced = next((scenario for scenario in results.started.scenarios if scenario.id == repetition.scenario), None)
     known_class = next((run.environment_class for run in runs if run.environment_class), results.started.environment_class)
+    context = _build_run_context(results.started, next((records[run.run] for run in runs), None))
+    needs_recovery = worst_environment_state(runs) not in ("clean", "untouched")
     return PastScenario(
         invocation=invocation.invocation,
         scenario=repetition.scenario,
@@ -80,7 +82,7 @@ def _to_past_scenario(
         tags=next((run.tags for run in runs if run.tags), announced.tags if announced else ()),
         objectives=dict(repetition.objectives),
         was=announced.was if announced else "",
-        context=_build_run_context(results.started, next((records[run.run] for run in runs), None)),
+        context=structs.replace(context, out=results.started.out) if needs_recovery else context,
         runs=tuple(_to_past_run(run, record) for run in runs if (record := records[run.run]) is not None),
     )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -273,8 +274,8 @@ def build_dirty_message(routing: Routing, cause: Cause, results: Sequence[PastSc
     return Message(
         title=clip_line(f"{routing.project}: an environment was left dirty: {place}", 200),
         lead=clip_line(
-            f"The rollback after {format_list(one.scenario for one in results)} could not be verified. Further runs in this "
-            "environment are rejected until you recover it."
+            f"The rollback after {format_list(one.scenario for one in results)} could not be verified. Faults may still be "
+            "active, and a persistent environment rejects further runs until you recover it."
         ),
         tone="bad",
         facts=build_facts(
@@ -286,8 +287,8 @@ def build_dirty_message(routing: Routing, cause: Cause, results: Sequence[PastSc
                 ("owner", ", ".join(list_owners(results))),
             )
         ),
-        command="meshkit-chaos recover",
-        command_label="To restore the environment",
+        command=f"meshkit-chaos recover {shlex.quote(first.context.out)}" if first.context.out else "meshkit-chaos recover",
+        command_label="To restore the environment, on the machine that ran it",
         links=build_links(routing.links, result=first),
         cause=cause.key,
         mention=list_owners(results),

@@ -1,0 +1,23 @@
+"""Tests that the command in a dirty environment's message recovers the run that it is about."""
+
+import shlex
+from pathlib import Path
+
+import pytest
+from in_process_cli import command
+from life_model import ROUTES
+from real_repository import start_repository
+
+
+@pytest.mark.parametrize("out", ["results/1", "my results"])
+def test_the_command_names_the_results_directory(tmp_path, monkeypatch, out):
+    """Without it, ``recover`` finds only persistent environments, and reports that there is nothing to do."""
+    start_repository(tmp_path, monkeypatch)
+    Path("chaos-notify.yaml").write_text(ROUTES % "mesh")
+    assert command("run", "--out", out, "--subject", "branch=main").code == 0
+    (journal,) = Path(out).rglob("journal.jsonl")
+    lines = journal.read_text().splitlines(keepends=True)
+    injected = next(number for number, line in enumerate(lines) if "fault.injected" in line)
+    journal.write_text("".join(lines[: injected + 1]))
+    assert command("history", "import", out).code == 0
+    assert shlex.join(["meshkit-chaos", "recover", out]) in command("notify", "preview", out).out
