@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import time
 from pathlib import Path
 
@@ -265,3 +266,33 @@ def test_the_advice_for_a_missing_cluster_works_after_a_later_rename(tmp_path, m
     for line in gate_decision(build)["items"][0]["commands"]:
         run_suggested_command(build, re.sub(r"( --subject commit=.*)( --subject cluster=\w+)", r"\2\1", line))
     assert gate_decision(build)["open"]
+
+
+@pytest.mark.parametrize(("later", "more"), [(("added", "b"), "    was: a\n"), (("a", "added"), "")])
+def test_suggested_commands_work_one_after_another(tmp_path, monkeypatch, later, more):
+    """The build's pass is stale, and main has added a scenario, whose command replaces the file."""
+    build = start_repository(tmp_path, monkeypatch, "fresh: 1h\n")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(time, "time_ns", lambda now=time.time_ns: now() - 2 * 3600 * 10**9)
+        imported_run()
+    write_scenarios(*later, more=more)
+    commit_and_push()
+    lines = sorted(line for item in gate_decision(build)["items"] for line in item["commands"])
+    git("checkout", "-q", "--detach", build)
+    for program, *words in (shlex.split(part) for line in lines for part in line.split(" && ")):
+        git(*words) if program == "git" else imported_run(*words[1:-4], commit=build)
+    assert gate_decision(build)["open"]
+
+
+def test_a_broken_file_on_main_gets_no_command_for_a_scenario_that_the_build_lacks(tmp_path, monkeypatch):
+    """No version of the scenario can be restored until the file loads."""
+    build = start_repository(tmp_path, monkeypatch)
+    imported_run()
+    write_scenarios("a", "added")
+    commit_and_push()
+    imported_run()
+    write_scenarios("a", "added", more="    typo: 1\n")
+    commit_and_push()
+    decision = gate_decision(build)
+    assert not decision["open"]
+    assert not [line for item in decision["items"] for line in item["commands"]]

@@ -120,9 +120,22 @@ def _find_revocations_elsewhere(overrides: Overrides, path: Path, policy: Policy
     Such a revocation ends an override, whichever branch or older commit the override is read from.
     """
     from meshkit_chaos.gate.overrides_file_provenance import versions_with_revocations  # noqa: PLC0415  # starts git
+
+    return _find_revocations(overrides, path, versions_with_revocations(path, policy))
+
+
+def find_reverted_revocations(overrides: Overrides, path: Path) -> dict[str, str]:
+    """Return the revocations of these overrides in the history of the checked-out commit, by override id."""
+    from meshkit_chaos.gate.overrides_file_provenance import earlier_versions  # noqa: PLC0415  # starts git
+
+    return _find_revocations(overrides, path, earlier_versions("HEAD", path))
+
+
+def _find_revocations(overrides: Overrides, path: Path, versions: Iterable[bytes]) -> dict[str, str]:
+    """Return the revocations of these overrides in other versions of their file, by override id."""
     from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
 
-    others = filter(None, (parse_overrides(data, path=str(path)).value for data in versions_with_revocations(path, policy)))
+    others = filter(None, (parse_overrides(data, path=str(path)).value for data in versions))
     ended = {entry.digest: other.revoked[entry.id] for other in others for entry in other.entries if entry.id in other.revoked}
     return {entry.id: ended[entry.digest] for entry in overrides.entries if entry.digest in ended}
 

@@ -43,6 +43,7 @@ from meshkit_chaos.gate.override_validation import (
     describe_approver_proof,
 )
 from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
+from meshkit_chaos.gate.remedy_commands import clean_checkout_notes
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, build_required_scenario
 from meshkit_chaos.gate.scenario_evaluation import evaluate_scenario
 from meshkit_chaos.gate.scenario_selection import in_required_class, is_simulated_result, selects_by_filter
@@ -105,6 +106,7 @@ def decide(
         untested=_never_failed_scenarios(items, evidence),
         notes=(
             *_limit_source_notes(evidence),
+            *clean_checkout_notes(blocking),
             *evidence.other_settings,
             *_other_commit_notes(policy, evidence, subject),
             *_skipped_check_notes(evidence),

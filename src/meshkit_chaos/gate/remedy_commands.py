@@ -115,7 +115,9 @@ def rerun_command(case: RequiredScenario, *extra: str, cluster: str = "", runs: 
     defined = _restore_plan_for(case, cluster)
     if defined is None or defined.in_build is None:
         return _format_run_command(case, extra, cluster, runs)
-    if case.scenario in defined.in_build and defined.commit not in case.subject.aliases and not defined.stricter:
+    # Another suggested command may restore the file, so the build's own version is used only if it has the same id.
+    same_id = case.scenario in defined.in_build and case.scenario == defined.scenario.id
+    if same_id and defined.commit not in case.subject.aliases and not defined.stricter:
         own = structs.replace(defined, file=defined.in_build[case.scenario], own_environment="")
         return _format_run_command(replace(case, defined=own), extra, cluster, runs)
     return _restore_and_run(case, extra, cluster, runs)
@@ -266,3 +268,10 @@ def _format_override_command(case: RequiredScenario, objectives: Sequence[str], 
     second = "" if case.renewed.isdisjoint(objectives) else " --second-approver …"
     names, build = shlex.join((case.scenario, *objectives)), shlex.join(subject_options(pairs))
     return f"meshkit-chaos gate override {names} {accept_option} {build} {_APPROVAL_OPTIONS}{second}"
+
+
+def clean_checkout_notes(items: Iterable[Item]) -> Iterator[str]:
+    """Yield a remark if some suggested runs restore files from another commit, while others need the build's own."""
+    runs = [line for item in items for line in item.commands if _run_target(line) is not None]
+    if len({line.startswith("git restore") for line in runs}) > 1:
+        yield "start each suggested command in a clean checkout of the build, because `git restore` changes its files"

@@ -53,7 +53,7 @@ def restrict_to_branch(
         unsure = (name for name, has in present.items() if has is None and name not in evidence.tested)
         remedies |= dict.fromkeys(unsure, _UNKNOWN_BRANCH_REMEDY.format(where))
     if evidence.files is not None and evidence.files.invalid:
-        undefined = (name for name in left if present.get(name, True) is None and name not in evidence.tested)
+        undefined = (name for name in left if evidence.files.find(name) is None and name not in evidence.tested)
         remedies |= dict.fromkeys(
             undefined, f"first repair {', '.join(evidence.files.invalid)}, which may define this scenario"
         )

@@ -11,10 +11,11 @@ from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check
 from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
+from meshkit_chaos.gate.policy_and_override_reading import find_reverted_revocations, read_overrides_at, read_policy
 from meshkit_chaos.gate.release_check_workflow import try_store_decision
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
@@ -61,7 +62,10 @@ def build_gate_triggers(
 
     def expiry_trigger(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
         """Return the notifications to send about release gate overrides that expire soon."""
-        return gate.decide_overrides(entries, history=history, deliveries=deliveries, routing=routing, now=now)
+        soon = any(now < one.expires <= now + routing.rules.expiring_within.ns for one in entries.entries)
+        reverted = find_reverted_revocations(entries, overrides or Path(OVERRIDES)) if soon else {}
+        current = structs.replace(entries, revoked=reverted | entries.revoked)
+        return gate.decide_overrides(current, history=history, deliveries=deliveries, routing=routing, now=now)
 
     def use_trigger(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
         """Return the notifications to send about overrides that earlier decisions used."""
