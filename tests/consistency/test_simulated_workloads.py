@@ -1087,3 +1087,20 @@ def test_an_empty_batch_does_not_end_a_drain(monkeypatch, batch, pause_s, droppe
     write_scenarios({"consistent": "data"}, workload=make_workload("log"))
     finding = simulate("")["consistent-data"]
     assert (finding.verdict, finding.history.anomalies.get("lost", 0)) == (verdict, dropped)
+
+
+@pytest.mark.parametrize("kind", ["set", "log"])
+@pytest.mark.parametrize("outcome", ["fail", "unknown"])
+def test_an_early_read_shows_no_loss_if_no_later_one_succeeds(monkeypatch, kind, outcome):
+    """The first answers lack values that may only be late."""
+    apply, reads = WorkloadStore.apply, count()
+
+    def answer_once(store, model, member, request, behaviour):
+        reply = apply(store, model if request.value is not None else "set", member, request, behaviour)
+        if request.value is not None or reply.outcome != "ok":
+            return reply
+        return Reply("ok", reply.value[:-9]) if next(reads) < 3 else Reply(outcome, error="unavailable")
+
+    monkeypatch.setattr(WorkloadStore, "apply", answer_once)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
+    assert simulate("")["consistent-data"].verdict == "inconclusive"

@@ -33,7 +33,8 @@ def check_lock(operations: Sequence[Operation]) -> KeyResult:
     holds = sorted((*_find_acquired(operations), *_find_claimed(operations)), key=lambda hold: hold.first.end)
     mixed = len({hold.first.value is None for hold in holds}) > 1
     doubt = "only some holders of the lock have a fencing token, so the tokens cannot be compared" if mixed else ""
-    return KeyResult((*_find_overlaps(holds), *_find_stale_tokens([hold.first for hold in holds])), doubt)
+    anomalies = (*_find_overlaps(holds), *_find_stale_tokens([hold.first for hold in holds]))
+    return KeyResult(anomalies or tuple(_find_outdated_claims(holds)), doubt)
 
 
 def _find_acquired(operations: Sequence[Operation]) -> list[_Hold]:
@@ -112,5 +113,20 @@ def _find_stale_tokens(beginnings: Sequence[Operation]) -> Iterator[Anomaly]:
             highest = one
         elif one.f == "acquire" or highest.end < one.start:
             pairs.append((highest, one))
+    if pairs:
+        yield Anomaly(kind="token-not-increased", affected=tuple(later for _, later in pairs), witness=in_order(pairs[0]))
+
+
+def _find_outdated_claims(holds: Sequence[_Hold]) -> Iterator[Anomaly]:
+    """Find the claims that began after a higher token had been returned. ``holds`` is sorted by their beginning.
+
+    The other checks miss these if the beginnings of the holds overlap.
+    """
+    grants = [hold.first for hold in holds if hold.first.value is not None]
+    ends, highest = [one.end for one in grants], list(accumulate(grants, lambda *pair: max(pair, key=lambda one: one.value)))
+    pairs = []
+    for claim in (hold.last for hold in holds if hold.last and hold.last.f == "claim" and hold.last.value is not None):
+        if (earlier := bisect_left(ends, claim.start)) and highest[earlier - 1].value > claim.value:
+            pairs.append((highest[earlier - 1], claim))
     if pairs:
         yield Anomaly(kind="token-not-increased", affected=tuple(later for _, later in pairs), witness=in_order(pairs[0]))

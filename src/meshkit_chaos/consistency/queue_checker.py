@@ -47,7 +47,18 @@ def check_queue(operations: Sequence[Operation]) -> KeyResult:
             anomalies.setdefault(anomaly.kind, anomaly)  # several reads show the same messages, which count once
     for anomaly in _find_other_orders(operations):
         anomalies.setdefault(anomaly.kind, anomaly)
-    return KeyResult(tuple(anomalies.values()), loss.doubt)
+    ambiguous = any(not _has_known_places(sent[value], found) for value, found in delivered.items() if value in sent)
+    doubt = "the order cannot be checked, because operations with the same value overlap" if ambiguous else ""
+    return KeyResult(tuple(anomalies.values()), loss.doubt or doubt)
+
+
+def _has_known_places(sends: Sequence[Operation], deliveries: Sequence[_Delivery]) -> bool:
+    """Return whether each delivery of a value certainly belongs to the send with the same number."""
+    if len(sends) == 1:
+        return True
+    operations = (one.operation for one in deliveries)
+    in_turn = all(one is other or one.end < other.start for one, other in chain(pairwise(sends), pairwise(operations)))
+    return in_turn and len(sends) == len(deliveries)
 
 
 def _find_other_orders(operations: Sequence[Operation]) -> Iterator[Anomaly]:
@@ -121,11 +132,17 @@ def _find_surplus(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
 def _find_reordered(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
     """Find the messages that were delivered before one that had been acknowledged before they were sent.
 
-    The first delivery of a message counts. A value that was sent several times has no single place in the order.
+    The first delivery of a message counts. A value that was sent several times counts only if its places are known.
     """
-    once = [(sent[value][0], found[0]) for value, found in received.items() if len(sent.get(value, ())) == 1]
-    messages = sorted(once, key=lambda message: message[0].start)
-    earliest_end = {value: min(one.operation.end for one in found) for value, found in received.items()}
+    placed = (
+        message
+        for value, found in received.items()
+        if value in sent and _has_known_places(sent[value], found)
+        for message in zip(sent[value], found, strict=False)
+    )
+    messages = sorted(placed, key=lambda message: message[0].start)
+    once = (value for value in received if len(sent.get(value, ())) == 1)
+    earliest_end = {value: min(one.operation.end for one in received[value]) for value in once}
     by_acknowledgement = iter(sorted(messages, key=lambda message: message[0].end))
     upcoming = next(by_acknowledgement, None)
     latest: tuple[Operation, _Delivery] | None = None
@@ -141,7 +158,7 @@ def _find_reordered(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
                 latest_in[start] = upcoming
             upcoming = next(by_acknowledgement, None)
         same = latest_in.get(delivery.operation.start)
-        if latest is not None and latest[1].operation.start > earliest_end[hashable(send.value)]:
+        if latest is not None and latest[1].operation.start > earliest_end.get(hashable(send.value), delivery.operation.end):
             affected.append(send)
             witness = witness or in_order((latest[0], send, delivery.shown, latest[1].shown))
         elif same is not None and same[1].position > delivery.position:

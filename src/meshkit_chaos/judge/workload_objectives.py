@@ -93,8 +93,10 @@ def _check_workload(record: Record, workload: Workload, operations: Sequence[Ope
     result = check_history(operations, workload.model)
     ends = [event for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name]
     disagreement = next((event.disagreement for event in ends), "")
-    # An earlier empty dequeue does not show that the queue is empty, and one member's data is not the system's.
-    if disagreement or ("dequeue" in workload.operations and not any(event.final_read for event in ends)):
+    # An early answer may lack values that are only late, and one member's data is not the system's. A drain is exempt, because
+    # it is recorded only once it is final.
+    has_early_answers = workload.model == "set" or "dequeue" in workload.operations
+    if disagreement or (has_early_answers and not any(event.final_read for event in ends)):
         others = tuple(one for one in result.anomalies if one.kind != "lost")
         result = structs.replace(result, anomalies=others, emptied=False, doubt=disagreement or result.doubt)
     if workload.command and any(EXTRA_OUTPUT in error for error in read_errors(record.histories[workload.name].splitlines())):
