@@ -1,5 +1,6 @@
 """Tests of the gate with runs that deployed a native build (``--built``), on real Redis."""
 
+import shlex
 import shutil
 from pathlib import Path
 
@@ -48,3 +49,24 @@ def test_a_native_build_changes_neither_the_settings_check_nor_the_advised_file(
     Path("chaos-scenarios.yaml").write_text(SCENARIOS % "lab.yaml")
     (line,) = gate_decision(commit_and_push())["items"][0]["commands"]
     assert ("native build --env lab.yaml" in line, "mesh.yaml" in line) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("earlier", "policy"),
+    [((), "exercised_within: {cache: 9d}\n"), (("--env", "mesh.yaml"), 'nightly: {cron: "0 2 * * *"}\n')],
+)
+def test_the_advice_builds_even_if_no_earlier_run_did(tmp_path, monkeypatch, earlier, policy):
+    """Otherwise it tests the binary that happens to be in the checkout, or finds none."""
+    start_repository(tmp_path, monkeypatch, policy)
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS % "mesh.yaml")
+    Path("mesh.yaml").write_text(ENVIRONMENT % 10)
+    commit_and_push()
+    shutil.copy(REDIS, "redis-server")
+    imported_run(*earlier, branch="other")
+    Path("redis-server").unlink()
+    Path("chaos-scenarios.yaml").write_text((SCENARIOS % "mesh.yaml").replace("id: a", "id: b") + "    modules: [cache]\n")
+    remedies = [item["remedy"] for item in gate_decision(commit_and_push())["items"]]
+    assert len(remedies) == 2
+    for remedy in remedies:
+        assert shlex.join(["native", "build", "--env", "mesh.yaml"]) in remedy
+        assert "--built" in remedy

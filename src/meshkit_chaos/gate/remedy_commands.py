@@ -228,8 +228,13 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
         extra = ("--env", "…", *extra)
     elif defined is not None and not context.environment and defined.own_environment not in ("", defined.environment):
         extra = ("--env", defined.own_environment, *extra)
-    if context.built_from and defined is not None and not context.environment:  # build what the run will deploy
+    # A checkout may still hold another commit's binary. A build that is identified by its digest must not be rebuilt.
+    planned_run, by_digest = _restore_plan_for(case, cluster), bool(case.subject.digests or case.subject.members)
+    builds = planned_run is not None and planned_run.builds and not by_digest
+    if (context.built_from or builds) and defined is not None and not context.environment:  # build what the run will deploy
         context = structs.replace(context, built_from=defined.own_environment or defined.environment or "…")
+    elif builds and planned_run is not None and planned_run.environment == context.environment:
+        context = structs.replace(context, built_from=context.built_from or context.environment)
     pairs, template = dict(case.subject.pairs), _pick_template(case, cluster)
     branch = case.branch or next(iter(case.subject.branches), "")
     cluster = cluster or (cluster_of(template) if template is not None else "")

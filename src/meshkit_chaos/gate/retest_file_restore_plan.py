@@ -64,6 +64,9 @@ class RestorePlanner:
             scenario = structs.replace(
                 scenario, environment_class=required.class_name if required else "", built_environment=own
             )
+            scenario = structs.replace(
+                scenario, builds=_declares_build((own and self._environment(own, self._build)) or required)
+            )
             return self._with_link_targets(self._with_environment_needs(scenario, own))
 
         return tuple(map(plan, defined))
@@ -73,6 +76,7 @@ class RestorePlanner:
         required, own = (self._environment(path, commit) for commit in (defined.commit, self._build))
         weaker = required is not None and own is not None and bool(find_environment_relaxations(required, own))
         defined = structs.replace(defined, environment=path, needs=(), own_environment="", lacks=(), copy_of="")
+        defined = structs.replace(defined, builds=_declares_build(own or required))
         defined = structs.replace(
             defined, broken_environment="", restore=defined.restore or weaker, stricter=defined.stricter or weaker
         )
@@ -271,3 +275,8 @@ class RestorePlanner:
 def _read_text_at(path: str, commit: str) -> str:
     """Return the text of a file at a commit, or an empty string if git has no such file."""
     return (read_committed_file(Path(), commit, f"./{path}") or b"").replace(b"\0", b"").decode(errors="replace")
+
+
+def _declares_build(environment: EnvironmentDescription | None) -> bool:
+    """Return whether ``native build`` has anything to build in an environment."""
+    return environment is not None and any(one.build for one in environment.binaries.values())

@@ -47,6 +47,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     environment_class: str = ""
     built_environment: str = ""
     changed_scripts: tuple[str, ...] = ()
+    builds: bool = False
+    """Whether the environment declares a command that builds its binaries."""
     copy_of: str = ""
     """The build's environment file, if ``own_environment`` must first be created as a copy of it."""
     broken_environment: str = ""
