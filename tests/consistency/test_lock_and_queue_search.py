@@ -69,3 +69,20 @@ def test_a_queue_with_repeated_values_never_gets_a_wrong_verdict(seed):
         valid = any(map(is_first_in_first_out, possible_orders(history)))
         allowed = {"pass" if valid else "fail"} | ({"inconclusive"} if clients > 1 else set())
         assert check_history(history, "queue").verdict in allowed, history
+
+
+@pytest.mark.parametrize(
+    ("answers", "verdict"),
+    [
+        ([("read", [1, 2]), ("read", [2, 1])], "fail"),
+        ([("read", [2, 1]), ("dequeue", 1), ("dequeue", 2)], "fail"),
+        ([("read", [2, 1]), ("drain", [1]), ("drain", [2])], "fail"),
+        ([("read", [2, 1]), ("dequeue", 1), ("drain", [2])], "fail"),
+        ([("read", [2, 1]), ("dequeue", 2), ("read", [1]), ("drain", [1])], "pass"),
+    ],
+)
+def test_a_queue_has_one_order_for_overlapping_messages(answers, verdict):
+    """Either order is allowed, but not both."""
+    sends = [Operation(number, "enqueue", number, number, 2 + number, "ok") for number in (1, 2)]
+    later = [Operation(0, f, value, 10 + 2 * number, 11 + 2 * number, "ok") for number, (f, value) in enumerate(answers)]
+    assert check_history([*sends, *later], "queue").verdict == verdict

@@ -9,7 +9,7 @@ from msgspec import structs
 
 from meshkit_chaos.consistency.linearizability_search import SearchBudget, is_linearizable
 from meshkit_chaos.consistency.model_registry import check_history
-from meshkit_chaos.consistency.operations import NEVER
+from meshkit_chaos.consistency.operations import NEVER, Operation
 
 
 def brute_force(operations, value=None):
@@ -43,6 +43,28 @@ def test_the_checker_agrees_with_brute_force(batch):
             ]
             assert not brute_force(others), seed
     assert min(answers[True], answers[False]) > 250
+
+
+def crowded_history(rng):
+    """Return a linearizable history with few values and many unknown outcomes, and change one result in half of the cases."""
+    operations, value = [], None
+    for number in range(rng.randint(4, 8)):
+        f, new = rng.choice(["write", "write", "cas", "cas", "read"]), rng.choice([1, 1, 2, 10 + number])
+        start, end = (10 * number + side * rng.choice([1, 4, 12, 25]) + number / 10 for side in (-1, 1))
+        one = Operation(number, f, {"write": new, "cas": [value, new], "read": value}[f], start, end, "ok")
+        unknown = f != "read" and rng.random() < 0.3
+        operations.append(structs.replace(one, start=start - 60, end=NEVER, outcome="unknown") if unknown else one)
+        value = value if f == "read" else new
+    last = Operation(9, "read", rng.choice([value, rng.randint(1, 2)]), 200, 201, "ok")
+    return sorted([*operations, last], key=lambda one: one.start)
+
+
+@pytest.mark.parametrize("batch", range(4))
+def test_the_checker_agrees_with_brute_force_if_unknown_writes_repeat_values(batch):
+    """An unknown write can restore the current value, after a write that nobody observed."""
+    for seed in range(batch * 2000, batch * 2000 + 2000):
+        operations = crowded_history(Random(seed))
+        assert is_linearizable(operations, SearchBudget()) is brute_force(operations), seed
 
 
 @pytest.mark.parametrize("clients", [2, 5, 20])

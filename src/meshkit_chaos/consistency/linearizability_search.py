@@ -4,7 +4,8 @@ It is the depth-first search of Wing and Gong (1993), with Lowe's cache of visit
 operations that have taken effect, and the register's value. Four rules remove choices that cannot matter:
 
 * A read that matches the current value takes effect at once.
-* A write whose value nobody observes takes effect just before another write, or when it can wait no longer.
+* A write whose value nobody observes takes effect just before another write, or when it can wait no longer. It may
+  also take effect if an operation with an unknown outcome could then restore the current value.
 * An operation with an unknown outcome takes effect only just before another one needs its value.
 * A value that is written only once is not overwritten until all of its readers have seen it.
 """
@@ -80,6 +81,7 @@ class _Search:
         for number, step in enumerate(useful):
             self._unknown.setdefault(step.writes, {}).setdefault(step.needs, []).append((step.start, number))
         writers = Counter(step.writes for step in steps) + Counter([_EMPTY])
+        self._restorable = {value for value in self._unknown if writers[value] > 1}
         self._readers: dict[int, list[int]] = {}
         """For each value that is written only once, the acknowledged steps that observe it."""
         for index, step in enumerate(self._steps):
@@ -156,8 +158,9 @@ class _Search:
                     yield first, done | (unobserved if needs == _NONE else 0), target, used | 1 << number
                 elif number is not None and needs not in wanted:
                     wanted.append(needs)
+        alone = 1 | (unobserved & -unobserved if value in self._restorable else 0)  # any one of them stands for all
         for step, bit in reversed(waiting):
             if step.needs == value:
                 yield first, done | bit, step.writes, used
-            elif step.needs == _NONE and (bit == 1 or not bit & unobserved):
+            elif step.needs == _NONE and (bit & alone or not bit & unobserved):
                 yield first, done | bit | unobserved, step.writes, used

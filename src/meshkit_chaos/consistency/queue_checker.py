@@ -45,7 +45,7 @@ def check_queue(operations: Sequence[Operation]) -> KeyResult:
     for received in chain([delivered], (_group_received([one]) for one in operations if one.f == "read")):
         for anomaly in (*_find_surplus(sent, received), *_find_reordered(sent, received)):
             anomalies.setdefault(anomaly.kind, anomaly)  # several reads show the same messages, which count once
-    for anomaly in _find_other_orders(operations):
+    for anomaly in _find_other_orders(operations, sent, delivered):
         anomalies.setdefault(anomaly.kind, anomaly)
     ambiguous = any(not _has_known_places(sent[value], found) for value, found in delivered.items() if value in sent)
     doubt = "the order cannot be checked, because operations with the same value overlap" if ambiguous else ""
@@ -61,17 +61,30 @@ def _has_known_places(sends: Sequence[Operation], deliveries: Sequence[_Delivery
     return in_turn and len(sends) == len(deliveries)
 
 
-def _find_other_orders(operations: Sequence[Operation]) -> Iterator[Anomaly]:
-    """Find the reads that show two messages in another order than the last drain. A log has one order for all readers."""
-    answers = [one for one in operations if one.outcome == "ok" and one.f in ("read", "drain") and one.value]
-    if (drain := next((one for one in reversed(answers) if one.f == "drain"), None)) is None:
-        return
-    position = {value: number for number, value in enumerate(dict.fromkeys(map(hashable, drain.value)))}
-    for read in (one for one in answers if one.f == "read"):
-        common = {hashable(value): value for value in read.value if hashable(value) in position}
-        if swapped := [(common[one], common[other]) for one, other in pairwise(common) if position[one] > position[other]]:
-            witness = (structs.replace(read, value=list(swapped[0])), structs.replace(drain, value=list(swapped[0][::-1])))
-            yield Anomaly(kind="reordered", affected=(read,) * len(swapped), witness=in_order(witness))
+def _find_other_orders(operations: Sequence[Operation], sent: _Sent, delivered: _Received) -> Iterator[Anomaly]:
+    """Find the reads that show two messages in another order than their delivery, the longest read or the previous read.
+
+    A queue has one order for all readers.
+    """
+    reads = [one for one in operations if (one.f, one.outcome) == ("read", "ok") and one.value]
+    longest = _group_received([max(reads, key=lambda one: len(one.value))]) if reads else {}
+    previous: _Received = {}
+    for read in reads:
+        shown = _group_received([read])
+        for other in (delivered, longest, previous):
+            common = (other[value][0] for value in shown if value in other and len(sent.get(value, ())) == 1)
+            if swapped := [(one, later) for one, later in pairwise(common) if _precedes(later, one)]:
+                one, later = swapped[0]
+                same = one.operation is later.operation
+                proof = (structs.replace(one.operation, value=[later.value, one.value]),) if same else (later.shown, one.shown)
+                witness = in_order((structs.replace(read, value=[one.value, later.value]), *proof))
+                yield Anomaly(kind="reordered", affected=(read,) * len(swapped), witness=witness)
+        previous = shown
+
+
+def _precedes(one: _Delivery, other: _Delivery) -> bool:
+    """Return whether a message was certainly received before another."""
+    return one.position < other.position if one.operation is other.operation else one.operation.end < other.operation.start
 
 
 def _group_received(operations: Sequence[Operation]) -> _Received:
