@@ -115,9 +115,14 @@ def rerun_command(case: RequiredScenario, *extra: str, cluster: str = "", runs: 
     defined = _restore_plan_for(case, cluster)
     if defined is None or defined.in_build is None:
         return _format_run_command(case, extra, cluster, runs)
-    # Another suggested command may restore the file, so the build's own version is used only if it has the same id.
-    same_id = case.scenario in defined.in_build and case.scenario == defined.scenario.id
-    if same_id and defined.commit not in case.subject.aliases and not defined.stricter:
+    # Another suggested command may restore the file, after which the build's own id is gone.
+    replaced = case.scenario != defined.scenario.id and defined.in_build.get(case.scenario) == defined.file
+    if (
+        case.scenario in defined.in_build
+        and not replaced
+        and defined.commit not in case.subject.aliases
+        and not defined.stricter
+    ):
         own = structs.replace(defined, file=defined.in_build[case.scenario], own_environment="")
         return _format_run_command(replace(case, defined=own), extra, cluster, runs)
     return _restore_and_run(case, extra, cluster, runs)
