@@ -4,7 +4,7 @@ It is the depth-first search of Wing and Gong (1993), with Lowe's cache of visit
 operations that have taken effect, and the register's value. Four rules remove choices that cannot matter:
 
 * A read that matches the current value takes effect at once.
-* A write whose value nobody observes takes effect just before another write, or when it can wait no longer. It may
+* A write whose value is never read takes effect just before another write, or at the latest possible point. It may
   also take effect if an operation with an unknown outcome could then restore the current value.
 * An operation with an unknown outcome takes effect only just before another one needs its value.
 * A value that is written only once is not overwritten until all of its readers have seen it.
