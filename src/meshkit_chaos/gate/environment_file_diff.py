@@ -12,11 +12,14 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from meshkit_chaos.gate.scenario_strictness import STRICTNESS_RULES
+from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.text_formatting import format_list
 
 CLASS_KEY: Final = "`class`"
 METRIC_NAMES_KEY: Final = "`metrics.names`"
 """Like ``CLASS_KEY``, an entry of ``describe_missing_tooling`` that never requires other system settings."""
+_PORT_TEMPLATE: Final = re.compile(r"\.port\.([\w-]+)\}")
 _CAPABILITIES: Final = ("network", "clock", "disk", "certificates", "tls")
 """Keys without which some faults or probes are rejected."""
 _ONLY_TOOLING: Final = re.compile(r"`(roles|metrics|levers|named_levers|observe|lever_lag|drain|ports|(vars|joined|secrets)\.)")
@@ -36,8 +39,9 @@ class EnvironmentChange(NamedTuple):
 def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription) -> tuple[str, ...]:
     """Return the environment file keys in which ``other`` configures the system under test differently from ``own``.
 
-    Additional members and variables do not count.
+    Additional members and variables do not count, and neither do the names of ports.
     """
+    own, other = _ignoring_port_names(own, other)
     changed = [key for key in ("command", "env", "files") if _member_values(own, key) - _member_values(other, key)]
     changed += (key for key in ("env", "simulated") if getattr(own, key) != getattr(other, key))
     for key in ("vars", "joined", "binaries"):
@@ -47,6 +51,27 @@ def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription)
         f"dependencies.{one.name}" for one in own.dependencies if started.get(one.name) != (one.command, one.env, one.files)
     )
     return tuple(dict.fromkeys(changed))
+
+
+def _pair_ports(first: EnvironmentDescription, second: EnvironmentDescription) -> Iterator[tuple[str, set[str], set[str]]]:
+    """Yield the name of each client and dependency, and its port names in both environments. The members have no name."""
+    of_first, of_second = ({port for member in one.members for port in member.ports} for one in (first, second))
+    yield "", of_first, of_second
+    others = {one.name: one for one in second.others}
+    yield from ((one.name, set(one.ports), set(others[one.name].ports)) for one in first.others if one.name in others)
+
+
+def _ignoring_port_names(
+    first: EnvironmentDescription, second: EnvironmentDescription
+) -> tuple[EnvironmentDescription, EnvironmentDescription]:
+    """Return both environments with templates that do not distinguish between the ports that only one of them has."""
+    names = {port for _, ports, other_ports in _pair_ports(first, second) for port in ports ^ other_ports}
+
+    def anonymize(environment: EnvironmentDescription) -> EnvironmentDescription:
+        text = _PORT_TEMPLATE.sub(lambda found: ".port.}" if found[1] in names else found[0], encode(environment).decode())
+        return decode(text, EnvironmentDescription)
+
+    return (anonymize(first), anonymize(second)) if names else (first, second)
 
 
 def may_need_settings(missing: Iterable[str], own: EnvironmentDescription, other: EnvironmentDescription) -> bool:
@@ -68,6 +93,7 @@ def _only_adds_settings(own: EnvironmentDescription, other: EnvironmentDescripti
             found |= {(name, line) for name, text in member.files.items() for line in text.splitlines()}
         return found
 
+    own, other = _ignoring_port_names(own, other)
     return {"command", "env", "files"}.issuperset(changed_settings(own, other)) and settings(own) <= settings(other)
 
 
@@ -91,10 +117,27 @@ def describe_missing_tooling(
     Without them, the scenario file in ``scenario_text`` would not run, or its result would not count for the gate.
     """
     missing = list(dict.fromkeys((*_less_strict_keys(required, own), *_missing_capability_keys(required, own, scenario_text))))
-    if missing:  # the copied keys may refer to these
-        for key in ("vars", "joined", "secrets"):
-            missing += (f"`{key}.{name}`" for name in getattr(required, key) if name not in getattr(own, key))
+    tooling = (required.roles, required.metrics, required.levers, required.named_levers, required.observe, required.drain)
+    copied = repr((*tooling, required.clients, required.membership, [one.metrics for one in required.dependencies]))
+    missing += _missing_ports(required, own, scenario_text + copied * bool(missing))
+    copies_keys = bool(missing)  # those keys may refer to any of these
+    for key, template in (("vars", "var"), ("joined", "joined"), ("secrets", "secret")):
+        names = (name for name in getattr(required, key) if name not in getattr(own, key))
+        missing += (f"`{key}.{name}`" for name in names if copies_keys or f"${{{template}.{name}" in scenario_text)
     return tuple(missing)
+
+
+def _missing_ports(required: EnvironmentDescription, own: EnvironmentDescription, text: str) -> Iterator[str]:
+    """Yield the ``ports`` keys that a build's environment file, ``own``, must copy because it lacks a port in ``text``.
+
+    The build's commands still refer to any port that the copied key no longer has, so the entry says what to do with those.
+    """
+    words = set(re.findall(r"[\w-]+", text)) | set(re.findall(r"\w+", text))
+    for owner, wanted, present in _pair_ports(required, own):
+        added, removed = format_list(sorted(wanted - present)), format_list(sorted(present - wanted))
+        if (wanted - present) & words:
+            hint = f" (with {added} instead of {removed}: update the references to a renamed port, and keep any other port)"
+            yield "`ports`" + f" of {owner}" * bool(owner) + hint * bool(removed)
 
 
 def _less_strict_keys(required: EnvironmentDescription, own: EnvironmentDescription) -> Iterator[str]:
@@ -115,17 +158,13 @@ def _less_strict_keys(required: EnvironmentDescription, own: EnvironmentDescript
 def _missing_capability_keys(
     required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str
 ) -> Iterator[str]:
-    """Yield the environment file keys that a scenario file may need, such as ``network`` or ``ports``.
+    """Yield the environment file keys that a scenario file may need, such as ``network``.
 
     Only keys are yielded that the build's environment file, ``own``, lacks or sets differently from ``required``.
     """
     if not scenario_text:
         return
     yield from (f"`{key}`" for key in _CAPABILITIES if getattr(required, key) and getattr(required, key) != getattr(own, key))
-    words = set(re.findall(r"[\w-]+", scenario_text)) | set(re.findall(r"\w+", scenario_text))
-    wanted, present = ({port for member in one.members for port in member.ports} for one in (required, own))
-    if (wanted - present) & words:
-        yield "`ports`"
     if required.metrics is not None and own.metrics is not None:
         lacks_names = own.metrics.names and (not required.metrics.names or {*required.metrics.names} - {*own.metrics.names})
         if lacks_names:

@@ -123,6 +123,7 @@ def _with_result_details(
     Remarks on invalid or simulated runs are added too.
     """
     simulated = any(one.simulated for one in case.own)
+    ignored = [case.misplaced] if case.misplaced not in item.sentence else []
     return structs.replace(
         item,
         title=newest.title if newest else next((one.title for one in case.trail), ""),
@@ -131,7 +132,7 @@ def _with_result_details(
         environment_class=newest.environment_class if newest else "",
         first_bad=first_bad,
         last_good=last_good,
-        notes=(*item.notes, *_invalidation_notes(case), *_replacement_notes(case)),
+        notes=(*item.notes, *_invalidation_notes(case), *_replacement_notes(case), *ignored),
         simulated=simulated or item.simulated,
         sentence=f"{item.sentence}; simulated" if simulated else item.sentence,
     )
