@@ -8,8 +8,18 @@ from pathlib import Path
 
 import pytest
 from gate_repository import git
+from in_process_cli import command
 from life_model import FAST, MESH, POLICY, SLOW
-from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
+from real_repository import (
+    APPROVAL_OPTIONS,
+    REFS,
+    blocking_codes,
+    commit_and_push,
+    gate_decision,
+    imported_run,
+    start_repository,
+    write_scenarios,
+)
 from test_gate_advice import merge_suggested_override, run_suggested_command
 
 DEV, NIGHTLY = ("--env", "dev.yaml"), ("--subject", "trigger=nightly")
@@ -296,3 +306,17 @@ def test_a_broken_file_on_main_gets_no_command_for_a_scenario_that_the_build_lac
     decision = gate_decision(build)
     assert not decision["open"]
     assert not [line for item in decision["items"] for line in item["commands"]]
+
+
+@pytest.mark.parametrize("form", ["text", "markdown"])
+def test_a_decision_lists_only_the_last_overrides_of_other_builds(tmp_path, monkeypatch, form):
+    """The JSON output still has all of them."""
+    build = start_repository(tmp_path, monkeypatch)
+    imported_run()
+    for number in range(7):
+        words = ("a", f"objective-{number}", "--within", "9s", "--subject", f"commit=c{number}", "--id", f"old-{number}")
+        assert command("gate", "override", *words, *APPROVAL_OPTIONS).code == 0
+    commit_and_push()
+    text = command("gate", "check", *REFS, "--subject", f"commit={build}", "--format", form).out
+    assert [f"old-{number}" in text for number in range(7)] == [False] * 2 + [True] * 5
+    assert ("2 earlier overrides" in text, len(gate_decision(build)["overrides"])) == (True, 7)

@@ -7,7 +7,15 @@ from pathlib import Path
 import pytest
 from gate_repository import git
 from life_model import FAST, MESH, SLOW
-from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
+from real_repository import (
+    REFS,
+    blocking_codes,
+    commit_and_push,
+    gate_decision,
+    imported_run,
+    start_repository,
+    write_scenarios,
+)
 from test_gate_run_settings import follow_advice, replace_in_file
 
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling
@@ -105,3 +113,14 @@ def test_a_rerun_that_does_not_count_is_mentioned(tmp_path, monkeypatch):
     imported_run(commit=build)
     (item,) = gate_decision(build)["items"]
     assert (item["code"], any("simulated" in note for note in item["notes"])) == ("no-objective", True)
+
+
+def test_a_build_that_cannot_run_a_later_scenario_is_released_from_a_release_branch(tmp_path, monkeypatch):
+    """The manual describes this way out."""
+    build = start_repository(tmp_path, monkeypatch)
+    imported_run()
+    write_scenarios("a", "new-feature")
+    commit_and_push()
+    assert blocking_codes(build) == {"new-feature": "missing"}
+    git("update-ref", "refs/remotes/origin/release/1.4", build)
+    assert gate_decision(build, refs=(*REFS, "--subject", "branch=release/1.4"))["open"]

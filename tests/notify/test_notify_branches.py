@@ -70,6 +70,14 @@ def test_pull_request_does_not_repeat_a_known_failure_of_main() -> None:
     assert occasions(sent, "issues") == ["recovered"] * 3
 
 
+def test_the_tickets_of_a_pull_request_and_of_main_have_different_titles() -> None:
+    """The title names the pull request's branch."""
+    world = NotifySimulator(make_routing(more=NIGHTLY))
+    sent = (*world.night(0.1, FAILS, branch="change-1"), *run_nightly(world, 1, FAILS))
+    titles = [one.message.title for one in sent if (one.channel, one.occasion) == ("issues", "first-failure")]
+    assert ["on change-1" in title for title in titles] == [True, False]
+
+
 def test_pull_requests_share_a_cause_without_nightly_config() -> None:
     """All pull requests share one message, and the cause recovers only when every branch that failed passes."""
     world = NotifySimulator(make_routing())

@@ -106,8 +106,13 @@ def _with_remaining_runs(item: Item, case: RequiredScenario, unpassed: dict[str,
     if commands:
         remedy += f"; this build also needs further runs: {'; and '.join(commands)}"
     if new := [name for name in unpassed if not was_run_in(case, name)]:
-        remedy += f"; also run it in {', '.join(new)}, with that cluster's --env and --subject cluster=NAME"
+        remedy += f"; also run it {_in_new_clusters(new)}"
     return structs.replace(item, remedy=remedy, commands=(*item.commands, *commands))
+
+
+def _in_new_clusters(names: list[str]) -> str:
+    """Describe how to run a scenario in clusters whose ``--env`` option the history does not know."""
+    return f"in {', '.join(names)}, with that cluster's --env and --subject cluster={names[0] if len(names) == 1 else 'NAME'}"
 
 
 def _is_unaccepted_failure(case: RequiredScenario, result: PastScenario) -> bool:
@@ -264,7 +269,7 @@ def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remed
         return make_item(case, code, sentence, remedy=case.branch_remedy)
     commands = [restore_and_run_command(case, name) for name in case.requirement.clusters if was_run_in(case, name)]
     if new := [name for name in case.requirement.clusters if not was_run_in(case, name)]:
-        remedy = f"run it for this build in {', '.join(new)}, with that cluster's --env and --subject cluster=NAME"
+        remedy = f"run it for this build {_in_new_clusters(new)}"
         remedy += ", and import the results"
         remedy += " (if the build lacks that file, give a copy of it the settings of the build's own)" * bool(case.misplaced)
         remedy += "; and in the other clusters" if commands else ""

@@ -254,7 +254,8 @@ def _format_title(details: CauseDetails) -> str:
     kind = details.worst.cause.kind
     causes = [*details.members, *(one.cause for one in details.occurrences)]
     name = format_cause_name(details.cause, causes) if details.cause.storm else format_cause_name(details.worst.cause, causes)
-    suffix = format_branch_suffix(details.past.branch, details.routing.nightly)
+    subject = details.past.invocation.subject  # a pull request's ticket must differ from the default branch's
+    suffix = format_branch_suffix(subject.get("branch") or subject.get("tag", ""), details.routing.nightly)
     return clip_line(f"{details.routing.project}: {name}{suffix}: {KIND_LABELS[kind]}", 200)
 
 

@@ -11,7 +11,7 @@ from meshkit_chaos.notify.message_content import Link, Message, Point, Section
 from meshkit_chaos.notify.message_part_builders import abbreviate_commit, build_facts, ci_links, clip_line, fill_url_template
 from meshkit_chaos.notify.nightly_and_environment_messages import dashboard_links
 from meshkit_chaos.notify.routing_config_model import Routing
-from meshkit_chaos.report.gate_wording import format_labels, item_name, sort_items
+from meshkit_chaos.report.gate_wording import format_labels, item_name, overrides_to_list, sort_items
 from meshkit_chaos.text_formatting import format_count, format_list
 
 
@@ -19,7 +19,7 @@ def build_gate_blocked_message(routing: Routing, decision: Decision, *, mention:
     """Build the message that the gate blocks a release, with the reasons and what would open the gate."""
     items = [item for item in sort_items(decision) if item.blocks]
     first = items[0] if items else None
-    rejected = [use for use in decision.overrides if use.refusal]
+    rejected = [use for use in overrides_to_list(decision)[0] if use.refusal]
     sections = (
         Section(heading=f"reasons: {len(items)}", points=tuple(_reason_point(item) for item in items)),
         Section(heading="rejected overrides", points=tuple(_override_point(use) for use in rejected)),

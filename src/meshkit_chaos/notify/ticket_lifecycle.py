@@ -94,7 +94,8 @@ def _step_for_open_ticket(
             f"{failure.clean} consecutive passes, but the failure has returned so often that you must close the ticket yourself"
         )
         return TicketStep(do="comment", on=kept, doubles=duplicates, reason=why)
-    return TicketStep(do="close", on=kept, doubles=duplicates, reason=f"{failure.clean} consecutive passes")
+    why = "1 pass" if failure.clean == 1 else f"{failure.clean} consecutive passes"
+    return TicketStep(do="close", on=kept, doubles=duplicates, reason=why)
 
 
 def _step_for_closed_ticket(failure: Ticket, last: TrackerTicket, *, rules: NotifyRules) -> TicketStep:

@@ -16,6 +16,7 @@ from meshkit_chaos.report.gate_wording import (
     item_details,
     item_name,
     item_symbol,
+    overrides_to_list,
     sort_items,
 )
 from meshkit_chaos.report.text_escaping import escape_markdown, markdown_code, one_line, truncate
@@ -80,10 +81,13 @@ def _table_row(item: Item) -> str:
 
 def _detail_lines(decision: Decision) -> Iterator[str]:
     """Yield the Markdown bullets below the table of a release gate decision: overrides, regression tests and remarks."""
-    for use in decision.overrides:
+    listed, omitted = overrides_to_list(decision)
+    for use in listed:
         word = f"rejected ({use.refusal})" if use.refusal else "used"
         identity = f"; {_escape_cell(use.identity)}" if use.identity else ""
         yield f"- Override {markdown_code(truncate(use.id, 80))} {word}: {_escape_cell(use.sentence)}{identity}"
+    if omitted:
+        yield f"- {_escape_cell(omitted)}"
     for item in sort_items(decision):
         for label, text in item_details(item):
             if label == "compared" or (label == "note" and item.code in PASSING_CODES):

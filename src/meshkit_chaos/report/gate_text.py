@@ -13,6 +13,7 @@ from meshkit_chaos.report.gate_wording import (
     item_details,
     item_name,
     item_symbol,
+    overrides_to_list,
     sort_items,
 )
 from meshkit_chaos.report.text_escaping import one_line
@@ -63,6 +64,9 @@ def _override_lines(decision: Decision) -> Iterator[str]:
     """Yield the terminal lines that list the used and rejected overrides of a gate decision."""
     if decision.overrides:
         yield f"  overrides  {one_line(decision.overrides_source)}"
-    for use in decision.overrides:
+    listed, omitted = overrides_to_list(decision)
+    for use in listed:
         status = f"used: {use.sentence}; {use.identity}" if not use.refusal else f"rejected ({use.refusal}): {use.sentence}"
         yield f"      {one_line(use.id)} {one_line(status)}"
+    if omitted:
+        yield f"      {omitted}"

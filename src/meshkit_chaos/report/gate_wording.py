@@ -7,10 +7,21 @@ from typing import Final
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.audit_log import LogEntry
-from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, PASSING_CODES, Comparison, Decision, Item, Sighting
+from meshkit_chaos.gate.decision_data_model import (
+    FAILURE_CODES,
+    PASSING_CODES,
+    Comparison,
+    Decision,
+    Item,
+    OverrideUse,
+    Sighting,
+)
 from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.text_formatting import format_count
 
 SIGN: Final = {"good": "✓", "bad": "✗", "unknown": "?"}
+_OUTDATED_CODES: Final = ("other-subject", "tested-commit", "expired", "revoked")
+_OUTDATED_LISTED: Final = 5
 
 
 def format_headline(decision: Decision) -> str:
@@ -84,6 +95,17 @@ def sort_items(decision: Decision) -> list[Item]:
     Failures come first, then missing evidence, then passes, and last the report-only (shadow) checks.
     """
     return sorted(decision.items, key=lambda item: (item.mode == "shadow", not item.blocks, item.code not in FAILURE_CODES))
+
+
+def overrides_to_list(decision: Decision) -> tuple[list[OverrideUse], str]:
+    """Return the overrides that a report lists, and a sentence that counts the others, or an empty string.
+
+    Entries are never removed from the overrides file, so most of them belong to earlier builds.
+    """
+    old = [use for use in decision.overrides if use.refusal in _OUTDATED_CODES][:-_OUTDATED_LISTED]
+    ids, codes = {use.id for use in old}, ", ".join(sorted({use.refusal for use in old}))
+    sentence = f"not listed: {format_count(len(old), 'earlier override')} ({codes}); see --format json" if old else ""
+    return [use for use in decision.overrides if use.id not in ids], sentence
 
 
 def format_log_entry(entry: LogEntry) -> str:
