@@ -787,7 +787,28 @@ def test_every_key_of_a_lock_must_be_granted_after_the_rollback(monkeypatch, stu
         WorkloadStore, "apply", lambda *given: Reply("fail", declined=True) if given[3].key.endswith(stuck) else apply(*given)
     )
     write_scenarios({"consistent": "data"}, workload=make_workload("lock") | {"keys": 3})
-    assert simulate("")["consistent-data"].verdict == verdict
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, "lease" in finding.hint) == (verdict, verdict != "pass")
+
+
+@pytest.mark.parametrize("copies", [2, 3])
+def test_the_history_keeps_each_drain_that_returned_the_same_messages(monkeypatch, copies):
+    """The result is inconclusive, and the user needs every member's answer to find out why."""
+    apply, batches = WorkloadStore.apply, {}
+
+    def deliver_again(store, model, member, request, behaviour):
+        reply = apply(store, model, member, request, behaviour)
+        if request.f != "drain" or member in batches or len(batches) == copies:
+            return reply
+        return Reply("ok", batches.setdefault(member, next(iter(batches.values()), reply.value)))
+
+    monkeypatch.setattr(WorkloadStore, "apply", deliver_again)
+    workload = make_workload("queue") | {"program": {"command": ["client"], "operations": ["enqueue", "drain"]}}
+    write_scenarios({"consistent": "data"}, workload=workload)
+    finding = simulate("")["consistent-data"]
+    events = map(json.loads, command("export-history", "run").out.splitlines())
+    assert {one["member"]: one["value"] for one in events if (one["f"], one["type"]) == ("read", "ok")} == batches
+    assert (finding.verdict, all(member in finding.sentence for member in batches)) == ("inconclusive", True)
 
 
 @pytest.mark.parametrize("seed", range(3))

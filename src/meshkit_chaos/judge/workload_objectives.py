@@ -24,6 +24,10 @@ _SHORTEST_FAULT_NS: Final = 10**9
 _LAST_CLAIMS: Final = 10
 _UNANSWERED_CLAIMS: Final = 3
 _NO_CONTENTION: Final = "no client asked a granting member for a lock that another client held"
+_NOT_GRANTED: Final = "a lock was not granted again after the rollback"
+_LEASE_HINT: Final = (
+    "an `acquire` that timed out can take effect after its `release`, so give the lock a lease shorter than `rollback.within`"
+)
 _SUSPICIOUS_CAS_FAILURES: Final = 50
 """Contention fails many compare-and-sets, but hardly this many without one success."""
 
@@ -37,7 +41,7 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         return build(verdict="inconclusive", sentence=f"the run has no history of the workload {name}")
     result, coverage = record.cached(f"history of {name}", lambda: _evaluate_history(record, workload))
     ends = [(entry.seq, event.final_read) for entry, event in record.of(ev.WorkloadFinished) if event.workload == name]
-    unread = "a lock was not granted again after the rollback" if workload.model == "lock" else "there is no final read"
+    unread = _NOT_GRANTED if workload.model == "lock" else "there is no final read"
     doubt = result.doubt or ("" if any(read for _, read in ends) else unread)
     if doubt.startswith("there is no final read") and record.first(ev.FinalReadStarted):
         doubt = "the final read did not finish"
@@ -72,6 +76,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         witness=tuple(_to_witness(one) for anomaly in result.anomalies for one in anomaly.witness),
     )
     hint = _build_hint(record, workload, result, verdict)
+    if (verdict, doubt) == ("inconclusive", _NOT_GRANTED) and "acquire" in workload.operations:
+        hint = "; ".join(filter(None, (_LEASE_HINT, hint)))
     return build(
         verdict=verdict, sentence=f"{name}: {sentence}", hint=hint, evidence=tuple(seq for seq, _ in ends), history=facts
     )

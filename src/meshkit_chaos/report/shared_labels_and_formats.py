@@ -150,12 +150,14 @@ def limit_usage(finding: Finding) -> float:
 def find_run_hint(verdict: Verdict) -> str:
     """Return the first troubleshooting hint for a run that did not pass, or "".
 
-    The hint about an overloaded host comes first, because it explains the others. A hint from any finding but the main one is
-    prefixed with that finding's sentence.
+    The hint about an overloaded host comes first, because it may explain the others. A workload's hint follows it, because a
+    quiet machine may not help there. A hint from any finding but the main one is prefixed with that finding's sentence.
     """
     findings = _deciding_findings(verdict) if verdict.verdict != "pass" else []
     for finding in sorted(findings, key=lambda finding: finding.id != MACHINE_RESOURCES_ID):
         hint = finding.hint.partition(FAULT_FREE_HINT)[0].rstrip("; ")
+        if finding.id == MACHINE_RESOURCES_ID and (other := next((one for one in findings if one.history and one.hint), None)):
+            hint = f"{hint}; if that does not help: {other.hint}"
         if hint:
             return hint if finding is findings[0] else f"{finding.sentence}: {hint}"
     return ""

@@ -19,7 +19,7 @@ from meshkit_chaos.consistency.operations import hashable
 from meshkit_chaos.run.workload_operations import final_operation
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.workload import Reply, Workload
-from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.text_formatting import format_count, format_list
 
 RecordEvent = Callable[[Event], None]
 RETRY_PAUSE_S: Final = 0.05
@@ -89,8 +89,12 @@ class _Drains:
         if self.is_log:
             return self.answers[-1:]
         members_of = Counter(message for _, message in {(one.member, value) for one in self.answers for value in one.values})
-        if shared := sum(count > 1 for count in members_of.values()):
-            raise IncompleteRead(f"the final drains of several members returned the same {format_count(shared, 'message')}")
+        if shared := {message for message, count in members_of.items() if count > 1}:
+            names = format_list(dict.fromkeys(one.member for one in self.answers if not shared.isdisjoint(one.values)))
+            raise IncompleteRead(
+                f"the final drains of {names} returned the same {format_count(len(shared), 'message')}; if a deposed primary "
+                "may still have answered, add a `rollback.verify` that waits until there is one primary"
+            )
         return [one for one in self.answers if one.values] or self.answers[:1]
 
 
@@ -232,15 +236,16 @@ class FinalRead:
     async def _drain_queue(self, key: str) -> None:
         """Drain a queue on all members, until it is empty or they keep returning the same log.
 
-        Reading a log again is no second delivery, so only the last answer is recorded as a ``drain``, and each different one
-        as a ``read``. Nor can an unanswered read take a message.
+        Reading a log again is no second delivery, so only the last answer is recorded as a ``drain``, and each member's
+        different ones as a ``read``. Nor can an unanswered read take a message.
         """
         drains, events, kept = _Drains(leaves="read" in self.workload.operations), list[Event](), list[_Answer]()
         try:
             kept = await self._drain_until_final(key, drains, events.append)
         finally:
             delivered = {one.values for one in kept}
-            reads = {one.values: one.process for one in drains.answers if one.values and one.values not in delivered}.values()
+            others = (one for one in drains.answers if one.values and one.values not in delivered)
+            reads = {(one.member, one.values): one.process for one in others}.values()
             names = dict.fromkeys(reads, "read") | {one.process: "drain" for one in kept}
             answered = {one.process for one in drains.answers}
             for event in events:
