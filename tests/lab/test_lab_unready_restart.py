@@ -1,4 +1,4 @@
-"""Tests of a real member that is restarted by a revert or a fault, and never becomes ready."""
+"""Tests of a real member that is restarted by a revert or a fault, and becomes ready too late or never."""
 
 import json
 import sys
@@ -28,10 +28,28 @@ HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
         ("time.sleep(600)", "all", "1s", "fail", {"fault": "restart"}),
         ("time.sleep(2); sys.exit(1)", "all", "1s", "fail", {"fault": "restart"}),
         ("time.sleep(600)", "any", "1s", "inconclusive", {"fault": "restart"}),
+        ("time.sleep(9)", "all", "3s", "fail", KILL),
+        ("time.sleep(9)", "all", "3s", "fail", {"fault": "stop", "hold": "1s"}),
+        ("time.sleep(9)", "all", "3s", "fail", {"fault": "restart"}),
+        ("time.sleep(9)", "all", "15s", "pass", KILL),
+        ("os.remove('started'); time.sleep(5); sys.exit(1)", "all", "3s", "fail", KILL),
     ],
-    ids=["hangs", "crashes", "limit-not-reached", "not-needed", "restart-hangs", "restart-crashes", "restart-not-needed"],
+    ids=[
+        "hangs",
+        "crashes",
+        "limit-not-reached",
+        "not-needed",
+        "restart-hangs",
+        "restart-crashes",
+        "restart-not-needed",
+        "slow",
+        "slow-after-stop",
+        "slow-restart",
+        "slow-within-limit",
+        "crashes-once",
+    ],
 )
-def test_a_member_that_never_returns_misses_its_limit(tmp_path, on_restart, need, limit, verdict, step):
+def test_a_member_that_is_not_ready_in_time_misses_its_limit(tmp_path, on_restart, need, limit, verdict, step):
     """Otherwise a hang would be better than a slow start, because a retry replaces an inconclusive run."""
     (tmp_path / "server.py").write_text(SERVER % on_restart)
     command = [sys.executable, "${environment.dir}/server.py", "${member.host}", "${member.port.http}"]
@@ -43,7 +61,7 @@ def test_a_member_that_never_returns_misses_its_limit(tmp_path, on_restart, need
         "steady_state": {"for": "1s", "within": "20s", "indicators": ["serving"]},
         "steps": [step | {"target": {"names": ["a"]}}],
         "objectives": [{"recover": "serving", "within": limit}],
-        "rollback": {"within": "4s"},
+        "rollback": {"within": "30s" if "sleep(9)" in on_restart or "remove" in on_restart else "4s"},
     }
     indicators = {"serving": {"probe": HTTP | {"need": need, "every": "500ms", "timeout": "2s"}}}
     file = {"version": 1, "environment": "lab.yaml", "indicators": indicators, "scenarios": [scenario]}

@@ -392,6 +392,8 @@ class FaultExecutor:
         calls = self._active.take_revert_calls(injection.proof.fault, members, injection.intent.undo)
         problem, tries, time_left = "", 0, self._plan.scenario.rollback.within.ns
         began, first_start = self._clock.monotonic_ns(), None
+        # After any other fault, the running process may not be new.
+        was_down = isinstance(find_lasting_call(injection.intent.calls), Kill | Stop)
         with self._active.changing(members):
             while time_left:  # time in which the runner was stalled does not count against the limit
                 until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
@@ -400,19 +402,22 @@ class FaultExecutor:
                     tries += 1
                     async with detect_start(self._environment, self._clock, () if command.at_once else calls) as running:
                         problem = await self._try_undo(injection, calls, until=until, last_error=problem)
-                    first_start = first_start or running.since_after(began)
+                    if tries > 1:  # an earlier try may have started the members
+                        running.not_before = None
+                    if first_start is None and was_down and running.since_after(began):
+                        first_start = running
                     if not problem or self._clock.monotonic_ns() + _RETRY_INTERVAL_S * 10**9 >= until:
                         break
                     await asyncio.sleep(_RETRY_INTERVAL_S)
                 time_left = self.stalls.total - stalled if problem else 0
         if problem:
-            # After any other fault, the running process may not be new.
-            was_down = isinstance(find_lasting_call(injection.intent.calls), Kill | Stop)
-            self._emit(ev.RevertFailed(node=node, reason=problem, running=first_start if was_down else None), sync=True)
+            self._emit(
+                ev.RevertFailed(node=node, reason=problem, running=first_start.since if first_start else None), sync=True
+            )
             return
         await self._record_replaced_members(identities)
-        starting = running.not_before if tries == 1 else None  # an earlier try may have started the members
-        self._emit(ev.RevertDone(node=node, running=running.since, starting=starting), sync=True)
+        started = first_start or running  # further tries only waited for a slow member, which is part of its recovery
+        self._emit(ev.RevertDone(node=node, running=started.since, starting=started.not_before), sync=True)
 
     async def _try_undo(self, injection: _Injection, calls: tuple[LeverCall, ...], *, until: int, last_error: str) -> str:
         """Run the undo calls of an injection once. Return the error, or an empty string on success."""
