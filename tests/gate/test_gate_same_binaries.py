@@ -134,3 +134,26 @@ def test_the_same_code_is_recognized_without_its_commit_or_record(declared, prun
     reader.pruned_failures = lambda: (failed,) if pruned else ()
     decision = evaluate_gate(reader, make_policy(), SUBJECT, NOW, Overrides(), sources=ScenarioSources(lambda _: None))
     assert decision.open == opens
+
+
+@pytest.mark.parametrize("selector", ["tags: [release]", "modules: [leases]", "severity: high"])
+@pytest.mark.parametrize(
+    ("checked", "failed_on", "opens"),
+    [("", "main", False), ("", "", False), ("002471e", "main", False), ("c0ffee", "main", True), ("", "feature", True)],
+)
+def test_relabelling_a_scenario_keeps_the_failure_of_a_digest(selector, checked, failed_on, opens):
+    """The failure is dropped only if it is known to be another commit's."""
+    policy = make_policy(f"version: 1\nmatch: digest\nrequirements: [{{id: all, {selector}}}]\n")
+    labels = {"tags": ("release",), "modules": ("leases",), "severity": "high"}
+    reader = make_history(
+        make_result("fail", hours=9, subject={"commit": "002471e"} | ({"branch": failed_on} if failed_on else {}), **labels),
+        make_result("pass", hours=2, scenario="other", **labels),
+    )
+    scenario = load_scenarios(FAILED_SCENARIO.encode(), path="s.yaml").value.scenarios[0]
+    defined = (structs.replace(scenario, severity="low"), structs.replace(scenario, id="other", **labels))
+    files = ScenarioFiles(
+        where="main", defined=tuple(DefinedScenario(scenario=one, file="s.yaml", commit="1" * 40) for one in defined)
+    )
+    subject = structs.replace(SUBJECT, pairs={"commit": checked} if checked else {})
+    evidence = gather_evidence(reader, policy, subject, now=NOW, files=files)
+    assert decide(policy, evidence, subject=subject, now=NOW).open == opens

@@ -151,7 +151,11 @@ def gather_evidence(
     relabel = partial(with_later_labels, policy=policy, files=files, later_labels=later_labels, other_ids=renamed)
     labels += relabel(missing_on_trunk(files, renamed), results=tuple(labels))
     labels += (one for one in labelled if one.scenario not in defined)
+    # Any failure may match the build by digest.
+    every_failure = reader.results(ResultQuery(verdicts=("fail",), invalidated=True)) if policy.match == "digest" else None
+    by_digest = (one for one in every_failure or () if subject.tested_by(one, "digest"))
     failures = [one for one in (*by_commit, *pruned) if one.verdict == "fail"]
+    failures += (one for one in by_digest if not is_of_other_commit(one, policy, subject))
     labels += failures  # removing a tag cancels no failure
     labels += relabel(failures, results=by_commit)
     unknown = tuple(name for name in unknown if name not in defined)
@@ -165,7 +169,11 @@ def gather_evidence(
     if files:  # the build may have run a scenario under another id
         scenarios = _with_other_ids(scenarios, renamed)
     names = {name: renamed[name] for name in scenarios if name in renamed}
-    failing = _load_failures(reader, policy, _with_other_ids(scenarios, names), now=now)
+    ids = _with_other_ids(scenarios, names)
+    if every_failure is None:
+        failing = _load_recent_failures(reader, policy, ids, now=now)
+    else:
+        failing = tuple(one for one in every_failure if one.scenario in ids)
     found = _load_build_results(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now)
     found = tuple(with_required_tolerance(one, files, renamed.get(one.scenario, ())) for one in found)
     tested = _group_by_scenario(one for one in found if one.counts)
@@ -193,7 +201,7 @@ def gather_evidence(
         nights=_load_recent_nights(reader, selections, names, now=now),
         names=names,
         files=files,
-        failures=(*failures, *failing, *_load_unselected_failures(reader, policy, known, scenarios)),
+        failures=(*failures, *(every_failure or failing)),
         lost_shards=_find_lost_shards(by_commit, files),
         unpinned={one.scenario: one for one in by_name if one.verdict == "pass" and subject.matches_movable_name(one)},
     )
@@ -358,26 +366,29 @@ def _load_protected_labels(reader: HistoryReader, policy: Policy, known: tuple[P
         yield from reader.results(ResultQuery(scenarios=unselected, newest=MAX_EARLIER_RESULTS, invalidated=True))
 
 
-def _load_failures(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...], *, now: int) -> tuple[PastScenario, ...]:
-    """Load the failures of each scenario, from any build.
-
-    Any of them may match this build by digest, so all are loaded then. Otherwise the recent ones and a few more are enough.
-    """
+def _load_recent_failures(
+    reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...], *, now: int
+) -> tuple[PastScenario, ...]:
+    """Load each scenario's recent failures and a few older ones, from any build."""
+    if not scenarios:
+        return ()
     query = ResultQuery(scenarios=scenarios, verdicts=("fail",), invalidated=True)
-    if not scenarios or policy.match == "digest":
-        return reader.results(query) if scenarios else ()
     since, older = _lookback_start(policy, now), MAX_FAILURES * policy.cluster_count
     recent = reader.results(structs.replace(query, since=since))
     return (*recent, *reader.results(structs.replace(query, before=since, newest=older)))
 
 
-def _load_unselected_failures(
-    reader: HistoryReader, policy: Policy, known: Iterable[PastScenario], selected: tuple[str, ...]
-) -> tuple[PastScenario, ...]:
-    """Load the failures that may match the build by digest, for the scenarios that the policy does not select."""
-    unselected = tuple(one.scenario for one in known if one.scenario not in selected)
-    query = ResultQuery(scenarios=unselected, verdicts=("fail",), invalidated=True)
-    return reader.results(query) if unselected and policy.match == "digest" else ()
+def is_of_other_commit(result: PastScenario, policy: Policy, subject: Subject) -> bool:
+    """Return whether a result that matches the build by digest is known to come from another commit."""
+    if subject.commit and result.subject.get("commit"):
+        return not subject.tested_by(result, "commit")
+    return is_on_other_unprotected_branch(result, policy, subject)
+
+
+def is_on_other_unprotected_branch(result: PastScenario, policy: Policy, subject: Subject) -> bool:
+    """Return whether a result's ``branch`` label names a branch that is neither protected nor the build's."""
+    branch = result.subject.get("branch", "")
+    return branch not in ("", subject.pairs.get("branch")) and not policy.protects(branch)
 
 
 def _find_unknown_scenarios(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:

@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 from msgspec import structs
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.evidence_collection import LOOKBACK, Evidence
+from meshkit_chaos.gate.evidence_collection import LOOKBACK, Evidence, is_of_other_commit, is_on_other_unprotected_branch
 from meshkit_chaos.gate.hidden_failure_detection import same_binary_failure, with_former_id
 from meshkit_chaos.gate.intermittent_fix_confirmation import would_pass
 from meshkit_chaos.gate.policy_data_model import Policy
@@ -85,22 +85,17 @@ def without_withdrawn_digest_matches(
     if policy.match != "digest" or sources.committed is no_committed_scenario:
         return evidence
 
-    def on_other_unprotected_branch(result: PastScenario) -> bool:
-        branch = result.subject.get("branch", "")
-        return branch not in ("", subject.pairs.get("branch")) and not policy.protects(branch)
-
     def counts(result: PastScenario) -> bool:
-        if subject.commit and result.subject.get("commit"):
-            of_other_commit = not subject.tested_by(result, "commit")
-        else:
-            of_other_commit = on_other_unprotected_branch(result)
+        of_other_commit = is_of_other_commit(result, policy, subject)
         return not (result.verdict == "fail" and of_other_commit and _is_withdrawn(result, evidence, sources))
 
     return structs.replace(
         evidence,
         tested=_filter_groups(evidence.tested, counts),
         against=_filter_groups(evidence.against, lambda failure: counts(failure.result)),
-        nights=_filter_groups(evidence.nights, lambda result: not on_other_unprotected_branch(result) or counts(result)),
+        nights=_filter_groups(
+            evidence.nights, lambda result: not is_on_other_unprotected_branch(result, policy, subject) or counts(result)
+        ),
     )
 
 
