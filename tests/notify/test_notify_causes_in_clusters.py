@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 import pytest
+from msgspec import structs
 from notification_simulator import NotifySimulator, ScenarioSpec, make_routing, occasions
+
+from meshkit_chaos.history.data_model import RunContext
+from meshkit_chaos.notify.nightly_and_environment_messages import NightResults
 
 PASSES, FAILS = ScenarioSpec("leader-killed"), ScenarioSpec("leader-killed", "fail")
 ALL_CLUSTERS = range(14)
@@ -83,3 +87,30 @@ def test_summary_is_not_green_until_the_failed_cluster_reports(reported: list[in
     message = world.told[-1].action.message
     assert (message.tone == "good", bool(message.sections)) == (not awaited, not awaited)
     assert not awaited or message.title.endswith(f"no result from cluster {awaited} so far")
+
+
+@pytest.mark.parametrize("labels", [{}, {"branch": "change-1"}, {"branch": "", "tag": "v1"}])
+def test_passes_from_before_a_failure_without_a_cluster_do_not_resolve_it(labels) -> None:
+    """The cluster's own results never had the failure, so they do not show when it occurred."""
+    routes = "[{id: all, to: [chat], occasions: [first-failure, recovered]}]"
+    world = NotifySimulator(make_routing(routes=routes, more="nightly: {trigger: nightly}\n"))
+
+    def night(day):
+        return occasions(world.night(day, PASSES, cluster="eu", trigger="nightly"), "chat")
+
+    assert [night(day) for day in range(3)] == [[]] * 3
+    assert occasions(world.night(2.5, FAILS, **labels), "chat") == ["first-failure"]
+    assert [night(day) for day in range(3, 6)] == [[], [], ["recovered"]]
+
+
+@pytest.mark.parametrize(("rerun", "missing"), [("", ("2/2 in eu",)), ("a", ("2/2 in eu",)), ("b", ("2/2 in eu",)), ("ab", ())])
+def test_the_summary_names_the_cluster_of_a_lost_shard(world: NotifySimulator, rerun, missing) -> None:
+    """Only a rerun of the whole file makes up for the shard."""
+
+    def results(cluster, shard, ids):
+        _, found = world.came(0, *map(ScenarioSpec, ids), cluster=cluster)
+        return [structs.replace(one, context=RunContext(shard=shard)) for one in found]
+
+    arrived = (*results("eu", "1/2", "a"), *results("us", "1/2", "a"), *results("us", "2/2", "b"))
+    night = NightResults(day="2026-10-01", invocations=(), results=(*arrived, *(results("eu", "", rerun) if rerun else ())))
+    assert night.missing_shards == missing

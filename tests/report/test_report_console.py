@@ -91,7 +91,9 @@ def test_failures_are_shown_with_a_hint(golden) -> None:
     assert find_run_hint(structs.replace(failing, findings=(first, second))) == golden
     busy = structs.replace(second, id=MACHINE_RESOURCES_ID, sentence="the machine was busy", hint="run again")
     assert find_run_hint(structs.replace(failing, findings=(second, busy))) == golden
-    workload = structs.replace(second, history=HistoryFacts(operations=1, acknowledged=1, anomalies={}))
+    workload = structs.replace(
+        second, history=HistoryFacts(operations=1, acknowledged=1, anomalies={}, lost_for=None, may_lose=0, witness=())
+    )
     assert find_run_hint(structs.replace(failing, findings=(workload, busy))).endswith(second.hint)
     assert find_run_hint(build.passing_run().verdict) == ""
 

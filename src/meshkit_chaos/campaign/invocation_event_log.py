@@ -45,7 +45,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``options``: the options besides ``--file`` that are needed to repeat the invocation; None if they were not recorded.
     ``built_from``: the environment file that declares the binaries, if ``--built`` supplied them. ``ci_run``: the URL of the CI
     run. ``tree``: git's hash of the files in the subject's commit, if git knew that commit. ``out``: the results directory,
-    which ``recover`` needs.
+    which ``recover`` needs. ``environment_file``: the file that was deployed, relative to the working directory if possible.
     """
 
     schema: int = 1
@@ -67,6 +67,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ci_run: str = ""
     tree: str = ""
     out: str = ""
+    environment_file: str = ""
 
 
 class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):

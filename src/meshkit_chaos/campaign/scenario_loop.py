@@ -91,7 +91,7 @@ class Campaign:
     ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
-    ``ci_run`` and ``tree`` are only recorded, as ``InvocationStarted`` describes.
+    ``ci_run``, ``tree`` and ``environment_file`` are only recorded, as ``InvocationStarted`` describes.
     """
 
     out: Path
@@ -118,6 +118,7 @@ class Campaign:
     built_from: str = ""
     ci_run: str = ""
     tree: str = ""
+    environment_file: str = ""
 
 
 def run_campaign(campaign: Campaign, clock: Clock) -> InvocationVerdict:
@@ -157,6 +158,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         ci_run=campaign.ci_run,
         tree=campaign.tree,
         out=str(campaign.out),
+        environment_file=campaign.environment_file,
         scenarios=tuple(
             AnnouncedScenario(
                 id=scenario.id,

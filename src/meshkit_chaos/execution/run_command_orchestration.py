@@ -162,6 +162,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     built_from=portable_path(run_target.description.path) if target.built else "",
                     ci_run=ci_run_url(os.environ),
                     tree=tree_hash(options.subject.get("commit", ""), Path()),
+                    environment_file=portable_path(run_target.description.path),
                     control=options.control,
                     moment=options.moment,
                     stop_reason=signals.stop_reason,

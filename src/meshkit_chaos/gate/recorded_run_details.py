@@ -12,7 +12,8 @@ from msgspec import structs
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.evidence_collection import Evidence
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.rerun_command_line import with_environment_file
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, group_by_cluster
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -30,25 +31,14 @@ def with_environment_files(evidence: Evidence, sources: ScenarioSources) -> Evid
     deployed: dict[tuple[str, str, str], EnvironmentDescription | None] = {}
 
     def resolve(result: PastScenario) -> PastScenario:
-        name = result.context.environment
-        if not name or {"/", "."} & set(name):  # `run` treats such a value as a path
+        if not result.context.names_running_environment:
             return result
-        key = (name, cluster_of(result), result.context.settings)
+        key = (result.context.environment, cluster_of(result), result.context.settings)
         if deployed.get(key) is None and (record := sources.recorded(result.invocation)):
             deployed[key] = record.environments.get(result.scenario)
-        return structs.replace(result, context=_with_environment_file(result.context, deployed.get(key)))
+        return structs.replace(result, context=with_environment_file(result.context, deployed.get(key)))
 
     return _map_results(evidence, resolve)
-
-
-def _with_environment_file(context: RunContext, deployed: EnvironmentDescription | None) -> RunContext:
-    """Return run options that deploy an environment as ``env up`` did, with a placeholder if its file is unknown."""
-    if deployed is None or not deployed.path:
-        return context.with_paths({context.environment: "…"})
-    context = context.with_paths({context.environment: deployed.path})
-    context = context.with_variables({name: deployed.vars[name] for name in deployed.given} | context.variables)
-    was_built = any(binary.build and binary.digest for binary in deployed.binaries.values())
-    return structs.replace(context, built_from=deployed.path if was_built else context.built_from)
 
 
 def without_unknown_variables(evidence: Evidence, sources: ScenarioSources) -> Evidence:

@@ -81,7 +81,8 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ``options``: the options of ``run`` that a repetition needs. ``built_from``: the environment file, if the run used a native
     build of it. ``settings``: a digest of the plan without the binaries under test. ``ci_run``: the CI run's URL. ``shard``:
     the value of ``--shard``. ``tree``: git's hash of the commit's files, which outlives a squash or an amendment.
-    ``out``: the results directory, only if the environment needs recovery.
+    ``out``: the results directory, only if the environment needs recovery. ``redeployed``: the options that repeat the run in
+    a new environment, only if ``--env`` named one from ``env up``.
     """
 
     options: tuple[str, ...] = ()
@@ -91,6 +92,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     shard: str = ""
     tree: str = ""
     out: str = ""
+    redeployed: RunContext | None = None
 
     @property
     def file(self) -> str:
@@ -101,6 +103,11 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def environment(self) -> str:
         """The value of ``--env``, or empty."""
         return dict(pairwise(self.options)).get("--env", "").removeprefix("./")
+
+    @property
+    def names_running_environment(self) -> bool:
+        """Whether ``--env`` is an id from ``env up``. ``run`` treats a value with a slash or a dot as a path."""
+        return bool(self.environment) and not {"/", "."} & set(self.environment)
 
     @property
     def variables(self) -> dict[str, str]:

@@ -87,7 +87,8 @@ def _without_unindexed_fields(evaluated: PastScenario, indexed: PastScenario | N
     with_offset = {run.run for run in indexed.runs if run.moment is not None}
     runs = (run if run.run in with_offset else structs.replace(run, moment=None, spread=None) for run in evaluated.runs)
     context = evaluated.context if indexed.context != RunContext() else indexed.context
-    context = structs.replace(context, **{name: "" for name in ("shard", "tree", "out") if not getattr(indexed.context, name)})
+    stored = {name: getattr(indexed.context, name) for name in ("shard", "tree", "out", "redeployed")}
+    context = structs.replace(context, **{name: value for name, value in stored.items() if not value})
     return structs.replace(evaluated, was=evaluated.was if indexed.was else "", runs=tuple(runs), context=context)
 
 

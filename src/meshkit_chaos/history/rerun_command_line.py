@@ -5,7 +5,10 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Mapping
 
+from msgspec import structs
+
 from meshkit_chaos.history.data_model import RunContext
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 _BUILD_DIRECTORY = "native-build"
 
@@ -20,6 +23,16 @@ def format_run_command(scenario: str, context: RunContext, extra: Iterable[str] 
         return shlex.join(words)
     build = ["meshkit-chaos", "native", "build", "--env", context.built_from, "--out", _BUILD_DIRECTORY, "--allow-commands"]
     return f"{shlex.join(build)} && {shlex.join([*words, '--built', _BUILD_DIRECTORY])}"
+
+
+def with_environment_file(context: RunContext, deployed: EnvironmentDescription | None) -> RunContext:
+    """Return run options that deploy an environment as ``env up`` did, with a placeholder if its file is unknown."""
+    if deployed is None or not deployed.path:
+        return context.with_paths({context.environment: "…"})
+    context = context.with_paths({context.environment: deployed.path})
+    context = context.with_variables({name: deployed.vars[name] for name in deployed.given} | context.variables)
+    was_built = any(binary.build and binary.digest for binary in deployed.binaries.values())
+    return structs.replace(context, built_from=deployed.path if was_built else context.built_from)
 
 
 def subject_options(pairs: Mapping[str, str]) -> list[str]:

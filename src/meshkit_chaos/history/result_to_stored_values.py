@@ -15,6 +15,7 @@ from msgspec import structs
 from meshkit_chaos.campaign.invocation_event_log import InvocationStarted
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.history.rerun_command_line import with_environment_file
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.invocation_verdict import worst_environment_state
 from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
@@ -103,8 +104,12 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         ci_run=started.ci_run,
         tree=started.tree,
         shard=next((one.removeprefix("shard:") for one in started.selection if one.startswith("shard:")), ""),
-    )
-    return context.with_file(started.file)
+    ).with_file(started.file)
+    if not context.names_running_environment or environment is None or not environment.path:
+        return context
+    rerun = RunContext(options=context.options, built_from=context.built_from)
+    deployed = structs.replace(environment, path=started.environment_file or environment.path)
+    return structs.replace(context, redeployed=with_environment_file(rerun, deployed))
 
 
 def _result_sentence(repetition: Repetition, runs: list[Verdict]) -> str:

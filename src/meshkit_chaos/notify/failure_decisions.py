@@ -355,7 +355,7 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
         return
     branch = OTHER_BRANCHES if thread.key not in context.branch_threads else context.branch
     past, causes = load_active_causes(context.past, thread.members, context.history, branch=branch)
-    streak = count_clean_streak(past, causes, branch)
+    streak = count_clean_streak(past, causes, branch, failed_at=thread.failed_at)
     needed = context.routing.rules.close_after
     resolved = streak >= needed
     if not streak or (not resolved and (not thread.waiting or thread.covers(context.invocation))):

@@ -131,7 +131,7 @@ def build_repro_command(result: PastScenario, cause: Cause) -> str:
     if (run := clearest_run(result, cause)) is not None:
         options += ["--seed", str(run.seed)]
         options += ["--moment", str(Duration(run.moment))] if run.moment is not None else []
-    return format_run_command(one_line(result.scenario), result.context, options)
+    return format_run_command(one_line(result.scenario), result.context.redeployed or result.context, options)
 
 
 def ci_links(url: str) -> tuple[Link, ...]:

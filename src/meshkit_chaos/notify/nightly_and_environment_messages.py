@@ -74,15 +74,21 @@ class NightResults:
 
     @property
     def missing_shards(self) -> tuple[str, ...]:
-        """The CI shards of the nightly run, such as ``2/3``, that have no result although other shards of their job do."""
-        arrived: dict[tuple[str, str, str, int], set[str]] = {}
+        """The CI shards of the nightly run, such as ``2/3``, that have no result although other shards of their job do.
+
+        A run without shards makes up for them, if it has the other shards' scenarios and more.
+        """
+        jobs: dict[tuple[str, str, str], list[PastScenario]] = {}
         for result in self.results:
-            if (parts := result.context.shard.partition("/")[2]).isdecimal():
-                arrived.setdefault(
-                    (cluster_of(result), result.context.file, result.context.environment, int(parts)), set()
-                ).add(result.context.shard)
-        expected = ((f"{number}/{key[-1]}", shards) for key, shards in arrived.items() for number in range(1, key[-1] + 1))
-        return tuple(dict.fromkeys(shard for shard, shards in expected if shard not in shards))
+            jobs.setdefault((cluster_of(result), result.context.file, result.context.environment), []).append(result)
+        missing: list[str] = []
+        for results in jobs.values():
+            sharded, whole = ({one.scenario for one in results if bool(one.context.shard) == flag} for flag in (True, False))
+            shards = {one.context.shard for one in results} if not sharded < whole else set()
+            counts = sorted({int(count) for shard in shards if (count := shard.partition("/")[2]).isdecimal()})
+            expected = (f"{number + 1}/{count}" for count in counts for number in range(count))
+            missing += (shard + _format_clusters(results) for shard in expected if shard not in shards)
+        return tuple(dict.fromkeys(missing))
 
     @property
     def dirty(self) -> tuple[PastScenario, ...]:

@@ -367,18 +367,18 @@ def has_cause(result: PastScenario, cause: Cause) -> bool:
     return cause in causes or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in causes))
 
 
-def count_clean_streak(past: CauseHistory, causes: Sequence[Cause], branch: str) -> int:
+def count_clean_streak(past: CauseHistory, causes: Sequence[Cause], branch: str, *, failed_at: int = 0) -> int:
     """Count the consecutive results without a failure since it last occurred, and return the minimum over all ``causes``.
 
     Only results of ``branch`` count, because a pass on another branch proves nothing about it. If the branch has nightly runs,
     only those count. Branches that are reported together are evaluated by the nightly runs of the default branch or, if it has
     none, by those of other branches that are not release branches. A result that is neither a pass nor a fail ends the streak,
-    as a failure does.
+    as a failure does. ``failed_at`` bounds the streak if the failure is not among the results, which may be one cluster's.
     """
-    return min((_count_clean_streak_of(past, cause, branch) for cause in causes), default=0)
+    return min((_count_clean_streak_of(past, cause, branch, failed_at) for cause in causes), default=0)
 
 
-def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int:
+def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str, failed_at: int) -> int:
     """Count the consecutive results on a branch that are free of one recurring failure since it last occurred."""
     results = past.evidence(cause, branch)
     if branch == OTHER_BRANCHES:
@@ -398,6 +398,8 @@ def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int
     counting = _without_older_builds(
         past, nights if nights or strict else results, last if branch != OTHER_BRANCHES else None, results
     )
+    if last is None:
+        counting = [one for one in counting if one.at > failed_at]
     showing = {
         _scenario_file(one): one for one in results if has_cause(one, cause) and one.at > past.invocation.at - INACTIVE_AFTER.ns
     }
