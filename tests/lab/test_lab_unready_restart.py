@@ -8,10 +8,12 @@ import yaml
 from lab_runs import Sandbox
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
+# The server exits if it cannot accept a connection.
 SERVER = """import http.server, os, sys, time
 if os.path.exists("started"):
     %s
 open("started", "w").close()
+http.server.ThreadingHTTPServer._handle_request_noblock = lambda self: self.process_request(*self.get_request())
 http.server.ThreadingHTTPServer((sys.argv[1], int(sys.argv[2])), http.server.SimpleHTTPRequestHandler).serve_forever()
 """
 KILL = {"fault": "kill", "hold": "1s"}
@@ -28,9 +30,11 @@ HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
         ("time.sleep(600)", "all", "1s", "fail", {"fault": "restart"}),
         ("time.sleep(2); sys.exit(1)", "all", "1s", "fail", {"fault": "restart"}),
         ("time.sleep(600)", "any", "1s", "inconclusive", {"fault": "restart"}),
+        ("time.sleep(600)", "all", "1s", "fail", {"parallel": [[KILL | {"target": {"names": [name]}}] for name in "ab"]}),
         ("time.sleep(9)", "all", "3s", "fail", KILL),
         ("time.sleep(9)", "all", "3s", "fail", {"fault": "stop", "hold": "1s"}),
         ("time.sleep(9)", "all", "3s", "fail", {"fault": "restart"}),
+        ("time.sleep(9)", "all", "3s", "fail", {"fault": "descriptors", "hold": "2s"}),
         ("time.sleep(9)", "all", "15s", "pass", KILL),
         ("os.remove('started'); time.sleep(5); sys.exit(1)", "all", "3s", "fail", KILL),
     ],
@@ -42,9 +46,11 @@ HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
         "restart-hangs",
         "restart-crashes",
         "restart-not-needed",
+        "two-hang",
         "slow",
         "slow-after-stop",
         "slow-restart",
+        "slow-after-crash",
         "slow-within-limit",
         "crashes-once",
     ],
@@ -59,7 +65,8 @@ def test_a_member_that_is_not_ready_in_time_misses_its_limit(tmp_path, on_restar
         "id": "killed",
         "title": "Killed",
         "steady_state": {"for": "1s", "within": "20s", "indicators": ["serving"]},
-        "steps": [step | {"target": {"names": ["a"]}}],
+        "steps": [step | {"target": {"names": ["a"]}} if "fault" in step else step],
+        "blast_radius": {"members": 2},
         "objectives": [{"recover": "serving", "within": limit}],
         "rollback": {"within": "30s" if "sleep(9)" in on_restart or "remove" in on_restart else "4s"},
     }

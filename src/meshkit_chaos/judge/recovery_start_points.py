@@ -146,9 +146,9 @@ def find_unready_origin(record: Record, objective: Objective) -> Origin | None:
     """
     windows = [one for one in find_injections(record) if objective.after in (None, step_of(one.node))]
     pending = [one for one in windows if one.undone is None or one.failed]
-    if objective.type.starts_at == "injection" or len(pending) != 1:
+    if objective.type.starts_at == "injection" or not pending or any(one.started_unready is None for one in pending):
         return None
-    (window,) = pending
+    window = max(pending, key=lambda one: one.started_unready or 0)
     begun = window.intended if window.failed else window.revert_intended
     if window.started_unready is None or begun is None:
         return None

@@ -347,15 +347,16 @@ class FaultExecutor:
         for member, problem in missing.items():
             self._emit(ev.EffectObserved(node=node, member=member, bit=not problem, detail=problem or effect))
 
-    async def _record_final_evidence(self, node: str) -> None:
-        """Observe the members once more before a revert, and record the fault's impact and any missing effect."""
+    async def _record_final_evidence(self, node: str) -> Mapping[str, MemberState]:
+        """Observe the members before a revert, record the fault's impact and any missing effect, and return their states."""
         proof, problem = self._injections[node].proof, ""
+        states: Mapping[str, MemberState] = {}
         unproved = any(one.missing for one in proof.members.values())
         late_by = kind_of(self._plan.environment).max_effect_delay(self._plan.environment)
         within_s = _FINAL_OBSERVE_TIMEOUT_S + late_by.seconds if unproved else _OBSERVE_TIMEOUT_S
         try:
             async with asyncio.timeout(within_s):
-                await self._observe()
+                states = await self._observe()
         except TimeoutError:
             problem = f"it could not be observed within {within_s:g} s"
         except EnvironmentProblem as error:
@@ -363,6 +364,7 @@ class FaultExecutor:
         if node in self._in_effect:
             missing = {name: one.missing and (problem or one.missing) for name, one in proof.members.items()}
             self._record_effect(node, {name: why for name, why in missing.items() if why or proof.toll}, proof.fault.toll_doc)
+        return states
 
     async def undo_late_effects(self, before: dict[str, MemberState] | None) -> None:
         """Watch the targets of injections that were never seen to take effect, and revert again if they change.
@@ -382,8 +384,7 @@ class FaultExecutor:
     async def revert(self, command: do.Revert) -> None:
         """Revert an injection, and retry until the rollback's time limit expires. Never raises."""
         node = command.injection
-        if not command.at_once:
-            await self._record_final_evidence(node)
+        states = {} if command.at_once else await self._record_final_evidence(node)
         self._in_effect.discard(node)
         identities = {} if command.at_once else await self._identities_before_revert(node)
         injection = self._injections[node]
@@ -391,9 +392,11 @@ class FaultExecutor:
         self._active.proofs.pop(node, None)
         calls = self._active.take_revert_calls(injection.proof.fault, members, injection.intent.undo)
         problem, tries, time_left = "", 0, self._plan.scenario.rollback.within.ns
+        # Otherwise the running process may not be new. A fault such as a memory limit can kill its target too.
+        was_down = isinstance(find_lasting_call(injection.intent.calls), Kill | Stop) or any(
+            not states[name].up for name in members if name in states
+        )
         began, first_start = self._clock.monotonic_ns(), None
-        # After any other fault, the running process may not be new.
-        was_down = isinstance(find_lasting_call(injection.intent.calls), Kill | Stop)
         with self._active.changing(members):
             while time_left:  # time in which the runner was stalled does not count against the limit
                 until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
