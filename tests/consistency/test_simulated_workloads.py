@@ -1125,3 +1125,22 @@ def test_an_early_read_shows_no_loss_if_no_later_one_succeeds(monkeypatch, kind,
     monkeypatch.setattr(WorkloadStore, "apply", answer_once)
     write_scenarios({"consistent": "data"}, workload=make_workload(kind))
     assert simulate("")["consistent-data"].verdict == "inconclusive"
+
+
+@pytest.mark.parametrize("unknown", [0, 1, 3])
+def test_an_unfinished_final_read_is_the_reason_despite_unknown_dequeues(monkeypatch, unknown):
+    """The final read finds the queue empty once, and then fails until its time is up."""
+    apply, during, final = WorkloadStore.apply, count(), count()
+
+    def withhold(store, model, member, request, behaviour):
+        if request.f != "dequeue":
+            return apply(store, model, member, request, behaviour)
+        if request.client.endswith("final"):
+            return Reply("fail", error="busy") if next(final) else Reply("ok")
+        return Reply("unknown", error="timeout") if next(during) < unknown else Reply("ok")
+
+    monkeypatch.setattr(WorkloadStore, "apply", withhold)
+    write_scenarios({"consistent": "data"}, workload=make_workload("queue"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, finding.sentence) == ("inconclusive", "data: the final read did not finish")
+    assert "rollback.within" in finding.hint

@@ -25,6 +25,7 @@ _LAST_CLAIMS: Final = 10
 _UNANSWERED_CLAIMS: Final = 3
 _NO_CONTENTION: Final = "no client asked a granting member for a lock that another client held"
 _NOT_GRANTED: Final = "a lock was not granted again after the rollback"
+_UNFINISHED: Final = "the final read did not finish"
 _LEASE_HINT: Final = (
     "an `acquire` that timed out can take effect after its `release`, so give the lock a lease shorter than `rollback.within`"
 )
@@ -44,7 +45,9 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     unread = _NOT_GRANTED if workload.model == "lock" else "there is no final read"
     doubt = result.doubt or ("" if any(read for _, read in ends) else unread)
     if doubt.startswith("there is no final read") and record.first(ev.FinalReadStarted):
-        doubt = "the final read did not finish"
+        doubt = _UNFINISHED
+    elif workload.model == "queue" and "unknown outcome" in doubt and not any(read for _, read in ends):
+        doubt = _UNFINISHED if record.first(ev.FinalReadStarted) else unread  # the missing messages may still be queued
     lost = next((one for one in result.anomalies if one.kind == "lost"), None)
     only_loss = workload.model in ("set", "queue") and all(one.kind == "lost" for one in result.anomalies)
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0
@@ -78,6 +81,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     hint = _build_hint(record, workload, result, verdict)
     if (verdict, doubt) == ("inconclusive", _NOT_GRANTED) and "acquire" in workload.operations:
         hint = "; ".join(filter(None, (_LEASE_HINT, hint)))
+    elif (verdict, doubt) == ("inconclusive", _UNFINISHED):
+        hint = "; ".join(filter(None, (hint, "if the final read was only slow, raise `rollback.within`")))
     return build(
         verdict=verdict, sentence=f"{name}: {sentence}", hint=hint, evidence=tuple(seq for seq, _ in ends), history=facts
     )
