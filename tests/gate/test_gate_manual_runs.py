@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from gate_repository import git
 from in_process_cli import command
-from life_model import FAST, MESH, POLICY, SLOW
+from life_model import FAST, MESH, POLICY, ROUTES, SLOW
 from real_repository import (
     APPROVAL_OPTIONS,
     REFS,
@@ -320,3 +320,23 @@ def test_a_decision_lists_only_the_last_overrides_of_other_builds(tmp_path, monk
     text = command("gate", "check", *REFS, "--subject", f"commit={build}", "--format", form).out
     assert [f"old-{number}" in text for number in range(7)] == [False] * 2 + [True] * 5
     assert ("2 earlier overrides" in text, len(gate_decision(build)["overrides"])) == (True, 7)
+
+
+@pytest.mark.parametrize(("wanted", "corrects"), [("lab", True), ("big-lab", True), ("lab-*", False), ("lab-0a1b2c", False)])
+def test_the_first_advice_corrects_a_class_that_cannot_match(tmp_path, monkeypatch, wanted, corrects):
+    """Otherwise the user would first run the scenario in that class, in vain."""
+    start_repository(tmp_path, monkeypatch, f"environment_class: {wanted}\n")
+    imported_run()
+    assert (f"{wanted}-*`" in gate_decision()["items"][0]["remedy"]) == corrects
+
+
+@pytest.mark.parametrize("repeats", ["{up_to: 3, fail_at: 2}", "{up_to: 5, fail_at: 3}", "{up_to: 3, fail_at: 1}"])
+def test_a_tickets_command_repeats_only_the_failed_run(tmp_path, monkeypatch, repeats):
+    """Further runs have other seeds and may pass, after which ``repeats`` would tolerate the failure."""
+    start_repository(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    Path("chaos-notify.yaml").write_text(ROUTES % "mesh")
+    write_scenarios("a", more=f"    repeats: {repeats}\n")
+    (line,) = set(re.findall(r'"command": ?"([^"]+)"', command("notify", "preview", imported_run()).out))
+    assert command(*shlex.split(line)[1:], "--out", "again").code == 1
+    assert len(json.loads(Path("again/verdict.json").read_text())["runs"]) == 1

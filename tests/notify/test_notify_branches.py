@@ -76,6 +76,9 @@ def test_the_tickets_of_a_pull_request_and_of_main_have_different_titles() -> No
     sent = (*world.night(0.1, FAILS, branch="change-1"), *run_nightly(world, 1, FAILS))
     titles = [one.message.title for one in sent if (one.channel, one.occasion) == ("issues", "first-failure")]
     assert ["on change-1" in title for title in titles] == [True, False]
+    sent = [one for day in (2, 3, 4) for one in run_nightly(world, day, PASSES)]
+    titles = [one.message.title for one in sent if (one.channel, one.occasion) == ("issues", "recovered")]
+    assert sorted("on change-1" in title for title in titles) == [False, True]
 
 
 def test_pull_requests_share_a_cause_without_nightly_config() -> None:

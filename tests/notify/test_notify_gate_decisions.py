@@ -11,6 +11,7 @@ from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.notify.delivery_types import NotifyAction, Receipt
+from meshkit_chaos.notify.gate_messages import build_gate_blocked_message
 from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides
 from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status
 from meshkit_chaos.notify.outbox import DROPPED
@@ -322,3 +323,12 @@ def test_requests_from_a_clock_far_ahead_do_not_use_up_a_rate_limit(ahead, admit
     """A small difference between clocks still counts."""
     rate = RateLimit(bucket="chat", count=10, per=Duration.parse("1m"))
     assert isinstance(admit([Slot(NOW + ahead, 10)], rate, NOW), tuple) == admitted
+
+
+@pytest.mark.parametrize("subject", [{}, {"branch": "main"}])
+def test_a_build_without_a_version_or_commit_is_named_by_its_digest(subject) -> None:
+    """Otherwise the reader cannot tell which binary the message is about."""
+    decision = structs.replace(
+        make_decision(make_history(make_result("fail"))), subject=subject, digests={"meshd": "ab12" * 16}
+    )
+    assert build_gate_blocked_message(make_routing(), decision, mention=()).title.endswith("digest ab12ab12ab12")

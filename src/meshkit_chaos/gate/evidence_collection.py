@@ -151,29 +151,21 @@ def gather_evidence(
     relabel = partial(with_later_labels, policy=policy, files=files, later_labels=later_labels, other_ids=renamed)
     labels += relabel(missing_on_trunk(files, renamed), results=tuple(labels))
     labels += (one for one in labelled if one.scenario not in defined)
-    # Any failure may match the build by digest.
-    every_failure = reader.results(ResultQuery(verdicts=("fail",), invalidated=True)) if policy.match == "digest" else None
-    by_digest = (one for one in every_failure or () if subject.tested_by(one, "digest"))
-    failures = [one for one in (*by_commit, *pruned) if one.verdict == "fail"]
-    failures += (one for one in by_digest if not is_of_other_commit(one, policy, subject))
+    every_failure, by_digest = _load_digest_failures(reader, policy, subject)
+    failures = [one for one in (*by_commit, *pruned, *by_digest) if one.verdict == "fail"]
     labels += failures  # removing a tag cancels no failure
     labels += relabel(failures, results=by_commit)
     unknown = tuple(name for name in unknown if name not in defined)
+    selected = ((one, select_scenarios(one, labels, unknown=unknown)) for one in policy.requirements)
     selections = tuple(
-        SelectedScenarios(
-            requirement=one, scenarios=_add_trunk_selection(one, select_scenarios(one, labels, unknown=unknown), files, renamed)
-        )
-        for one in policy.requirements
+        SelectedScenarios(requirement=one, scenarios=_add_trunk_selection(one, ids, files, renamed)) for one, ids in selected
     )
     scenarios = tuple(dict.fromkeys(name for one in selections for name in one.scenarios))
     if files:  # the build may have run a scenario under another id
         scenarios = _with_other_ids(scenarios, renamed)
     names = {name: renamed[name] for name in scenarios if name in renamed}
     ids = _with_other_ids(scenarios, names)
-    if every_failure is None:
-        failing = _load_recent_failures(reader, policy, ids, now=now)
-    else:
-        failing = tuple(one for one in every_failure if one.scenario in ids)
+    failing = (*_load_recent_failures(reader, policy, ids, now=now), *(one for one in every_failure if one.scenario in ids))
     found = _load_build_results(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now)
     found = tuple(with_required_tolerance(one, files, renamed.get(one.scenario, ())) for one in found)
     tested = _group_by_scenario(one for one in found if one.counts)
@@ -369,13 +361,21 @@ def _load_protected_labels(reader: HistoryReader, policy: Policy, known: tuple[P
 def _load_recent_failures(
     reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...], *, now: int
 ) -> tuple[PastScenario, ...]:
-    """Load each scenario's recent failures and a few older ones, from any build."""
-    if not scenarios:
+    """With ``match: commit``, load each scenario's recent failures and a few older ones, from any build."""
+    if not scenarios or policy.match == "digest":
         return ()
     query = ResultQuery(scenarios=scenarios, verdicts=("fail",), invalidated=True)
     since, older = _lookback_start(policy, now), MAX_FAILURES * policy.cluster_count
     recent = reader.results(structs.replace(query, since=since))
     return (*recent, *reader.results(structs.replace(query, before=since, newest=older)))
+
+
+def _load_digest_failures(
+    reader: HistoryReader, policy: Policy, subject: Subject
+) -> tuple[tuple[PastScenario, ...], list[PastScenario]]:
+    """With ``match: digest``, load all failures, because any may match the build. Also return the build's own."""
+    every = reader.results(ResultQuery(verdicts=("fail",), invalidated=True)) if policy.match == "digest" else ()
+    return every, [one for one in every if subject.tested_by(one, "digest") and not is_of_other_commit(one, policy, subject)]
 
 
 def is_of_other_commit(result: PastScenario, policy: Policy, subject: Subject) -> bool:

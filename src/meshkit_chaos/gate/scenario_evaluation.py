@@ -7,6 +7,7 @@ enough runs must have passed, and no announced result may be missing from the hi
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -55,6 +56,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_ver
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_list
 
+_CLASS_WITH_SUFFIX: Final = re.compile(r"[*?\[]|-[0-9a-f]+$")
 _FIX_REMEDY: Final = "fix it and test the new build"
 _OVERRIDE_REMEDY: Final = (
     "accept the result with an override, merge the override{}, and release this commit rather than the merge commit"
@@ -257,6 +259,8 @@ def _wrong_class_item(case: RequiredScenario, sentence: str, *, lacks_suffix: bo
         "It needs this build's settings, so copy the build's own environment file, and change only its `class` and what that "
         "class stands for, such as the number of members"
     )
+    if not _CLASS_WITH_SUFFIX.search(wanted):
+        remedy = f"write `environment_class: {wanted}-*` in the policy, because every class ends in a hash; then {remedy}"
     return make_item(case, "other-class", sentence, remedy=remedy)
 
 

@@ -381,7 +381,7 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
         members=causes,
         clean_results=tuple(good[: streak * len({one.scenario for one in causes})]),
         failed=tuple(one for one in results if any(has_cause(one, cause) for cause in by_scenario.get(one.scenario, ()))),
-        branch_suffix=format_branch_suffix(branch, context.past.nightly),
+        branch_suffix=format_branch_suffix(thread.named_branch if branch == OTHER_BRANCHES else branch, context.past.nightly),
         streak=streak,
         reported_at=thread.now[0].action.at,
         flapping=flapping,

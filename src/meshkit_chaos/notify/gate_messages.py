@@ -25,7 +25,7 @@ def build_gate_blocked_message(routing: Routing, decision: Decision, *, mention:
         Section(heading="rejected overrides", points=tuple(_override_point(use) for use in rejected)),
     )
     return Message(
-        title=clip_line(f"{routing.project}: the gate is closed for {_format_build_name(decision.subject)}", 200),
+        title=clip_line(f"{routing.project}: the gate is closed for {_format_checked_build(decision)}", 200),
         lead=clip_line(decision.sentence, 600),
         tone="bad" if any(item.code in FAILURE_CODES for item in items) else "unsure",
         facts=build_facts(
@@ -52,7 +52,7 @@ def build_gate_opened_message(routing: Routing, decision: Decision) -> Message:
         (Section(heading="accepted by an override", points=tuple(_override_point(use) for use in used)),) if used else ()
     )
     return Message(
-        title=clip_line(f"{routing.project}: the gate is open for {_format_build_name(decision.subject)}", 200),
+        title=clip_line(f"{routing.project}: the gate is open for {_format_checked_build(decision)}", 200),
         lead=clip_line(decision.sentence, 600),
         tone="unsure" if used else "good",
         facts=build_facts((*_subject_facts(decision.subject), ("policy", decision.policy))),
@@ -64,7 +64,7 @@ def build_gate_opened_message(routing: Routing, decision: Decision) -> Message:
 def build_override_used_message(routing: Routing, decision: Decision, use: OverrideUse) -> Message:
     """Build the message that an override let a result that did not pass through the gate."""
     return Message(
-        title=clip_line(f"{routing.project}: the override {use.id} was used for {_format_build_name(decision.subject)}", 200),
+        title=clip_line(f"{routing.project}: the override {use.id} was used for {_format_checked_build(decision)}", 200),
         lead=clip_line(use.sentence, 600),
         tone="unsure",
         facts=build_facts(
@@ -121,6 +121,13 @@ def _format_build_name(subject: Mapping[str, str]) -> str:
     """Return a short name for the build under test: its version, its commit, or else all of its labels."""
     named = next((f"{key} {abbreviate_commit(subject[key])}" for key in ("version", "commit") if key in subject), "")
     return named or format_labels(subject)
+
+
+def _format_checked_build(decision: Decision) -> str:
+    """Return a short name for the build that the gate checked: its digests, if it has neither a version nor a commit."""
+    if decision.subject.keys() & {"version", "commit"} or not decision.digests:
+        return _format_build_name(decision.subject)
+    return f"digest {format_list(dict.fromkeys(digest[:12] for digest in decision.digests.values()))}"
 
 
 def _subject_facts(subject: Mapping[str, str]) -> tuple[tuple[str, str], ...]:

@@ -130,6 +130,7 @@ def build_repro_command(result: PastScenario, cause: Cause) -> str:
     options = []
     if (run := clearest_run(result, cause)) is not None:
         options += ["--seed", str(run.seed)]
+        options += ["--repeat", "1"] if len(result.runs) > 1 else []  # the scenario's `repeats` may tolerate one failed run
         options += ["--moment", str(Duration(run.moment))] if run.moment is not None else []
     return format_run_command(one_line(result.scenario), result.context.redeployed or result.context, options)
 
