@@ -47,6 +47,23 @@ def call_git(
         raise GitUnavailable(f"git took longer than {timeout_s:g} s in {directory}") from error
 
 
+def config_in_variables(variables: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Return the git settings that GIT_CONFIG_COUNT and its numbered environment variables hold."""
+    count = variables.get("GIT_CONFIG_COUNT", "")
+    return [
+        (variables.get(f"GIT_CONFIG_KEY_{index}", ""), variables.get(f"GIT_CONFIG_VALUE_{index}", ""))
+        for index in range(int(count) if count.isdecimal() else 0)
+    ]
+
+
+def config_variables(settings: Sequence[tuple[str, str]]) -> dict[str, str]:
+    """Return the environment variables that pass settings to git, which keeps them out of command lines and files."""
+    variables = {"GIT_CONFIG_COUNT": str(len(settings))}
+    for index, (key, value) in enumerate(settings):
+        variables |= {f"GIT_CONFIG_KEY_{index}": key, f"GIT_CONFIG_VALUE_{index}": value}
+    return variables
+
+
 def safe_directory_hint(stderr: str) -> str:
     """Return a hint with the ``safe.directory`` command if git rejected a repository because of its owner.
 

@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.git import GitUnavailable, call_git, safe_directory_hint, without_password
+from meshkit_chaos.git import GitUnavailable, call_git, config_in_variables, config_variables, safe_directory_hint, without_password
 
 _TIMEOUT_S: Final = 600
 _AUTHENTICATION: Final = r"^(http\.|credential\.|url\.|core\.sshcommand$)"
+_INHERITED: Final = ("GIT_SSH", "GIT_SSL_", "GIT_ASKPASS", "GIT_CONFIG_", "GIT_PROXY_", "GIT_HTTP_")
+"""Prefixes of the variables with which CI jobs give git its credentials, certificates and proxy."""
 
 
 class BareRepository:
@@ -79,21 +81,14 @@ def _error_message(process: subprocess.CompletedProcess[bytes]) -> str:
 def _git_environment(settings: list[tuple[str, str]]) -> dict[str, str]:
     """Return the environment variables for git: these config settings, no prompts, and meshkit-chaos as the author.
 
-    The variables of a surrounding git command are removed.
+    The variables that locate the repository of a surrounding git command are removed.
     """
-    plain = {key: value for key, value in os.environ.items() if not key.startswith("GIT_") or key.startswith("GIT_SSH")}
-    given = {
-        f"GIT_CONFIG_{what}_{index}": text
-        for index, pair in enumerate(settings)
-        for what, text in zip(("KEY", "VALUE"), pair, strict=True)
-    }
+    plain = {key: value for key, value in os.environ.items() if not key.startswith("GIT_") or key.startswith(_INHERITED)}
     author = {f"GIT_{role}_{what}": value for role in ("AUTHOR", "COMMITTER") for what, value in _AUTHOR.items()}
-    return {
-        **plain,
-        **given,
-        **author,
-        "GIT_CONFIG_COUNT": str(len(settings)),
-    }
+    inherited = config_in_variables(os.environ)
+    replaced = {key.lower() for key, _ in inherited}  # GitHub rejects a request with two Authorization headers
+    kept = [(key, value) for key, value in settings if key.lower() not in replaced]
+    return {**plain, **config_variables([*kept, *inherited]), **author}
 
 
 _AUTHOR: Final = {"NAME": "meshkit-chaos", "EMAIL": "meshkit-chaos@users.noreply.invalid"}
