@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import threading
@@ -312,3 +313,22 @@ def test_the_example_client_takes_no_error_for_an_empty_set(sandbox, attached_re
     lines = "".join(json.dumps({"f": "read", "key": key, "member": member}) + "\n" for key in ("text", "absent"))
     replies = subprocess.run([sys.executable, CLIENT], input=lines, capture_output=True, text=True, check=True).stdout
     assert [json.loads(line)["type"] for line in replies.splitlines()] == ["info", "ok"]
+
+
+def test_nats_acknowledges_each_message_on_a_subject_of_its_own(sandbox):
+    """Every message that the pack records as ok has its own acknowledgement, so a late one cannot count for another."""
+    pack = write_pack(sandbox, "nats")
+    up = json.loads(sandbox.command("env", "up", str(pack / "nats.yaml"), "--name", "nats", "--format", "json")[1])
+    file = pack / "chaos-scenarios.yaml"
+    quiet = "{id: quiet, title: Quiet, prerequisites: *stream, steps: [{wait: 1s}], objectives: [{consistent: messages}]}"
+    file.write_text(f"{file.read_text()}  - {quiet}\n")
+    host, port = up["addresses"]["nats-1"]["client"].split(":")
+    with socket.create_connection((host, int(port)), timeout=60) as connection, connection.makefile() as lines:
+        connection.sendall(b'CONNECT {"verbose":false}\r\nSUB ack.* 1\r\n')
+        assert run(sandbox, file, "quiet", "--env", "nats")["consistent-messages"]["verdict"] == "pass"
+        connection.sendall(b"PING\r\n")
+        subjects = {line.split()[1] for line in iter(lines.__next__, "PONG\n") if line.startswith("MSG")}
+    assert {
+        f"ack.{one['key']}_{one['value']}" for one in exported(sandbox) if (one["type"], one["f"]) == ("ok", "add")
+    } <= subjects
+    assert sandbox.command("env", "down", "nats")[0] == 0

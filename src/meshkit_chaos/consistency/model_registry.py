@@ -246,7 +246,7 @@ def _describe_anomaly(kind: AnomalyKind, count: int, total: str) -> str:
         case "lost":
             return f"{count:,} of {total} {were} lost"
         case "unexpected":
-            return f"{count:,} value{s} {were} read that nobody had written"
+            return f"{count:,} value{s} {were} read that no client had written, or whose write was refused"
         case "duplicated":
             return f"{count:,} message{s} {were} delivered more than once"
         case "reordered":

@@ -31,8 +31,8 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.client}
-        send: "CONNECT {\"verbose\":false}\r\nSUB _INBOX.probe 1\r\nPUB chaos.probe _INBOX.probe 4\r\nping\r\n"
-        expect: '"seq":'
+        send: "CONNECT {\"verbose\":false}\r\nSUB _INBOX.${member.name} 1\r\nPUB chaos.probe _INBOX.${member.name} 4\r\nping\r\n"
+        expect: '{"stream":'           # an error also has "stream" and "seq", but starts with "error"
       every: 250ms
       need: any
     description: a message sent to some server is stored on a majority of them, and acknowledged
@@ -54,10 +54,11 @@ workloads:
     clients: 2
     every: 100ms
     operations:
-      add:
+      add:                            # with a shared reply subject, a late acknowledgement would count for the next message
         tcp:
           address: ${member.host}:${member.port.client}
-          send: "CONNECT {\"verbose\":false}\r\nSUB ${client} 1\r\nPUB chaos.${key}_${value} ${client} 0\r\n\r\n"
+          send: "CONNECT {\"verbose\":false}\r\nSUB ack.${key}_${value} ${value}\r\nUNSUB ${value} 1\r\n\
+            PUB chaos.${key}_${value} ack.${key}_${value} 0\r\n\r\n"
           expect: '{"stream":'
           until: '"seq":'
       read:
