@@ -61,11 +61,13 @@ class ScenarioSpec:
     file: str = ""
     took: int = 1
     limit: int = 5
+    objectives: tuple[str, ...] = ("converge", "stay")
+    informational_misses: tuple[str, ...] = ()
 
 
 def make_past_scenario(shown: ScenarioSpec, *, invocation: str, at: int, subject: dict[str, str]) -> PastScenario:
-    """Build the history record for a ``ScenarioSpec``. Each scenario has the objectives ``converge`` and ``stay``."""
-    names = ("converge", "stay")
+    """Build the history record for a ``ScenarioSpec``."""
+    names = shown.objectives
     verdicts: dict[str, VerdictName] = {
         name: ("fail" if name in shown.missed else "pass") if shown.verdict == "fail" else shown.verdict for name in names
     }
@@ -101,8 +103,9 @@ def _make_run(shown: ScenarioSpec, number: int, verdicts: dict[str, VerdictName]
             lo=times.get(verdict, (None, None))[0],
             hi=times.get(verdict, (None, None))[1],
             limit=shown.limit * SECOND,
+            informational=name in shown.informational_misses,
         )
-        for name, verdict in verdicts.items()
+        for name, verdict in (verdicts | dict.fromkeys(shown.informational_misses, "fail")).items()
     )
     return PastRun(
         run=f"{invocation}-{shown.scenario}-{number}",

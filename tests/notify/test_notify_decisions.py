@@ -419,6 +419,17 @@ def test_recovery_message_mentions_a_raised_limit(took, warns):
     assert ("The limit of converge was raised from 5 s to 60 s" in recovery.message.lead) is warns
 
 
+@pytest.mark.parametrize(("misses", "warning"), [(("converge",), "is now informational"), ((), "no longer has the objective")])
+def test_recovery_message_mentions_an_objective_that_no_longer_counts(misses, warning):
+    """A recovery warns if the failed objective was made informational, or was removed."""
+    world = NotifySimulator(
+        make_routing("{close_after: 1}", routes="[{id: all, to: [chat], occasions: [first-failure, recovered]}]")
+    )
+    world.night(0, ScenarioSpec("a", "fail"))
+    (recovery,) = world.night(1, ScenarioSpec("a", objectives=("stay",), informational_misses=misses))
+    assert warning in recovery.message.lead
+
+
 @pytest.mark.parametrize(
     ("condition", "change"),
     [

@@ -123,7 +123,7 @@ def build_recovered_message(details: RecoveryDetails) -> Message:
     flapping_note = (
         " This failure has returned too often for its ticket to be closed automatically." if details.flapping else ""
     )
-    note = f"{_describe_raised_limit(details) or _describe_flakiness(details)}{flapping_note}"
+    note = f"{_describe_relaxed_objective(details) or _describe_flakiness(details)}{flapping_note}"
     lead = (
         f"{_describe_streak(details)} in a row since {describe_result(details.clean_results[-1])}; first reported on "
         f"{format_utc_minute(details.reported_at)}.{note}"
@@ -146,8 +146,8 @@ def build_passing_so_far_message(details: RecoveryDetails, *, needed: int) -> Me
     return _build_recovery_message(details, title=title, lead=lead, tone="unsure")
 
 
-def _describe_raised_limit(details: RecoveryDetails) -> str:
-    """Return a warning if the newest result passed only because the objective's limit was raised, and otherwise ""."""
+def _describe_relaxed_objective(details: RecoveryDetails) -> str:
+    """Return a warning if the newest result passed only because the objective was relaxed or removed, and otherwise ""."""
     for cause in details.members:
         before, now = (
             [
@@ -160,6 +160,10 @@ def _describe_raised_limit(details: RecoveryDetails) -> str:
             ]
             for results in (details.failed, details.clean_results)
         )
+        if now and now[0].informational and now[0].verdict != "pass":
+            return f" {cause.objective} is now informational, and still does not pass."
+        if before and not now:
+            return f" The scenario no longer has the objective {cause.objective}, so check that it was renamed or is obsolete."
         if before and now and (old := before[0].limit) and (new := now[0].limit) and old < (now[0].lo or 0) <= new:
             return (
                 f" The limit of {cause.objective} was raised from {format_duration(old)} to {format_duration(new)}, and the "
