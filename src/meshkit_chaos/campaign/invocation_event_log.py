@@ -46,6 +46,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``built_from``: the environment file that declares the binaries, if ``--built`` supplied them. ``ci_run``: the URL of the CI
     run. ``tree``: git's hash of the files in the subject's commit, if git knew that commit. ``out``: the results directory,
     which ``recover`` needs. ``environment_file``: the file that was deployed, relative to the working directory if possible.
+    ``scripts``: the digests of the scripts that measure the system or inject faults, by path from that file's directory.
     """
 
     schema: int = 1
@@ -68,6 +69,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     tree: str = ""
     out: str = ""
     environment_file: str = ""
+    scripts: dict[str, str] = {}
 
 
 class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):

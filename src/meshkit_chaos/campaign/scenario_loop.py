@@ -25,6 +25,7 @@ from meshkit_chaos.campaign.invocation_event_log import (
 )
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.clock import Clock, ulid
+from meshkit_chaos.environments.scenario_scripts import read_script_digests
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, JournalUnwritable
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence
@@ -159,6 +160,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         tree=campaign.tree,
         out=str(campaign.out),
         environment_file=campaign.environment_file,
+        scripts=read_script_digests(campaign.scenarios, campaign.environment),
         scenarios=tuple(
             AnnouncedScenario(
                 id=scenario.id,

@@ -41,12 +41,17 @@ def pin_subject(labels: dict[str, str], folder: Path) -> dict[str, str]:
     """
     labels = dict(labels)
     commit = labels.get("commit", "").strip()
-    if (commit_hash := full_hash(commit, folder)) and not commit_hash.startswith(commit.lower()):
+    if (commit_hash := full_hash(commit, folder)) and not _abbreviates(commit, commit_hash):
         labels["commit"] = commit_hash
     if tag := _resolve_tag(labels.get("branch", ""), folder):
         del labels["branch"]
         labels.setdefault("tag", tag)
     return labels
+
+
+def _abbreviates(name: str, commit_hash: str) -> bool:
+    """Return whether a name is the start of a hash. A shorter name than git accepts is a ref that matches by chance."""
+    return len(name) >= _SHORTEST_HASH and commit_hash.startswith(name.lower())
 
 
 def _resolve_tag(name: str, folder: Path) -> str:
@@ -68,12 +73,12 @@ def with_git_details(subject: Subject, folder: Path) -> Subject:
         return subject
     tags = git_output(folder, "tag", "--points-at", commit_hash).splitlines()
     objects = git_output(folder, "for-each-ref", "--format=%(objectname)", "--points-at", commit_hash, _TAGS).split()
-    names = (name for name in (given, *tags, *objects) if not commit_hash.startswith(name.lower()))
+    names = (name for name in (given, *tags, *objects) if not _abbreviates(name, commit_hash))
     ambiguous = (commit_hash[:length] for length in range(_SHORTEST_HASH, MIN_HASH_LENGTH))
     ancestors = tuple(git_output(folder, "rev-list", "--first-parent", f"--max-count={_MAX_ANCESTORS}", commit_hash).split())
     return structs.replace(
         subject,
-        pairs=subject.pairs if commit_hash.startswith(given.lower()) else subject.pairs | {"commit": commit_hash},
+        pairs=subject.pairs if _abbreviates(given, commit_hash) else subject.pairs | {"commit": commit_hash},
         aliases=(commit_hash,),
         movable=tuple(dict.fromkeys((*names, *ambiguous))),
         committed=_ordered_commit_date(commit_hash, folder),

@@ -21,6 +21,7 @@ from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, add_relaxation
 from meshkit_chaos.gate.renamed_scenario_results import merge_renamed_results, with_merged_ids
 from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
 from meshkit_chaos.gate.untimed_failures import mark_untimed_failures
+from meshkit_chaos.gate.weaker_run_reevaluation import reevaluate_weaker_runs
 from meshkit_chaos.history.data_model import HistoryReader
 
 
@@ -43,7 +44,8 @@ def evaluate_gate(
     subject = subject.with_resolved_branch(tested_branches(evidence))
     if sources is not None:
         sources = replace(sources, recorded=cache(sources.recorded), findings=cache(sources.findings))
-        if (files := sources.files(next(iter(candidate_branches(evidence, policy, subject)), ""))) is not None:
+        branch = next(iter(candidate_branches(evidence, policy, subject)), "")
+        if (files := sources.files(branch)) is not None:
             # The first pass found the build's branch.
             evidence = gather_evidence(reader, policy, subject, now=now, files=files, later_labels=sources.later_labels)
         evidence = with_environment_files(evidence, sources)
@@ -53,6 +55,7 @@ def evaluate_gate(
         evidence = merge_renamed_results(evidence, reader, policy, subject, sources)
         sources = with_merged_ids(sources, evidence.merged_ids)
         evidence = with_moved_files(evidence, sources)
+        evidence = reevaluate_weaker_runs(evidence, sources, branch=branch)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
         evidence = add_identical_build_failures(evidence, reader, policy, subject, sources, overrides_file=overrides.source)
         evidence = without_unknown_variables(evidence, sources)

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
+from meshkit_chaos.gate.committed_scripts import committed_script_digests
 from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
 from meshkit_chaos.gate.git_access import read_committed_file
 from meshkit_chaos.gate.policy_data_model import Policy
@@ -129,7 +130,16 @@ class GitScenarios:
         refs |= dict.fromkeys((source.commit, *source.shared), source.ref)
         own = found.commit == self._commit and found.commit not in refs  # a scenario that the build added
         where = f"at {'the build' if own else refs.get(found.commit, source.ref)}, {found.commit[:12]}"
-        return CommittedScenario(where=where, scenario=found.scenario, environment=environment)
+        scripts = self._required_scripts(recorded, used, found) if recorded.scripts else {}
+        return CommittedScenario(where=where, scenario=found.scenario, environment=environment, scripts=scripts)
+
+    def _required_scripts(
+        self, recorded: RecordedScenarios, used: EnvironmentDescription | None, definition: DefinedScenario
+    ) -> dict[str, str]:
+        """Return the digests that a run's scripts must have. Scripts are found from the directory of an environment file."""
+        chosen = None if recorded.default_environment or used is None else self._environment(used.path, definition.commit)
+        environment = chosen or self._environment(definition.environment, definition.commit) or used
+        return committed_script_digests(definition.scenario, environment, definition.commit)
 
     def _required_environment(
         self, recorded: RecordedScenarios, used: EnvironmentDescription, definition: DefinedScenario

@@ -46,7 +46,7 @@ def find_attributed_failures(
     own, pruned_results = tuple(found), tuple(pruned)
     failed = (*failing, *(one for one in pruned_results if not subject.tested_by(one, match)))
     failures = [
-        *_invalidated_failures(own),
+        *invalidated_failures(own),
         *_pruned_failures(pruned_results, subject, match),
         *_same_binary_failures(own, failed),
     ]
@@ -54,7 +54,7 @@ def find_attributed_failures(
         same_id = tuple(one for one in own if one.scenario == name)
         for other in others:
             old_own, old_pruned, old_failed = (results_under_id(name, some, (other,)) for some in (own, pruned_results, failed))
-            held = (*_valid_failures(old_own), *_invalidated_failures(old_own), *_pruned_failures(old_pruned, subject, match))
+            held = (*_valid_failures(old_own), *invalidated_failures(old_own), *_pruned_failures(old_pruned, subject, match))
             failures += [
                 with_former_id(other, one) for one in (*held, *_same_binary_failures((*same_id, *old_own), old_failed))
             ]
@@ -81,7 +81,7 @@ def _valid_failures(results: Iterable[PastScenario]) -> Iterator[AttributedFailu
             yield AttributedFailure(result=result, why=f"it failed at {format_utc_minute(result.at)}")
 
 
-def _invalidated_failures(results: Iterable[PastScenario]) -> Iterator[AttributedFailure]:
+def invalidated_failures(results: Iterable[PastScenario]) -> Iterator[AttributedFailure]:
     """Yield the failed results that have a run marked as invalid."""
     for result in results:
         if result.verdict == "fail" and not result.counts:

@@ -107,17 +107,27 @@ def with_renewals(
     return structs.replace(file, entries=tuple(entries), seen=tuple(known.values()))
 
 
-def count_renewals_across_renames(file: Overrides, names: Mapping[str, Sequence[str]]) -> Overrides:
-    """Return the overrides file with renewal counts that include overrides under a scenario's other ids."""
+def count_renewals_across_renames(
+    file: Overrides, names: Mapping[str, Sequence[str]], successors: Callable[[str, str], Iterable[str]]
+) -> Overrides:
+    """Return the overrides file with renewal counts that include overrides under other ids of a scenario or objective.
+
+    ``successors`` takes a scenario and an objective, and returns the ids that the objective may have been renamed to.
+    """
     renamed = [
         structs.replace(one, scenario=name) for name, others in names.items() for one in file.seen if one.scenario in others
+    ]
+    renamed += [
+        structs.replace(one, objective=objective)
+        for one in (*file.seen, *renamed)
+        for objective in successors(one.scenario, one.objective)
     ]
     if not renamed:
         return file
     seen = (*file.seen, *renamed)
 
     def recount(entry: Override) -> Override:
-        """Return the override with its renewal count raised to include other ids of its scenario."""
+        """Return the override with its renewal count raised to include other ids of its scenario or objective."""
         own = next((one for one in file.seen if one.digest == entry.digest), None)
         place = {one.digest: number for number, one in enumerate(file.entries)}
         order = (entry.created, place[entry.digest])

@@ -171,7 +171,7 @@ def build_scenario_sources(
     ``ref``, the build's own commit determines which scenarios are required, and the history determines their objectives.
     """
     from meshkit_chaos.gate.git_scenario_loader import GitScenarios  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.recorded_run_details import load_findings  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.recorded_run_details import load_findings, reevaluate_records  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.squash_detection import find_squash  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.trusted_scenario_commit import unfetched_commit  # noqa: PLC0415  # starts git
@@ -206,6 +206,7 @@ def build_scenario_sources(
     return replace(
         of_build,
         committed=in_git.find_committed,
+        reevaluated=partial(reevaluate_records, history, history.store),
         holds=in_git.branch_has_scenario,
         files=in_git.files,
         later_labels=in_git.later_labels,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from msgspec import structs
 
@@ -69,7 +70,7 @@ def decide(
 
     ``checked`` holds the results of verifying the overrides' signatures.
     """
-    file = count_renewals_across_renames(overrides or Overrides(), evidence.names)
+    file = count_renewals_across_renames(overrides or Overrides(), evidence.names, partial(_find_successors, evidence))
     branches = tuple(dict.fromkeys(filter(None, (subject.branch, *tested_branches(evidence)))))
     tracker = _OverrideTracker(file, structs.replace(subject, branches=branches), now, {one.override: one for one in checked})
     items = [
@@ -128,6 +129,21 @@ def _describe_overrides_source(file: Overrides) -> str:
         return ""
     where = f" ({file.branch or file.instead})" if file.branch or file.instead else ""
     return f"{file.source}{f' at {file.commit}' if file.commit else ''}{where}"
+
+
+def _find_successors(evidence: Evidence, scenario: str, objective: str) -> set[str]:
+    """Return the ids that an objective may have been renamed to, if the scenario no longer has it.
+
+    They are those that never ran together with it, and that have its indicator if any of them does.
+    """
+    variants = evidence.files.variants(evidence.stands_for.get(scenario, scenario)) if evidence.files else ()
+    current = {one.id: one.indicator for variant in variants for one in variant.scenario.objectives}
+    if objective in current:
+        return set()
+    earlier = [result for result in evidence.trail.get(scenario, ()) if objective in result.objectives]
+    indicators = {one.indicator for result in earlier for run in result.runs for one in run.objectives if one.name == objective}
+    new = set(current).difference(*(result.objectives for result in earlier))
+    return {name for name in new if current[name] in indicators} or new
 
 
 @dataclass(slots=True)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -15,10 +16,12 @@ from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.rerun_command_line import with_environment_file
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, group_by_cluster
-from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Verdict
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.model import Scenario
 
 if TYPE_CHECKING:
+    from meshkit_chaos.campaign.result_loader import Results
     from meshkit_chaos.history.file_store import Store
     from meshkit_chaos.history.index_reader import IndexReader
 
@@ -98,17 +101,33 @@ def _met_limit(objective: PastObjective) -> bool:
 
 def load_findings(index: IndexReader, store: Store, invocation: str) -> Mapping[str, tuple[Finding, ...]]:
     """Evaluate the records of a past invocation, and return the findings by run id. Empty if the records are unreadable."""
+    with _stored_results(index, store, invocation) as results:
+        return {run.run: run.findings for run in results.verdict.runs} if results else {}
+
+
+def reevaluate_records(index: IndexReader, store: Store, invocation: str, scenario: Scenario) -> Mapping[str, Verdict]:
+    """Evaluate a past invocation's runs of a scenario with another version of it, and return the verdicts by run id."""
+    from meshkit_chaos.judge.run_evaluation import judge  # noqa: PLC0415  # start-up time
+
+    with _stored_results(index, store, invocation) as results:
+        runs = zip(results.verdict.runs, results.records, strict=True) if results else ()
+        return {run.run: judge(record, scenario=scenario) for run, record in runs if record and run.scenario == scenario.id}
+
+
+@contextmanager
+def _stored_results(index: IndexReader, store: Store, invocation: str) -> Iterator[Results | None]:
+    """Unpack and evaluate the records of a past invocation. Yields None if they are unreadable."""
     from meshkit_chaos.campaign.result_loader import read_results  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence  # noqa: PLC0415  # start-up time
 
-    if (name := index.bundle_of(invocation)) is None:
-        return {}
-    try:
-        with TemporaryDirectory(prefix="meshkit-chaos-") as folder:
-            write_evidence(unpack_bundle(name, store.read(name)), Path(folder))
-            return {run.run: run.findings for run in read_results(Path(folder)).verdict.runs}
-    except (ChaosError, OSError):
-        return {}
+    name, results = index.bundle_of(invocation), None
+    with ExitStack() as stack:
+        with suppress(ChaosError, OSError):
+            if name is not None:
+                folder = Path(stack.enter_context(TemporaryDirectory(prefix="meshkit-chaos-")))
+                write_evidence(unpack_bundle(name, store.read(name)), folder)
+                results = read_results(folder)
+        yield results
 
 
 def _map_results(evidence: Evidence, change: Callable[[PastScenario], PastScenario]) -> Evidence:

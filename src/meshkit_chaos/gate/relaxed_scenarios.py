@@ -26,7 +26,7 @@ from meshkit_chaos.gate.scenario_strictness import Relaxation, RelaxedScenario, 
 from meshkit_chaos.history.data_model import HistoryReader, PastRun, PastScenario, RecordedScenarios, ResultQuery
 from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET, distinct_windows, injection_window
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, prefix_with_cluster
-from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Verdict
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Objective
@@ -36,12 +36,14 @@ from meshkit_chaos.text_formatting import format_duration
 class CommittedScenario(Struct, frozen=True, kw_only=True):
     """A scenario and its environment as committed to git.
 
-    ``where`` describes the commit. ``environment`` is None if git does not have the file.
+    ``where`` describes the commit. ``environment`` is None if git does not have the file. ``scripts``: the digests of
+    the scenario's scripts, by path.
     """
 
     where: str
     scenario: Scenario
     environment: EnvironmentDescription | None = None
+    scripts: dict[str, str] = {}
 
 
 def no_committed_scenario(ran: RecordedScenarios, scenario: str, branch: str) -> CommittedScenario | None:
@@ -88,6 +90,8 @@ class ScenarioSources:
     later_labels: LaterLabels = no_later_labels
     findings: Callable[[str], Mapping[str, tuple[Finding, ...]]] = lambda _: {}
     """The findings of an invocation's runs, by run id."""
+    reevaluated: Callable[[str, Scenario], Mapping[str, Verdict]] = lambda _invocation, _scenario: {}
+    """The verdicts of an invocation's runs under another version of their scenario, by run id."""
     find_squash: Callable[[str, Subject, bool], int | None] = lambda _commit, _build, _later: None
     """See ``squash_detection.find_squash``."""
 
@@ -95,6 +99,15 @@ class ScenarioSources:
         """Return the build's version of an environment file that got the given path only later."""
         renamed = (own for own, later in self.environment_changes() if later is not None and later.path == path)
         return next((own for own in renamed if own is not None and own.path != path), None)
+
+
+def find_required_version(
+    sources: ScenarioSources, ran: RecordedScenarios, recorded_id: str, required_id: str, branch: str
+) -> CommittedScenario | None:
+    """Return how a protected branch defines a scenario that ran, perhaps under another id."""
+    environments = {required_id: environment} if (environment := ran.environments.get(recorded_id)) else {}
+    renamed = structs.replace(ran, scenarios={required_id: ran.scenarios[recorded_id]}, environments=environments)
+    return sources.committed(renamed, required_id, branch)
 
 
 def add_relaxations(
@@ -360,6 +373,7 @@ class _StrictnessChecker:
             return None
         if (required := self._find_required(ran, newest, scenario)) is not None:
             where = _same_file_relaxations(required.environment, ran.environments.get(scenario))
+            where += _changed_script_relaxations(required, ran)
             return _relaxed_or_none(
                 required.where,
                 (*find_relaxations(required.scenario, actual), *where, *_fixed_offset_relaxation(required.scenario, newest)),
@@ -379,21 +393,17 @@ class _StrictnessChecker:
 
         Without git, ``newest``, the build's newest result, is the reference.
         """
-        if result.invocation == newest.invocation or _same_settings(result, newest):
+        reference = self.sources.recorded(newest.invocation) if result.invocation != newest.invocation else None
+        if reference is None or (_same_settings(result, newest) and not reference.scripts):
             return False
-        ran, reference = (self.sources.recorded(one.invocation) for one in (result, newest))
-        if ran is None or reference is None or newest.scenario not in reference.scenarios:
+        if (ran := self.sources.recorded(result.invocation)) is None or newest.scenario not in reference.scenarios:
             return False
         recorded_id = next((one for one in (result.scenario, result.was) if one in ran.scenarios), None)
         if recorded_id is None:
             return False
         actual, environment = ran.scenarios[recorded_id], ran.environments.get(recorded_id)
         name = self.stands_for.get(newest.scenario, newest.scenario)
-        required = self.sources.committed(
-            structs.replace(ran, scenarios={name: actual}, environments={name: environment} if environment else {}),
-            name,
-            self._protected_branch(newest),
-        )
+        required = find_required_version(self.sources, ran, recorded_id, name, self._protected_branch(newest))
         if required is None and (cluster_of(result), ran.file) != (cluster_of(newest), reference.file):
             return False
         required = required or CommittedScenario(
@@ -403,6 +413,7 @@ class _StrictnessChecker:
             *find_relaxations(required.scenario, structs.replace(actual, repeats=required.scenario.repeats)),
             *_same_file_relaxations(required.environment, environment),
             *_fixed_offset_relaxation(required.scenario, result),
+            *_changed_script_relaxations(required, ran),
         )
         own = self.subject.tested_by(result, self.policy.match)  # its late times need an override anyway
         return any(not (one.objective and own) and not _all_runs_within_limit(one, list(result.runs)) for one in found)
@@ -444,9 +455,7 @@ class _StrictnessChecker:
     def _find_required(self, ran: RecordedScenarios, result: PastScenario, scenario: str) -> CommittedScenario | None:
         """Return the definition in git that a result must be as strict as, if the gate evaluates it as ``scenario``."""
         name = self.stands_for.get(scenario, scenario)
-        environments = {name: environment} if (environment := ran.environments.get(result.scenario)) else {}
-        recorded = structs.replace(ran, scenarios={name: ran.scenarios[result.scenario]}, environments=environments)
-        return self.sources.committed(recorded, name, self._protected_branch(result))
+        return find_required_version(self.sources, ran, result.scenario, name, self._protected_branch(result))
 
     def remaining_relaxations(self, relaxed: RelaxedScenario, results: tuple[PastScenario, ...]) -> RelaxedScenario | None:
         """Return the ways in which a scenario was less strict than required that still matter, or None if none does.
@@ -566,6 +575,12 @@ def _fixed_offset_relaxation(required: Scenario, result: PastScenario) -> tuple[
     if not required.spread.ns or FIXED_OFFSET not in distinct_windows([result]):
         return ()
     return (Relaxation(sentence=f"spread: {format_duration(required.spread.ns)} → a fixed injection offset"),)
+
+
+def _changed_script_relaxations(required: CommittedScenario, ran: RecordedScenarios) -> tuple[Relaxation, ...]:
+    """Report each script that a run used in another version. Like two queries, two scripts cannot be ordered."""
+    changed = (path for path, digest in required.scripts.items() if ran.scripts.get(path, digest) != digest)
+    return tuple(Relaxation(sentence=f"a different version of the script {path}") for path in changed)
 
 
 def _same_file_relaxations(

@@ -233,6 +233,8 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
         extra = ("--env", "…", *extra)
     elif defined is not None and not context.environment and defined.own_environment not in ("", defined.environment):
         extra = ("--env", defined.own_environment, *extra)
+    if defined is not None and "--allow-commands" not in context.options and _has_commands(defined):
+        extra = (*extra, "--allow-commands")
     # A checkout may still hold another commit's binary. A build that is identified by its digest must not be rebuilt.
     planned_run, by_digest = _restore_plan_for(case, cluster), bool(case.subject.digests or case.subject.members)
     builds = planned_run is not None and planned_run.builds and not by_digest
@@ -245,6 +247,13 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
     cluster = cluster or (cluster_of(template) if template is not None else "")
     pairs |= {key: value for key, value in (("branch", branch), ("cluster", cluster)) if value}
     return format_run_command(case.scenario, context, [*extra, *subject_options(pairs)])
+
+
+def _has_commands(defined: DefinedScenario) -> bool:
+    """Return whether a scenario executes commands, which the earlier run whose options are copied may not have needed."""
+    from meshkit_chaos.environments.command_allowlist import scenario_commands  # noqa: PLC0415  # start-up time
+
+    return bool(scenario_commands([defined.scenario]))
 
 
 def _pick_template(case: RequiredScenario, cluster: str) -> PastScenario | None:
@@ -263,10 +272,11 @@ def _pick_template(case: RequiredScenario, cluster: str) -> PastScenario | None:
 
 
 def _restore_commands(defined: DefinedScenario | None) -> list[str]:
-    """Return the ``git restore`` command that fetches a scenario's files, or an empty list if none is needed."""
+    """Return the commands that fetch a scenario's files, or an empty list if none is needed."""
     if defined is None or not defined.restore:
         return []
-    return [shlex.join(["git", "restore", "--source", defined.commit[:12], "--", defined.file, *defined.needs])]
+    restore = shlex.join(["git", "restore", "--source", defined.commit[:12], "--", defined.file, *defined.needs])
+    return [restore, *(shlex.join(["install", "-D", source, target]) for source, target in defined.copies)]
 
 
 def _format_override_command(case: RequiredScenario, objectives: Sequence[str], accept_option: str) -> str:

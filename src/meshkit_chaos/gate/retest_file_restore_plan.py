@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.gate.committed_scripts import committed_script_digests, path_beside
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling, runs_same_programs
 from meshkit_chaos.gate.git_access import find_link_target, read_committed_file
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
@@ -67,7 +68,7 @@ class RestorePlanner:
             scenario = structs.replace(
                 scenario, builds=_declares_build((own and self._environment(own, self._build)) or required)
             )
-            return self._with_link_targets(self._with_environment_needs(scenario, own))
+            return self._with_link_targets(self._with_scripts(self._with_environment_needs(scenario, own)))
 
         return tuple(map(plan, defined))
 
@@ -75,12 +76,44 @@ class RestorePlanner:
         """Return a required scenario with the files to restore from git before it is run with ``--env path``."""
         required, own = (self._environment(path, commit) for commit in (defined.commit, self._build))
         weaker = required is not None and own is not None and bool(find_environment_relaxations(required, own))
-        defined = structs.replace(defined, environment=path, needs=(), own_environment="", lacks=(), copy_of="")
+        weaker = weaker or bool(self._outdated_scripts(defined, required, path))
+        if required is None and own is not None and path == defined.own_environment:  # the file has moved since the build
+            return defined
+        defined = structs.replace(defined, environment=path, needs=(), copies=(), own_environment="", lacks=(), copy_of="")
         defined = structs.replace(defined, builds=_declares_build(own or required))
         defined = structs.replace(
             defined, broken_environment="", restore=defined.restore or weaker, stricter=defined.stricter or weaker
         )
-        return self._with_link_targets(self._with_environment_needs(defined, path if own is not None else ""))
+        return self._with_link_targets(
+            self._with_scripts(self._with_environment_needs(defined, path if own is not None else ""))
+        )
+
+    def _outdated_scripts(
+        self, defined: DefinedScenario, required: EnvironmentDescription | None, used_path: str
+    ) -> tuple[str, ...]:
+        """Return the scenario's scripts that the build lacks, or has in another version, beside the file ``used_path``."""
+        if required is None or self._build in ("", defined.commit):
+            return ()
+        wanted = committed_script_digests(defined.scenario, required, defined.commit)
+        own = committed_script_digests(defined.scenario, structs.replace(required, path=used_path), self._build)
+        return tuple(path_beside(required.path, path) for path, digest in wanted.items() if own.get(path) != digest)
+
+    def _with_scripts(self, defined: DefinedScenario) -> DefinedScenario:
+        """Add the outdated scripts to the files to restore, and copy restored files to where the run looks for them."""
+        if not defined.restore or (required := self._environment(defined.environment, defined.commit)) is None:
+            return defined
+        used_path = defined.own_environment or defined.environment
+        outdated = self._outdated_scripts(defined, required, used_path)
+        needs = tuple(dict.fromkeys((*defined.needs, *outdated)))
+        targets = ((path, path_beside(used_path, os.path.relpath(path, Path(required.path).parent))) for path in needs)
+        copies = tuple(
+            (path, target)
+            for path, target in targets
+            if path != target and (path in outdated or not self._text(target, self._build))
+        )
+        needs += tuple(filter(None, (self._link_target(defined.commit, path) for path in outdated)))
+        changed = tuple(path for path in defined.changed_scripts if path not in outdated)
+        return structs.replace(defined, needs=needs, copies=copies, changed_scripts=changed)
 
     def _with_link_targets(self, defined: DefinedScenario) -> DefinedScenario:
         """Add the targets of symbolic links to the files to restore, because restoring a link changes no content."""
@@ -109,6 +142,8 @@ class RestorePlanner:
             return False
         required, present = (self._environment(each.environment, each.commit) for each in (defined, own))
         if required is not None and (present is None or find_environment_relaxations(required, present)):
+            return True
+        if self._outdated_scripts(defined, required, own.environment):
             return True
         return any(not easing.objective for easing in find_relaxations(defined.scenario, own.scenario))
 

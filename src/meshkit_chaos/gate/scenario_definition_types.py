@@ -29,8 +29,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     An environment file also holds the settings of the system under test, so a run with another commit's file may not test the
     build. ``own_environment``: the build's own file, to be used instead. ``lacks``: what must be copied into that file.
     ``environment_class``: the ``class`` in ``environment``. ``built_environment``: the build's file for the same system.
-    ``changed_scripts``: files that the scenario uses, and that the build has in another version. They are never restored,
-    because they may hold settings too.
+    ``changed_scripts``: other files that the scenario uses, and that the build has in another version. They are never
+    restored, because they may hold settings too.
     """
 
     scenario: Scenario
@@ -47,6 +47,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     environment_class: str = ""
     built_environment: str = ""
     changed_scripts: tuple[str, ...] = ()
+    copies: tuple[tuple[str, str], ...] = ()
+    """Restored files and their destinations, if ``own_environment`` is in another directory than ``environment``."""
     builds: bool = False
     """Whether the environment declares a command that builds its binaries."""
     copy_of: str = ""

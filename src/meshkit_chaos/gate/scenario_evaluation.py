@@ -420,7 +420,7 @@ def _check_newest_result(case: RequiredScenario) -> Item | None:
         sentence = result.sentence or "it left no result"
         if BUILD_FAILED in sentence:
             return make_item(case, code, sentence, remedy="fix the build, and test the commit that fixes it", verdict="not-run")
-        remedy = f"fix the cause, {_RERUN_REMEDY}" if code == "not-run" else _RERUN_REMEDY
+        remedy = f"{_older_build_advice(case)}fix the cause, {_RERUN_REMEDY}" if code == "not-run" else _RERUN_REMEDY
         return _rerun_item(case, code, sentence, remedy=remedy, verdict=result.verdict)
     lacking = [name for name in case.requirement.objectives if name not in result.objectives]
     if lacking:
@@ -441,7 +441,21 @@ def _check_newest_result(case: RequiredScenario) -> Item | None:
     found = (find_objective(run, name) for run in result.runs for name in case.counted_objectives(result))
     why = next((f": {one.sentence}" for one in found if one is not None and one.verdict == verdict and one.sentence), "")
     why = "" if why in result.sentence else why
-    return _rerun_item(case, codes.get(verdict, "inconclusive"), f"{result.sentence or verdict}{why}", verdict=verdict)
+    sentence, remedy = f"{result.sentence or verdict}{why}", f"{_older_build_advice(case)}{_RERUN_REMEDY}"
+    return _rerun_item(case, codes.get(verdict, "inconclusive"), sentence, remedy=remedy, verdict=verdict)
+
+
+def _older_build_advice(case: RequiredScenario) -> str:
+    """Return the start of the remedy for a build that got no verdict from a scenario that has changed since the build."""
+    defined = case.defined
+    if defined is None or defined.in_build is None or not case.subject.merged_into or case.keeps_fork_limits:
+        return ""
+    if not defined.stricter and case.scenario in defined.in_build:
+        return ""
+    return (
+        "if the build is too old for the current scenario, for example because it lacks a metric, push a release branch at "
+        "its commit, which keeps the build's own scenarios, and check the gate with --subject branch=NAME; otherwise "
+    )
 
 
 def _check_age_and_run_count(case: RequiredScenario) -> Item | None:

@@ -87,7 +87,7 @@ def has_gentler_steps(scenario: m.Scenario, *, than: m.Scenario) -> bool:
 
     Step ids are ignored.
     """
-    old, new = ([structs.replace(step, id="") for step in _fault_steps(one.steps)] for one in (than, scenario))
+    old, new = ([structs.replace(step, id="") for step in fault_steps(one.steps)] for one in (than, scenario))
     return len(old) > len(new) or any(next(_compare_step(*pair), "") for pair in zip(old, new, strict=False))
 
 
@@ -97,22 +97,22 @@ def _find_diluted_objectives(required: m.Scenario, actual: m.Scenario) -> Iterat
     A longer fault is normally stricter, but the same bad period is a smaller share of it.
     """
     before, after = (
-        sum(step.hold.ns for step in _fault_steps(one.steps) if step.hold is not None) for one in (required, actual)
+        sum(step.hold.ns for step in fault_steps(one.steps) if step.hold is not None) for one in (required, actual)
     )
     shares = [one.id for one in actual.objectives if one.type.measures == "share" and one.allowed.value]
     if shares and after > before:
         yield f"{', '.join(shares)}: measured over {format_duration(before)} of faults → over {format_duration(after)}"
 
 
-def _fault_steps(steps: Iterable[m.Step]) -> Iterator[m.FaultStep]:
+def fault_steps(steps: Iterable[m.Step]) -> Iterator[m.FaultStep]:
     """Yield all fault steps, including those nested in repeat and parallel steps."""
     for step in steps:
         if isinstance(step, m.FaultStep):
             yield step
         elif isinstance(step, m.RepeatStep):
-            yield from _fault_steps(step.steps)
+            yield from fault_steps(step.steps)
         elif isinstance(step, m.ParallelStep):
-            yield from (one for branch in step.branches for one in _fault_steps(branch))
+            yield from (one for branch in step.branches for one in fault_steps(branch))
 
 
 def _compare_fields(old: Any, new: Any, label: str) -> Iterator[str]:

@@ -21,8 +21,12 @@ def with_required_tolerance(result: PastScenario, files: ScenarioFiles | None, o
     found = (files.find(name, file=result.context.file) for name in (result.scenario, *other_ids))
     if (defined := next(filter(None, found), None)) is None or len(failed) < defined.scenario.repeats.fail_at:
         return result
-    missed = {
-        one.name: one.verdict for run in failed for one in run.objectives if one.verdict == "fail" and not one.informational
-    }
     sentence = f"{len(failed)} of {len(result.runs)} runs failed, which the required `repeats` setting does not tolerate"
+    return as_failure(result, sentence)
+
+
+def as_failure(result: PastScenario, sentence: str) -> PastScenario:
+    """Return the result as a failure of every objective that one of its failed runs missed."""
+    objectives = (one for run in result.runs if run.verdict == "fail" for one in run.objectives)
+    missed = {one.name: one.verdict for one in objectives if one.verdict == "fail" and not one.informational}
     return structs.replace(result, verdict="fail", flaky=False, sentence=sentence, objectives=result.objectives | missed)

@@ -11,7 +11,14 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.git import GitUnavailable, call_git, config_in_variables, config_variables, safe_directory_hint, without_password
+from meshkit_chaos.git import (
+    GitUnavailable,
+    call_git,
+    config_in_variables,
+    config_variables,
+    safe_directory_hint,
+    without_password,
+)
 
 _TIMEOUT_S: Final = 600
 _AUTHENTICATION: Final = r"^(http\.|credential\.|url\.|core\.sshcommand$)"

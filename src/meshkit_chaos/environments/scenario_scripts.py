@@ -1,0 +1,75 @@
+"""Find the scripts with which a scenario measures the system or injects its faults.
+
+They are as much a part of the scenario as its YAML is, so a run records their digests and the gate compares them with git.
+Commands run in the directory of the environment file, and all paths here are relative to it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.environments.command_allowlist import environment_commands, scenario_commands
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.model import Scenario
+
+_SUFFIXES: Final = (".sh", ".bash", ".py", ".js", ".mjs", ".ts", ".rb", ".pl", ".php", ".lua", ".ps1", ".sql", ".awk", ".jq")
+_MAX_BYTES: Final = 2**20
+_VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
+_PATH: Final = re.compile(r"[\w./@+-]+")
+
+
+def script_candidates(scenario: Scenario, environment: EnvironmentDescription) -> tuple[str, ...]:
+    """Return the words that may be script paths in the commands of probes, workloads, roles, clients and custom faults."""
+    tooling = structs.replace(environment, levers={}, observe=None, ready=None, drain=None, clients=(), dependencies=())
+    uses = (
+        *scenario_commands([structs.replace(scenario, prerequisites=())]),
+        *environment_commands(tooling, used_by=[scenario]),
+    )
+    commands = (*(use.argv for use in uses), *(client.command for client in environment.clients))
+    return tuple(dict.fromkeys(_paths_in(commands, environment)))
+
+
+def system_paths(environment: EnvironmentDescription) -> frozenset[str]:
+    """Return the words that may be paths in the commands that start the system. Such files belong to the build."""
+    commands = (
+        *(member.command for member in environment.members),
+        *(dependency.command for dependency in environment.dependencies),
+        *(lever.do for lever in environment.levers.values()),
+        *((binary.path, *binary.build) for binary in environment.binaries.values()),
+    )
+    return frozenset(_paths_in(commands, environment))
+
+
+def _paths_in(commands: Iterable[Iterable[str]], environment: EnvironmentDescription) -> Iterator[str]:
+    """Yield each argument, and each word inside it as in ``sh -c``, that could be a relative path."""
+    for argument in (argument for command in commands for argument in command):
+        text = _VARIABLE.sub(lambda found: environment.vars.get(found[1], ""), argument).replace("${environment.dir}", ".")
+        words = (text, *_PATH.findall(text))
+        yield from (os.path.normpath(word) for word in words if word.isprintable() and not word.startswith(("/", "-")))
+
+
+def script_digest(path: str, content: bytes) -> str:
+    """Return a script's SHA-256, whatever its line endings, or an empty string if the file is not a script."""
+    is_script = content.startswith(b"#!") or path.endswith(_SUFFIXES)
+    return hashlib.sha256(content.replace(b"\r\n", b"\n")).hexdigest() if is_script and len(content) <= _MAX_BYTES else ""
+
+
+def read_script_digests(scenarios: Iterable[Scenario], environment: EnvironmentDescription) -> dict[str, str]:
+    """Return the digests of the scenarios' scripts as they are on disk, by path. Other files get an empty digest."""
+    digests = {}
+    for path in dict.fromkeys(path for scenario in scenarios for path in script_candidates(scenario, environment)):
+        file = Path(environment.path).parent / path
+        try:
+            if file.is_file():
+                with file.open("rb") as stream:
+                    digests[path] = script_digest(path, stream.read(_MAX_BYTES + 1))
+        except OSError:  # the word is too long for a path, or the command cannot read the file either
+            continue
+    return digests
