@@ -136,4 +136,5 @@ scenarios:
         between: {until: all-healthy, timeout: 30s}
     objectives:
       - {stay: writes, during: inject, tolerate: 2s}
-      - {recover: all-healthy, within: 10s, disturbance: optional}
+      # While clients write, a healthy follower briefly reports "not current" now and then, even without a fault.
+      - {recover: all-healthy, within: 10s, disturbance: optional, flaps: allowed}
