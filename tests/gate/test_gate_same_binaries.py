@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from gate_builders import NOW, SUBJECT, make_history, make_policy, make_result
 from life_model import SCENARIO, SCENARIOS
@@ -24,7 +26,16 @@ STORE = "dependencies: [{name: store, command: [/opt/store, '--ttl=%d']}]\n"
 FAILED_SCENARIO = SCENARIOS + SCENARIO.format(one=Scenario(0, "leader-killed", 5))
 
 
-def is_open(*, required=FAILED_SCENARIO, program="/opt/meshd", changed=(), dependencies=("", ""), held_to_git=True, script=""):
+def is_open(
+    *,
+    required=FAILED_SCENARIO,
+    program="/opt/meshd",
+    changed=(),
+    dependencies=("", ""),
+    held_to_git=True,
+    in_git=("", ""),
+    recorded=("", ""),
+):
     """Return whether the gate opens for a build that passed, after another commit took 8 s against a limit of 5 s."""
     old, new = (load_scenarios(text.encode(), path="s.yaml").value.scenarios[0] for text in (FAILED_SCENARIO, required))
     records = {
@@ -32,8 +43,9 @@ def is_open(*, required=FAILED_SCENARIO, program="/opt/meshd", changed=(), depen
             file="s.yaml",
             scenarios={form.id: form},
             environments={form.id: load_environment((ENVIRONMENT % program + more).encode(), path="lab.yaml").value},
+            named_files=digest,
         )
-        for invocation, form, more in zip(("old", "new"), (old, new), dependencies, strict=True)
+        for invocation, form, more, digest in zip(("old", "new"), (old, new), dependencies, recorded, strict=True)
     }
     reader = make_history(
         make_result("fail", commit="002471e", hours=30, invocation="old"), make_result("pass", hours=1, invocation="new")
@@ -41,7 +53,7 @@ def is_open(*, required=FAILED_SCENARIO, program="/opt/meshd", changed=(), depen
     files = ScenarioFiles(where="main", defined=(DefinedScenario(scenario=new, file="s.yaml", commit="1" * 40),))
     evidence = structs.replace(gather_evidence(reader, make_policy(), SUBJECT, now=NOW, files=files), held_to_git=held_to_git)
     sources = ScenarioSources(
-        records.get, changed_files=lambda _one, _other: changed, text_in_build=lambda path: script * (path == "ctl.sh")
+        records.get, changed_files=lambda _one, _other: changed, named_files=lambda _, commit: in_git[commit != "002471e"]
     )
     return decide(
         make_policy(), add_identical_build_failures(evidence, reader, make_policy(), SUBJECT, sources), subject=SUBJECT, now=NOW
@@ -70,38 +82,24 @@ def test_failure_of_a_since_relaxed_scenario_spares_other_commits(old, new, open
 
 
 @pytest.mark.parametrize(
-    ("program", "changed", "opens"),
+    ("in_git", "recorded", "opens"),
     [
-        ("${environment.dir}/ctl.sh", "ctl.sh", True),
-        ("./bin/start", "deploy/bin/start", True),
-        ("${environment.dir}/ctl.sh", "README.md", False),
-        ("/usr/bin/etcd", "etcd/README.md", False),
+        (("a", "b"), ("", ""), True),
+        (("a", "a"), ("", "a"), False),
+        (("", "b"), ("a", "b"), True),
+        (("", "a"), ("a", "a"), False),
+        (("", "b"), ("", "b"), False),
     ],
 )
-def test_a_changed_launcher_script_makes_a_new_build(program, changed, opens):
-    """A changed launcher script makes a new build, although the recorded digest is that of the server which it starts."""
-    assert is_open(program=program, changed=(changed,)) == opens
+def test_a_changed_configuration_file_makes_a_new_build(in_git, recorded, opens):
+    """The digests of the named files come from git, or from the records if git lacks a commit. In doubt, the failure counts."""
+    assert is_open(changed=None, in_git=in_git, recorded=recorded) == opens
 
 
 @pytest.mark.parametrize(("ttl", "opens"), [(10, False), (2, True)])
 def test_a_changed_dependency_makes_a_new_build(ttl, opens):
     """A changed dependency makes a new build, because a shorter lease in the store may be the fix."""
     assert is_open(dependencies=(STORE % 10, STORE % ttl)) == opens
-
-
-@pytest.mark.parametrize(
-    ("script", "changed", "opens"),
-    [
-        ('#!/bin/sh\nexec python3 "$(dirname "$0")/server.py" "$@"', "lib/anything.py", True),
-        ("#!/usr/bin/env python3\nimport server", "server.py", True),
-        ("#!/bin/bash\nexec /usr/bin/java -jar app.jar", "src/App.java", True),
-        ('#!/bin/sh\nexec etcd --config-file "$dir/etcd.conf"', "conf/etcd.conf", True),
-        ("#!/usr/bin/env bash\n# not python\nexec etcd", "README.md", False),
-    ],
-)
-def test_a_launcher_script_shows_what_else_belongs_to_the_build(script, changed, opens):
-    """The recorded digest may be an interpreter's, and the script may name a configuration file."""
-    assert is_open(program="${environment.dir}/ctl.sh", changed=(changed,), script=script) == opens
 
 
 @pytest.mark.parametrize(
@@ -157,3 +155,20 @@ def test_relabelling_a_scenario_keeps_the_failure_of_a_digest(selector, checked,
     subject = structs.replace(SUBJECT, pairs={"commit": checked} if checked else {})
     evidence = gather_evidence(reader, policy, subject, now=NOW, files=files)
     assert decide(policy, evidence, subject=subject, now=NOW).open == opens
+
+
+@pytest.mark.parametrize("others", [{"store": "b" * 64}, {"store": "b" * 64, "load": "c" * 64}, {"a": "b" * 64, "b": "b" * 64}])
+def test_the_advice_names_the_other_programs_that_ran_beside_a_binary(others):
+    """The suggested ``--digest`` options open the gate. They are not offered for a binary that never ran."""
+    passed = make_result("pass", hours=1)
+    runs = tuple(structs.replace(run, binaries={"node": "a" * 64, **others}) for run in passed.runs)
+    reader, policy = make_history(structs.replace(passed, runs=runs)), structs.replace(make_policy(), match="digest")
+
+    def follow_advice(digest):
+        build = structs.replace(SUBJECT, digests=(digest,), members={})
+        remedy = evaluate_gate(reader, policy, build, NOW, Overrides()).items[0].remedy
+        members = dict(re.findall(r"--digest (\w+)=(\w{64})", remedy))
+        return members, evaluate_gate(reader, policy, structs.replace(build, members=members), NOW, Overrides()).open
+
+    assert follow_advice("a" * 64) == (others, True)
+    assert follow_advice("f" * 64) == ({}, False)

@@ -47,6 +47,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     run. ``tree``: git's hash of the files in the subject's commit, if git knew that commit. ``out``: the results directory,
     which ``recover`` needs. ``environment_file``: the file that was deployed, relative to the working directory if possible.
     ``scripts``: the digests of the scripts that measure the system or inject faults, by path from that file's directory.
+    ``named_files``: a digest of the files in ``tree`` that the members' settings name.
     """
 
     schema: int = 1
@@ -70,6 +71,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     out: str = ""
     environment_file: str = ""
     scripts: dict[str, str] = {}
+    named_files: str = ""
 
 
 class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):

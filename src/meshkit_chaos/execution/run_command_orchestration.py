@@ -35,6 +35,7 @@ from meshkit_chaos.execution.report_file_writer import ReportedResults, report_r
 from meshkit_chaos.execution.run_progress_output import live_progress
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.gate.commit_name_resolution import tree_hash
+from meshkit_chaos.gate.system_inputs import named_files_digest
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
@@ -162,6 +163,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     built_from=portable_path(run_target.description.path) if target.built else "",
                     ci_run=ci_run_url(os.environ),
                     tree=tree_hash(options.subject.get("commit", ""), Path()),
+                    named_files=named_files_digest(run_target.description, options.subject.get("commit", "")),
                     environment_file=portable_path(run_target.description.path),
                     control=options.control,
                     moment=options.moment,

@@ -8,10 +8,8 @@ configuration files that it names, must be the same too. For an interpreter, all
 from __future__ import annotations
 
 import posixpath
-import re
 from collections.abc import Callable, Mapping
-from fnmatch import fnmatchcase
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from msgspec import structs
 
@@ -22,22 +20,14 @@ from meshkit_chaos.gate.intermittent_fix_confirmation import would_pass
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, no_committed_scenario
 from meshkit_chaos.gate.scenario_strictness import has_gentler_steps
+from meshkit_chaos.gate.system_inputs import runs_interpreter
 from meshkit_chaos.gate.untimed_failures import without_misleading_times
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
 from meshkit_chaos.input_files import OVERRIDES
-from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 
 _T = TypeVar("_T")
-_INTERPRETERS: Final = re.compile(
-    r"(python|pypy|java|node|deno|bun|ruby|perl|php|lua|dotnet|mono|erl|beam|julia|pwsh|bash|dash|zsh|sh|busybox|env)[\d.]*"
-)
-_SHELLS: Final = re.compile(r"bash|dash|zsh|sh|env")
-_COMMENT_LINE: Final = re.compile(r"(?m)^\s*#(?!!).*")
-_SCRIPT_WORD: Final = re.compile(r"[\w./-]+")
-_VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
-_PLACEHOLDER: Final = re.compile(r"\$\{[^}]+\}")
-_SEPARATORS: Final = re.compile(r"""[\s=,:'"]""")
 
 
 def add_identical_build_failures(
@@ -149,7 +139,7 @@ def _changed_files(failed: PastScenario, own: PastScenario, sources: ScenarioSou
     """
     if failed.context.tree and failed.context.tree == own.context.tree:
         return ()
-    return sources.changed_files(*(one.context.tree or one.subject.get("commit", "") for one in (failed, own)))
+    return sources.changed_files(_revision(failed), _revision(own))
 
 
 def _has_same_environment(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> bool:
@@ -165,48 +155,19 @@ def _has_same_environment(failed: PastScenario, own: PastScenario, sources: Scen
 def _has_same_settings(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> bool:
     """Return whether two results ran in equal environments, with no known change to the files that those refer to."""
     environment = _recorded_environment(sources.recorded, own)
-    if environment is None or not all(_is_compiled_program(environment, member.command) for member in environment.members):
+    if environment is None or runs_interpreter(environment, sources.text_in_build):
         return False
     if not _has_same_environment(failed, own, sources):
         return False
-    launchers = "\n".join(map(sources.text_in_build, _launcher_paths(environment)))
-    called = {word.rpartition("/")[2] for word in _SCRIPT_WORD.findall(_COMMENT_LINE.sub("", launchers))}
-    if any(_INTERPRETERS.fullmatch(word) and not _SHELLS.fullmatch(word) for word in called):
-        return False  # the digest is the interpreter's
-    if not (patterns := _config_file_globs(environment) | {word for word in called if "." in word.strip(".")}):
-        return True
-    names = {name for path in _changed_files(failed, own, sources) or () for name in path.split("/")}
-    return not any(fnmatchcase(name, pattern) for name in names for pattern in patterns)
+    earlier = _recorded_environment(sources.recorded, failed) or environment
+    digests = [sources.named_files(earlier, _revision(failed)), sources.named_files(environment, _revision(own))]
+    if not all(digests):  # a clone lacks the commits of a deleted branch
+        digests = [record.named_files if (record := sources.recorded(one.invocation)) else "" for one in (failed, own)]
+    return not all(digests) or digests[0] == digests[1]
 
 
-def _launcher_paths(environment: EnvironmentDescription) -> set[str]:
-    """Return the repository paths of the members' programs, which may be scripts that start something else."""
-    programs = {_expand_variables(environment, member.command[0]) for member in environment.members if member.command}
-    folder = posixpath.dirname(environment.path)
-    inside = (program.replace("${environment.dir}", ".") for program in programs if "/" in program)
-    return {posixpath.normpath(posixpath.join(folder, program)) for program in inside if not program.startswith("/")}
-
-
-def _config_file_globs(environment: EnvironmentDescription) -> set[str]:
-    """Return globs for the names of the files and directories that members may read from the repository.
-
-    Only the last part of a path is used, because the runner's checkout is not the gate's.
-    """
-    texts = list(environment.env.values())
-    programs: list[MemberDescription | DependencyDescription] = [*environment.members, *environment.dependencies]
-    for program in programs:
-        texts += (*program.command[1:], *program.env.values(), *program.files.values())
-        # The digest is that of the program that a launcher script starts, so it does not cover the script.
-        launcher = _expand_variables(environment, program.command[0]) if program.command else ""
-        texts += [f"/{launcher}"] if "/" in launcher and not launcher.startswith("/") else []
-    words = (word for text in texts for word in _SEPARATORS.split(_expand_variables(environment, text)))
-    paths = (word.rstrip("/") for word in words if word.startswith(("/", "${environment.dir}")) and not word.startswith("//"))
-    return {_PLACEHOLDER.sub("*", path.rpartition("/")[2]) for path in paths} - {""}
-
-
-def _expand_variables(environment: EnvironmentDescription, text: str) -> str:
-    """Replace each ``${var.NAME}`` in a text with the environment's value."""
-    return _VARIABLE.sub(lambda found: environment.vars.get(found[1], ""), text)
+def _revision(result: PastScenario) -> str:
+    return result.context.tree or result.subject.get("commit", "")
 
 
 def _recorded_environment(
@@ -225,10 +186,3 @@ def _has_undeclared_program(result: PastScenario) -> bool:
 def _binary_digests(result: PastScenario) -> frozenset[tuple[str, str]]:
     """Return the (member, binary digest) pairs of a result."""
     return frozenset(pair for run in result.runs for pair in run.binaries.items())
-
-
-def _is_compiled_program(environment: EnvironmentDescription, command: tuple[str, ...]) -> bool:
-    """Return whether a command names a program that is not a known interpreter or shell."""
-    program = _expand_variables(environment, command[0]) if command else ""
-    name = program.rpartition("/")[2]
-    return bool(name) and not _INTERPRETERS.fullmatch(name)

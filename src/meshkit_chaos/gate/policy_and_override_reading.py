@@ -174,6 +174,7 @@ def build_scenario_sources(
     from meshkit_chaos.gate.recorded_run_details import load_findings, reevaluate_records  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.squash_detection import find_squash  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.system_inputs import named_files_digest  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.trusted_scenario_commit import unfetched_commit  # noqa: PLC0415  # starts git
     from meshkit_chaos.history.recorded_scenarios import load_recorded_scenarios  # noqa: PLC0415  # start-up time
 
@@ -195,6 +196,7 @@ def build_scenario_sources(
         own_environment=in_git.own_environment,
         versions=in_git.environment_versions,
         text_in_build=cache(in_git.script_in_build),
+        named_files=named_files_digest,
         environment_changes=cache(in_git.environment_changes),
         with_env_option=in_git.with_env_option,
         deleted=in_git.find_deleted,

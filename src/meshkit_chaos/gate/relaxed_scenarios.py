@@ -84,6 +84,7 @@ class ScenarioSources:
     own_environment: Callable[[str], EnvironmentDescription | None] = lambda _: None
     versions: Callable[[str], Iterable[tuple[str, EnvironmentDescription]]] = lambda _: ()
     text_in_build: Callable[[str], str] = lambda _: ""
+    named_files: Callable[[EnvironmentDescription, str], str] = lambda _environment, _revision: ""
     environment_changes: Callable[[], tuple[EnvironmentChange, ...]] = tuple
     with_env_option: Callable[[DefinedScenario, str], DefinedScenario] = lambda one, _: one
     deleted: Callable[[str, str], DefinedScenario | None] = lambda _scenario, _file: None

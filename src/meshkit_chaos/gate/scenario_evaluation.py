@@ -196,6 +196,7 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
             remedy = f"deploy the binaries that are to be released, {_RERUN_REMEDY}{_each_cluster(case)}"
             remedy = f"pass a --digest for every member; or {remedy}" if case.subject.members else remedy
             remedy += "; for a launcher script, pass the --digest of the program that it starts"
+            remedy = f"{_other_programs_advice(case)}{remedy}"
             sentence = (
                 f"the newest result is for other binaries or another build ({tested_build}), from {format_utc_minute(last.at)}"
             )
@@ -208,6 +209,20 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
     where = f"it is defined in {case.defined.file}, but " if case.defined is not None else ""
     scope = "of this build" if case.former_trail else "for it"
     return _first_run_item(case, "missing", f"{where}the history has no result {scope}", _RERUN_REMEDY)
+
+
+def _other_programs_advice(case: RequiredScenario) -> str:
+    """Return the start of the remedy if a run deployed the build's binary beside programs whose digests were not given."""
+    build = case.subject
+    for binaries in (run.binaries for result in case.trail for run in result.runs):
+        others = {name: one for name, one in binaries.items() if one not in build.digests and name not in build.members}
+        if others and all(others.values()) and not set(build.digests).isdisjoint(binaries.values()):
+            options = " ".join(f"--digest {name}={digest}" for name, digest in others.items())
+            return (
+                f"a run of this binary also deployed other programs, as {format_list(others)}: add --digest FILE for each "
+                f"one that you release, and for the rest, such as a dependency, its part of {options}; otherwise "
+            )
+    return ""
 
 
 def _each_cluster(case: RequiredScenario) -> str:

@@ -252,8 +252,8 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     """The scenarios and environments, by scenario id, as one invocation ran them.
 
     ``file``: the scenario file as named on the command line. ``whole``: the invocation selected every scenario, so the file had
-    no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. ``scripts``: see
-    ``InvocationStarted``.
+    no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. For ``scripts`` and
+    ``named_files``, see ``InvocationStarted``.
     """
 
     file: str
@@ -262,6 +262,7 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     whole: bool = False
     default_environment: bool = False
     scripts: dict[str, str] = {}
+    named_files: str = ""
 
 
 class ResultQuery(Struct, frozen=True, kw_only=True):

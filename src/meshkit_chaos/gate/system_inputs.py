@@ -1,0 +1,138 @@
+"""What identifies a system besides the digests of its programs: interpreted code, and the files that its settings name."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import posixpath
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
+from fnmatch import fnmatchcase
+from itertools import pairwise
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.gate.commit_name_resolution import tree_hash
+from meshkit_chaos.gate.git_access import read_committed_file
+from meshkit_chaos.git import git_output, run_git
+from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
+
+_DIRECTORY: Final = "${environment.dir}"
+_INTERPRETERS: Final = re.compile(r"(python|pypy|java|node|deno|bun|ruby|perl|php|lua|dotnet|mono|erl|beam|julia|pwsh)[\d.]*")
+_SHELLS: Final = re.compile(r"(bash|dash|zsh|sh|busybox|env)[\d.]*")
+_PARENT_WRAPPERS: Final = ("timeout", "time", "sudo", "su", "runuser", "flock", "tini", "dumb-init", "strace", "valgrind")
+"""Programs that keep running beside the program that they start, so that the recorded digest is theirs."""
+_REPLACED_WRAPPERS: Final = ("nice", "ionice", "chrt", "taskset", "numactl", "stdbuf", "nohup", "setsid", "prlimit")
+_OWN_PROGRAM: Final = re.compile(r"(?!/usr/|/bin/).*/(node|beam|bun|mono)\d*")
+"""Teams give these names to their own programs too."""
+_CODE_SUFFIXES: Final = (".js", ".mjs", ".cjs", ".ts", ".exe", ".dll")
+_COMMENT_LINE: Final = re.compile(r"(?m)^\s*#(?!!).*")
+_SCRIPT_WORD: Final = re.compile(r"[\w./-]+")
+_VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
+_PLACEHOLDER: Final = re.compile(r"\$\{[^}]+\}")
+_SEPARATORS: Final = re.compile(r"""[\s=,:'"]""")
+
+
+def runs_interpreter(environment: EnvironmentDescription, read_script: Callable[[str], str]) -> bool:
+    """Return whether a member's recorded digest may be that of an interpreter or wrapper, which does not identify a build."""
+    for member in environment.members:
+        words = [_expand_variables(environment, word) for word in member.command]
+        if not words or _SHELLS.fullmatch(name := posixpath.basename(words[0])):
+            return True
+        if any(_hides_build(word, words) for word in (words if name in _REPLACED_WRAPPERS else words[:1])):
+            return True
+    launchers = _launcher_paths(structs.replace(environment, dependencies=()), posixpath.dirname(environment.path))
+    for words in filter(None, (_script_words(read_script(path)) for path in launchers)):
+        if "exec" not in words or any(_is_interpreter(word, words) for word in words):
+            return True
+        if any(word == "exec" and _hides_build(program, words) for word, program in pairwise(words)):
+            return True
+    return False
+
+
+def _hides_build(program: str, arguments: Sequence[str]) -> bool:
+    return posixpath.basename(program) in _PARENT_WRAPPERS or _is_interpreter(program, arguments)
+
+
+def _is_interpreter(program: str, arguments: Sequence[str]) -> bool:
+    if not _INTERPRETERS.fullmatch(posixpath.basename(program)):
+        return False
+    return not _OWN_PROGRAM.fullmatch(program) or any(word.endswith(_CODE_SUFFIXES) for word in arguments)
+
+
+def named_files_digest(environment: EnvironmentDescription, revision: str) -> str:
+    """Return a digest of the files in a commit or tree that the members' settings and launcher scripts name.
+
+    Symbolic links are followed. The digest is empty if git does not know the revision.
+    """
+    if not (tree := tree_hash(revision, Path())):
+        return ""
+    top = Path(git_output(Path(), "rev-parse", "--show-toplevel"))
+    entries = (line.partition("\t") for line in git_output(top, "ls-tree", "-rtz", tree).split("\0") if line)
+    tracked = {path: entry for entry, _, path in entries}
+    named = set(_find_named_paths(environment, tracked, top, tree))
+    inside = tuple(f"{path}/".removeprefix("./") for path in named)
+    links = {path for path, entry in tracked.items() if entry.startswith("120000") and path.startswith(inside)}
+    queries = "".join(f"{tree}:{'' if path == '.' else path}\n" for path in named | links if not path.startswith(".."))
+    answers = run_git(top, "cat-file", "--batch-check=%(objectname)", "--follow-symlinks", stdin=os.fsencode(queries)).stdout
+    objects = set(re.findall(rb"(?m)^[0-9a-f]{40,}$", answers))
+    submodules = ((path, entry) for path, entry in tracked.items() if entry.startswith("160000"))
+    objects |= {entry.encode() for path, entry in submodules if any(one.startswith(f"{path}/") for one in inside)}
+    return hashlib.sha256(b"\n".join(sorted(objects))).hexdigest()
+
+
+def _find_named_paths(environment: EnvironmentDescription, tracked: Collection[str], top: Path, tree: str) -> Iterator[str]:
+    """Yield the paths, from the repository's root ``top``, of the files and directories that members may read."""
+    folder = os.path.relpath(Path(environment.path).parent.resolve(), top)
+    for word in _words_in_settings(environment):
+        if word.startswith(_DIRECTORY):
+            pattern = posixpath.normpath(folder + _PLACEHOLDER.sub("*", word.removeprefix(_DIRECTORY)))
+            yield from (path for path in tracked if fnmatchcase(path, pattern)) if "*" in pattern else (pattern,)
+        elif word.startswith("/") and not word.startswith("//"):  # the runner's checkout is not the gate's
+            yield from _match_by_ending(_PLACEHOLDER.sub("*", word), tracked)
+    for launcher in _launcher_paths(environment, folder):
+        yield launcher
+        script = read_committed_file(top, tree, launcher) or b""
+        for word in _script_words(script.decode(errors="replace")) if script.startswith(b"#!") else ():
+            if "." in (name := posixpath.basename(word)).strip("."):
+                found, beside = _match_by_ending(word, tracked), posixpath.join(posixpath.dirname(launcher), name)
+                yield from (beside,) if beside in found else found
+
+
+def _match_by_ending(pattern: str, tracked: Collection[str]) -> list[str]:
+    """Return the tracked paths that share the longest ending with a path whose start is unknown."""
+    parts = pattern.strip("/").split("/")
+    endings = ("/".join(parts[start:]) for start in range(len(parts)))
+    matches = ([path for path in tracked if fnmatchcase(f"/{path}", f"*/{one}")] for one in endings if one.strip("*/"))
+    return next(filter(None, matches), [])
+
+
+def _programs(environment: EnvironmentDescription) -> list[MemberDescription | DependencyDescription]:
+    return [*environment.members, *environment.dependencies]
+
+
+def _words_in_settings(environment: EnvironmentDescription) -> set[str]:
+    """Return the arguments, variables and generated files of members and dependencies, whole and split into words."""
+    texts = list(environment.env.values())
+    for program in _programs(environment):
+        texts += (*program.command[1:], *program.env.values(), *program.files.values())
+    texts = [_expand_variables(environment, text) for text in texts]
+    return {word for text in texts for word in (text, *_SEPARATORS.split(text)) if "\n" not in word}
+
+
+def _launcher_paths(environment: EnvironmentDescription, folder: str) -> set[str]:
+    """Return the paths of the programs below or beside ``folder``, which may be scripts that start something else."""
+    programs = {_expand_variables(environment, one.command[0]) for one in _programs(environment) if one.command}
+    inside = (program.replace(_DIRECTORY, ".") for program in programs if "/" in program)
+    return {posixpath.normpath(posixpath.join(folder, program)) for program in inside if not program.startswith("/")}
+
+
+def _script_words(script: str) -> list[str]:
+    return _SCRIPT_WORD.findall(_COMMENT_LINE.sub("", script))
+
+
+def _expand_variables(environment: EnvironmentDescription, text: str) -> str:
+    """Replace each ``${var.NAME}`` in a text with the environment's value."""
+    return _VARIABLE.sub(lambda found: environment.vars.get(found[1], ""), text)
