@@ -8,9 +8,13 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import accumulate
+from itertools import accumulate, pairwise
+from typing import Final
 
 from meshkit_chaos.consistency.operations import NEVER, Anomaly, KeyResult, Operation, in_order
+
+_MAX_UNSEEN_HANDOVERS: Final = 2
+"""A lock can pass to another member and back between two claims, but not again and again."""
 
 
 @dataclass(slots=True)
@@ -34,7 +38,25 @@ def check_lock(operations: Sequence[Operation]) -> KeyResult:
     mixed = len({hold.first.value is None for hold in holds}) > 1
     doubt = "only some holders of the lock have a fencing token, so the tokens cannot be compared" if mixed else ""
     anomalies = (*_find_overlaps(holds), *_find_stale_tokens([hold.first for hold in holds]))
-    return KeyResult(anomalies or tuple(_find_outdated_claims(holds)), doubt)
+    return KeyResult(anomalies or tuple(_find_outdated_claims(holds)), doubt or _doubt_alternating_claims(operations))
+
+
+def _doubt_alternating_claims(operations: Sequence[Operation]) -> str:
+    """Return a doubt if members claim the lock at the same time, each time with a new token, which hides two holders."""
+    latest: dict[int | str, Operation] = {}
+    granted: list[tuple[Operation, bool]] = []  # each claim, and whether it has a new token without a refusal before it
+    for one in (one for one in operations if one.f == "claim"):
+        before, latest[one.process] = latest.get(one.process), one
+        if one.outcome == "ok" and one.value is not None:
+            granted.append((one, before is not None and before.outcome == "ok" and before.value != one.value))
+    granted.sort(key=lambda pair: pair[0].value)
+    unseen = sum(renewed and lower.process != one.process for (lower, _), (one, renewed) in pairwise(granted))
+    if unseen <= _MAX_UNSEEN_HANDOVERS:
+        return ""
+    return (
+        f"the lock may have had two holders: {unseen} times, a member's token changed around another member's, although its "
+        "claims kept succeeding; if the token changes while a member holds the lock, remove the claim's `value`"
+    )
 
 
 def _find_acquired(operations: Sequence[Operation]) -> list[_Hold]:
