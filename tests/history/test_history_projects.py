@@ -313,3 +313,20 @@ def test_all_paths_to_a_repository_are_one_project(path):
     first, clone = Project(repository="/ci/origin"), Project(repository=normalise_repository_url(path))
     assert area_of(clone, [first]) == MAIN_AREA
     assert area_of(clone, [first, Project(repository=clone.repository, area="own")]) == "own"
+
+
+@pytest.mark.parametrize("projects", [("alpha",), ("alpha", "beta")])
+def test_an_empty_index_does_not_take_over_existing_files(enter, tmp_path, monkeypatch, projects):
+    """Pruning removes nothing. With several projects, pushing and checking the gate are rejected too."""
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    monkeypatch.setenv("MESHKIT_CHAOS_ARTIFACTS", str(tmp_path / "artifacts"))
+    for project in projects:
+        enter(project, name=project)
+        command("notify", "send", run_for_commit(project), "--history", str(tmp_path / "index"), "--wait", "0s")
+    command("history", "import", "nothing")  # creates the empty index
+    before = set((tmp_path / "artifacts").rglob("*"))
+    assert command("history", "prune", "--yes").code == (2 if "beta" in projects else 0)
+    if "beta" in projects:
+        Path("chaos-gate.yaml").write_text('{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}')
+        assert command("history", "push", "remote").code == command("gate", "check", "--subject", "commit=beta").code == 2
+    assert set((tmp_path / "artifacts").rglob("*")) == before != set()

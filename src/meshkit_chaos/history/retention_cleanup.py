@@ -22,6 +22,7 @@ from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, en
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.result_queries import batches
 from meshkit_chaos.history.retention_rules import RetentionDecision, RetentionRules, decide_retention
+from meshkit_chaos.history.unindexed_files import unindexed_bundles
 from meshkit_chaos.slo import Duration
 
 _BATCH_SIZE: Final = 100
@@ -101,12 +102,19 @@ def remove_deliveries(history: History, old: Iterable[DeliveryRecord]) -> int:
         index_locks_and_writes.lock_outbox(connection)
         if keys:
             connection.execute(sa.delete(t.outbox).where(t.outbox.c.key == sa.bindparam("gone")), keys)
+    if _is_index_behind(history):
+        return 0
     stored = [name for name in history.store.names() if is_delivery(name)]
     current = {encode_delivery(one)[0] for one in history.deliveries()}
     obsolete = [name for name in stored if name not in current]
     for name in obsolete:
         history.store.remove(name)
     return len(obsolete)
+
+
+def _is_index_behind(history: History) -> bool:
+    """Return whether the index lacks stored results, as after a restore. A file that it does not know may then be in use."""
+    return bool(unindexed_bundles(history, history.store))
 
 
 def _remove_unused_files(history: History) -> int:
@@ -116,7 +124,7 @@ def _remove_unused_files(history: History) -> int:
     """
     bundles = history.bundles()
     pruned = history.pruned_invocations() - bundles.keys()
-    needed = _referenced_documents(history)
+    needed, behind = _referenced_documents(history), _is_index_behind(history)
     unused = []
     for name in history.store.names():
         bundle, logs = parse_bundle_name(name), bundle_of_logs(name)
@@ -125,7 +133,7 @@ def _remove_unused_files(history: History) -> int:
         )
         if logs is not None:  # logs of an earlier state are never read
             gone = logs.invocation in pruned or bundles.get(logs.invocation, logs.name) != logs.name
-        if gone or (name.startswith("sha256/") and name not in needed):
+        if gone or (name.startswith("sha256/") and name not in needed and not behind):
             unused.append(name)
     return sum(
         _remove_if_unreferenced(history, unused[start : start + _BATCH_SIZE]) for start in range(0, len(unused), _BATCH_SIZE)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import re
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -84,14 +84,28 @@ def _load_or_register_project(main: History, project: Project, *, create: bool) 
         registered = projects_in_index(connection)
     require_identity(project, registered, where=main.database.name, writes=create)
     warn_about_namesake(project, registered)
+    _reject_lost_registry(project, registered, main.store, where=main.database.name, writes=create)
     if create and entry_to_register(project, registered) is not None:
-        if not registered and isinstance(main.store, FolderStore | BucketStore) and main.store.names(AREAS_DIRECTORY):
-            raise HistoryProblem(
-                f"the history in {main.database.name} has the files of several projects, but its database lists no project",
-                hint="run `meshkit-chaos history project NAME` for the first project, then `history rebuild` in each project",
-            )
         registered = register_in_index(main.database, project)
     return registered
+
+
+def _reject_lost_registry(project: Project, registered: Sequence[Project], store: Store, *, where: str, writes: bool) -> None:
+    """Raise HistoryProblem if a new database is used with the files of several projects. It cannot know which are whose."""
+    if registered or entry_to_register(project, registered) is None or not isinstance(store, FolderStore | BucketStore):
+        return
+    try:
+        shared = store.names(AREAS_DIRECTORY)
+    except HistoryProblem:
+        if writes:
+            raise
+        return  # a command that needs only the database works while the files are unavailable
+    if shared:
+        raise HistoryProblem(
+            f"the history in {where} has the files of several projects, but its database lists no project",
+            hint="check --history; if the database was lost, run `meshkit-chaos history project NAME` for the first project, "
+            "then `history rebuild` in each project",
+        )
 
 
 def _open_area(location: str, area: str, clock: Clock, *, artifacts: str | None, create: bool, retry: Retry) -> History:
@@ -126,6 +140,7 @@ def open_history_for_reading(
         with open_read_only(index, store) as plain:
             if plain is not None and existing_area(project, plain.projects(), where=str(index)) == MAIN_AREA:
                 warn_about_namesake(project, plain.projects())
+                _reject_lost_registry(project, plain.projects(), store, where=str(index), writes=False)
                 yield plain
                 return
     with open_history_at(location, clock, artifacts=artifacts, retry=retry, project=project) as history:
