@@ -195,7 +195,7 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
         if case.subject.digests or case.subject.members:
             remedy = f"deploy the binaries that are to be released, {_RERUN_REMEDY}{_each_cluster(case)}"
             remedy = f"pass a --digest for every member; or {remedy}" if case.subject.members else remedy
-            remedy += "; for a launcher script, pass the --digest of the program that it starts"
+            remedy += "; for a launcher script, pass the --digest of the program that it starts with `exec`"
             remedy = f"{_other_programs_advice(case)}{remedy}"
             sentence = (
                 f"the newest result is for other binaries or another build ({tested_build}), from {format_utc_minute(last.at)}"
