@@ -12,8 +12,8 @@ vars:
   python: python3
   faults: ""
   names: otel                         # metric naming style: see the Metrics class in meshkit_stand_in.py
-  lease: "4"                          # lease duration, in seconds
-  renew_at: "2.5"                     # renew the lease when this many seconds are left
+  lease: "3.5"                        # lease duration, in seconds; with 4, a failover can be too close to 5 s to decide
+  renew_at: "3"                       # renew the lease when this many seconds are left
 
 members: {count: 5, name: "node-${index}"}
 ports: [gossip, control, metrics]
