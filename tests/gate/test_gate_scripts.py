@@ -8,7 +8,7 @@ import pytest
 from gate_repository import git
 from in_process_cli import command
 from life_model import FAST, MESH
-from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository
+from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
 
 SCRIPT = "#!/bin/sh\nexec curl -f /leader\n"
 
@@ -20,15 +20,15 @@ def add_role(argv, script):
     Path(script).write_text(SCRIPT)
 
 
-def follow_advice(build):
+def follow_advice(build, out="results/advised"):
     """Run the suggested command in a checkout of the build, and import its results."""
     (line,) = gate_decision(build)["items"][0]["commands"]
     git("checkout", "-q", "-f", build)
     *preparations, run = map(shlex.split, line.split(" && "))
     for words in preparations:
         subprocess.run(words, check=True)
-    assert command(*run[1:], "--out", "results/advised").code == 0
-    assert command("history", "import", "results/advised").code == 0
+    assert command(*run[1:], "--out", out).code == 0
+    assert command("history", "import", out).code == 0
 
 
 @pytest.mark.parametrize(
@@ -125,3 +125,59 @@ def test_the_advice_for_a_new_command_restores_its_script_and_allows_it(tmp_path
     commit_and_push()
     (line,) = gate_decision(build)["items"][0]["commands"]
     assert {"up.sh", "--allow-commands"} <= set(shlex.split(line))
+
+
+@pytest.mark.parametrize(
+    ("user", "text", "belongs_to_build"),
+    [
+        ("start.sh", 'exec python3 "$(dirname "$0")/lease.py" serve', True),
+        ("app/node.py", "import signal, lease", True),
+        ("app/node.py", "from lease import TTL", True),
+        ("node.c", 'system("python3 -m lease");', True),
+        ("app/node.py", "import release\nlease = 1", False),
+        ("README.md", "See lease.py", False),
+    ],
+)
+def test_a_script_that_the_system_loads_is_not_restored(tmp_path, monkeypatch, user, text, belongs_to_build):
+    """Main's version of the script, or of what it imports, may hold a fix that the build lacks."""
+    start_repository(tmp_path, monkeypatch)
+    add_role("[python3, lease.py]", "lease.py")
+    Path("app").mkdir()
+    for name, content in {user: text, "lease.py": "import timing\n", "timing.py": "TTL = 9\n"}.items():
+        Path(name).write_text(content)
+    build = commit_and_push()
+    Path("lease.py").write_text("import timing  # fixed\n")
+    Path("timing.py").write_text("TTL = 1\n")
+    commit_and_push()
+    imported_run()
+    (line,) = gate_decision(build)["items"][0]["commands"]
+    assert [name not in shlex.split(line) for name in ("lease.py", "timing.py")] == [belongs_to_build] * 2
+
+
+@pytest.mark.parametrize("line", ['. "$(dirname "$0")/lib.sh"', ". $dir/lib.sh", "sh tools/lib.sh"])
+def test_the_scripts_that_a_script_loads_are_restored_and_compared(tmp_path, monkeypatch, line):
+    """Main first moves code into a new file, and then changes only that file."""
+    start_repository(tmp_path, monkeypatch)
+    add_role("[sh, tools/up.sh]", "tools/up.sh")
+    build = commit_and_push()
+    imported_run()
+    for version in ("one", "two"):
+        git("checkout", "-q", "-f", "main")
+        Path("tools/up.sh").write_text(line)
+        Path("tools/lib.sh").write_text(version)
+        commit_and_push()
+        assert blocking_codes(build) == {"a": "no-objective"}
+        follow_advice(build, out=f"results/{version}")
+        assert (Path("tools/lib.sh").read_text(), blocking_codes(build)) == (version, {})
+
+
+def test_every_suggested_run_allows_the_environments_commands(tmp_path, monkeypatch):
+    """That holds for a missing result, an untested module and a missing nightly run."""
+    start_repository(
+        tmp_path, monkeypatch, 'exercised_within: {store: 4d}\nnightly: {cron: "0 2 * * *", subject: {trigger: nightly}}\n'
+    )
+    imported_run()
+    add_role("[sh, up.sh]", "up.sh")
+    write_scenarios("a", more="    modules: [store]\n")
+    commit_and_push()
+    assert ["--allow-commands" in item["remedy"] for item in gate_decision()["items"]] == [True] * 3

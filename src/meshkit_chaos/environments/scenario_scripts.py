@@ -9,7 +9,8 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -23,9 +24,37 @@ _SUFFIXES: Final = (".sh", ".bash", ".py", ".js", ".mjs", ".ts", ".rb", ".pl", "
 _MAX_BYTES: Final = 2**20
 _VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
 _PATH: Final = re.compile(r"[\w./@+-]+")
+_IMPORT: Final = re.compile(r"(?m)^\s*(?:from|import)\s+([\w., ]+)")
 
 
-def script_candidates(scenario: Scenario, environment: EnvironmentDescription) -> tuple[str, ...]:
+def find_script_digests(
+    scenarios: Iterable[Scenario], environment: EnvironmentDescription, read: Callable[[str], bytes | None]
+) -> dict[str, str]:
+    """Return the digests of the scenarios' scripts, and of those that they load, by path. Other files get an empty digest.
+
+    ``read`` returns the content of a file, or None if there is no such file.
+    """
+    pending = [path for scenario in scenarios for path in _script_candidates(scenario, environment)]
+    digests: dict[str, str] = {}
+    tried = set()
+    while pending:
+        if (path := pending.pop()) not in tried and (content := read(path)) is not None:
+            digests[path] = _script_digest(path, content)
+            pending += _loaded_paths(path, content.decode(errors="replace")) if digests[path] else ()
+        tried.add(path)
+    return dict(sorted(digests.items()))
+
+
+def _loaded_paths(script: str, text: str) -> Iterator[str]:
+    """Yield the possible paths of the scripts that a script names or imports. A path may start with a shell variable."""
+    names = [word for word in _PATH.findall(text) if word.endswith(_SUFFIXES)]
+    names += (f"{module.replace('.', '/')}.py" for line in _IMPORT.findall(text) for module in _PATH.findall(line))
+    for name in filter(None, (*names, *(name.partition("/")[2] for name in names))):
+        if not name.startswith("/"):
+            yield from (os.path.normpath(folder / name) for folder in (Path(script).parent, Path()))
+
+
+def _script_candidates(scenario: Scenario, environment: EnvironmentDescription) -> tuple[str, ...]:
     """Return the words that may be script paths in the commands of probes, workloads, roles, clients and custom faults."""
     tooling = structs.replace(environment, levers={}, observe=None, ready=None, drain=None, clients=(), dependencies=())
     uses = (
@@ -37,10 +66,11 @@ def script_candidates(scenario: Scenario, environment: EnvironmentDescription) -
 
 
 def system_paths(environment: EnvironmentDescription) -> frozenset[str]:
-    """Return the words that may be paths in the commands that start the system. Such files belong to the build."""
+    """Return the words that may be paths in the commands and settings of the system. Such files belong to the build."""
     commands = (
-        *(member.command for member in environment.members),
-        *(dependency.command for dependency in environment.dependencies),
+        *((*one.command, *one.env.values(), *one.files.values()) for one in environment.members),
+        *((*one.command, *one.env.values(), *one.files.values()) for one in environment.dependencies),
+        environment.env.values(),
         *(lever.do for lever in environment.levers.values()),
         *((binary.path, *binary.build) for binary in environment.binaries.values()),
     )
@@ -55,21 +85,21 @@ def _paths_in(commands: Iterable[Iterable[str]], environment: EnvironmentDescrip
         yield from (os.path.normpath(word) for word in words if word.isprintable() and not word.startswith(("/", "-")))
 
 
-def script_digest(path: str, content: bytes) -> str:
+def _script_digest(path: str, content: bytes) -> str:
     """Return a script's SHA-256, whatever its line endings, or an empty string if the file is not a script."""
     is_script = content.startswith(b"#!") or path.endswith(_SUFFIXES)
     return hashlib.sha256(content.replace(b"\r\n", b"\n")).hexdigest() if is_script and len(content) <= _MAX_BYTES else ""
 
 
 def read_script_digests(scenarios: Iterable[Scenario], environment: EnvironmentDescription) -> dict[str, str]:
-    """Return the digests of the scenarios' scripts as they are on disk, by path. Other files get an empty digest."""
-    digests = {}
-    for path in dict.fromkeys(path for scenario in scenarios for path in script_candidates(scenario, environment)):
+    """Return the digests of the scenarios' scripts as they are on disk, by path."""
+
+    def read(path: str) -> bytes | None:
         file = Path(environment.path).parent / path
-        try:
+        with suppress(OSError):  # the word is too long for a path, or the command cannot read the file either
             if file.is_file():
                 with file.open("rb") as stream:
-                    digests[path] = script_digest(path, stream.read(_MAX_BYTES + 1))
-        except OSError:  # the word is too long for a path, or the command cannot read the file either
-            continue
-    return digests
+                    return stream.read(_MAX_BYTES + 1)
+        return None
+
+    return find_script_digests(scenarios, environment, read)

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
-from meshkit_chaos.gate.committed_scripts import committed_script_digests
+from meshkit_chaos.gate.committed_scripts import required_script_digests
 from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
 from meshkit_chaos.gate.git_access import read_committed_file
 from meshkit_chaos.gate.policy_data_model import Policy
@@ -139,7 +139,10 @@ class GitScenarios:
         """Return the digests that a run's scripts must have. Scripts are found from the directory of an environment file."""
         chosen = None if recorded.default_environment or used is None else self._environment(used.path, definition.commit)
         environment = chosen or self._environment(definition.environment, definition.commit) or used
-        return committed_script_digests(definition.scenario, environment, definition.commit)
+        if environment is None:
+            return {}
+        own = self.own_environment(used.path if used else "") or self.own_environment(definition.built_environment)
+        return required_script_digests(definition.scenario, environment, definition.commit, own=own, build=self._commit)
 
     def _required_environment(
         self, recorded: RecordedScenarios, used: EnvironmentDescription, definition: DefinedScenario

@@ -50,7 +50,7 @@ from meshkit_chaos.gate.scenario_evaluation import evaluate_scenario
 from meshkit_chaos.gate.scenario_selection import in_required_class, is_simulated_result, selects_by_filter
 from meshkit_chaos.gate.usual_run_options import usual_environment_first, usual_options
 from meshkit_chaos.history.data_model import RunContext
-from meshkit_chaos.history.rerun_command_line import format_run_command, subject_options
+from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 from meshkit_chaos.slo import Duration
@@ -350,7 +350,7 @@ def _untested_module_remedy(module: str, policy: Policy, evidence: Evidence) -> 
     found = next((one for one in defined if have_common_name([module], one.scenario.modules)), None)
     if found is None:
         return f"run a scenario that lists {module} in its `modules`{where}, and import the results"
-    command = format_run_command(found.scenario.id, _with_native_build(RunContext().with_file(found.file), evidence), [])
+    command = format_run_command(found.scenario.id, _with_required_options(RunContext().with_file(found.file), evidence), [])
     # A run of any build counts, and this build's own scenario file may lack the label.
     checkout = f"in a checkout of commit {found.commit[:12]}"
     return f"{checkout}, run a scenario that covers {module}{where}, and import the results: {command}"
@@ -408,15 +408,15 @@ def _nightly_run_context(evidence: Evidence, labels: Mapping[str, str], *, on_tr
     elsewhere = all(one.file != file for one in defined) and any(one.scenario.id in ran for one in defined)
     if defined and (file in files.moved or elsewhere or not results):
         context = context.with_file(next((one for one in defined if one.scenario.id in ran), defined[0]).file)
-    return _with_native_build(context.with_paths({old: new or "…" for old, new in files.moved.items()}), evidence)
+    return _with_required_options(context.with_paths({old: new or "…" for old, new in files.moved.items()}), evidence)
 
 
-def _with_native_build(context: RunContext, evidence: Evidence) -> RunContext:
-    """Add the native build to a run's options, if the environment of its scenario file declares one."""
-    defined = evidence.files.defined if evidence.files and not context.built_from else ()
-    of_file = (one.environment for one in defined if one.builds and one.file == context.file.removeprefix("./"))
-    built_from = next((path for path in of_file if context.environment in ("", path)), context.built_from)
-    return structs.replace(context, built_from=built_from)
+def _with_required_options(context: RunContext, evidence: Evidence) -> RunContext:
+    """Add the native build and ``--allow-commands`` to a run's options, if its scenario file needs them."""
+    defined = [one for one in (evidence.files.defined if evidence.files else ()) if one.file == context.file.removeprefix("./")]
+    built = (one.environment for one in defined if one.builds and context.environment in ("", one.environment))
+    context = structs.replace(context, built_from=context.built_from or next(built, ""))
+    return allowing_commands(context) if any(one.runs_commands for one in defined) else context
 
 
 def _summarise_decision(items: list[Item], blocking: list[Item]) -> str:

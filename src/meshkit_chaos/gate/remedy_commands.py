@@ -19,7 +19,7 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.gate.usual_run_options import usual_options
 from meshkit_chaos.history.data_model import PastScenario, RunContext
-from meshkit_chaos.history.rerun_command_line import format_run_command, subject_options
+from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_duration
@@ -233,10 +233,10 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
         extra = ("--env", "…", *extra)
     elif defined is not None and not context.environment and defined.own_environment not in ("", defined.environment):
         extra = ("--env", defined.own_environment, *extra)
-    if defined is not None and "--allow-commands" not in context.options and _has_commands(defined):
-        extra = (*extra, "--allow-commands")
     # A checkout may still hold another commit's binary. A build that is identified by its digest must not be rebuilt.
     planned_run, by_digest = _restore_plan_for(case, cluster), bool(case.subject.digests or case.subject.members)
+    if planned_run is not None and planned_run.runs_commands:  # the run whose options are copied may have had none
+        context = allowing_commands(context)
     builds = planned_run is not None and planned_run.builds and not by_digest
     if (context.built_from or builds) and defined is not None and not context.environment:  # build what the run will deploy
         context = structs.replace(context, built_from=defined.own_environment or defined.environment or "…")
@@ -247,13 +247,6 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
     cluster = cluster or (cluster_of(template) if template is not None else "")
     pairs |= {key: value for key, value in (("branch", branch), ("cluster", cluster)) if value}
     return format_run_command(case.scenario, context, [*extra, *subject_options(pairs)])
-
-
-def _has_commands(defined: DefinedScenario) -> bool:
-    """Return whether a scenario executes commands, which the earlier run whose options are copied may not have needed."""
-    from meshkit_chaos.environments.command_allowlist import scenario_commands  # noqa: PLC0415  # start-up time
-
-    return bool(scenario_commands([defined.scenario]))
 
 
 def _pick_template(case: RequiredScenario, cluster: str) -> PastScenario | None:

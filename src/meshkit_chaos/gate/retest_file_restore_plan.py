@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.committed_scripts import committed_script_digests, path_beside
+from meshkit_chaos.gate.committed_scripts import committed_script_digests, path_beside, required_script_digests
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling, runs_same_programs
 from meshkit_chaos.gate.git_access import find_link_target, read_committed_file
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
@@ -63,7 +63,10 @@ class RestorePlanner:
             scenario = structs.replace(scenario, restore=restore, stricter=self._is_stricter(scenario), in_build=files)
             required, own = self._environment(scenario.environment, scenario.commit), self._find_build_environment(scenario)
             scenario = structs.replace(
-                scenario, environment_class=required.class_name if required else "", built_environment=own
+                scenario,
+                environment_class=required.class_name if required else "",
+                built_environment=own,
+                runs_commands=_runs_commands(scenario, required),
             )
             scenario = structs.replace(
                 scenario, builds=_declares_build((own and self._environment(own, self._build)) or required)
@@ -80,7 +83,9 @@ class RestorePlanner:
         if required is None and own is not None and path == defined.own_environment:  # the file has moved since the build
             return defined
         defined = structs.replace(defined, environment=path, needs=(), copies=(), own_environment="", lacks=(), copy_of="")
-        defined = structs.replace(defined, builds=_declares_build(own or required))
+        defined = structs.replace(
+            defined, builds=_declares_build(own or required), runs_commands=_runs_commands(defined, required)
+        )
         defined = structs.replace(
             defined, broken_environment="", restore=defined.restore or weaker, stricter=defined.stricter or weaker
         )
@@ -94,7 +99,8 @@ class RestorePlanner:
         """Return the scenario's scripts that the build lacks, or has in another version, beside the file ``used_path``."""
         if required is None or self._build in ("", defined.commit):
             return ()
-        wanted = committed_script_digests(defined.scenario, required, defined.commit)
+        used = self._environment(used_path, self._build)
+        wanted = required_script_digests(defined.scenario, required, defined.commit, own=used, build=self._build)
         own = committed_script_digests(defined.scenario, structs.replace(required, path=used_path), self._build)
         return tuple(path_beside(required.path, path) for path, digest in wanted.items() if own.get(path) != digest)
 
@@ -310,6 +316,14 @@ class RestorePlanner:
 def _read_text_at(path: str, commit: str) -> str:
     """Return the text of a file at a commit, or an empty string if git has no such file."""
     return (read_committed_file(Path(), commit, f"./{path}") or b"").replace(b"\0", b"").decode(errors="replace")
+
+
+def _runs_commands(defined: DefinedScenario, environment: EnvironmentDescription | None) -> bool:
+    """Return whether a run of a scenario in an environment needs ``--allow-commands``."""
+    from meshkit_chaos.environments.command_allowlist import environment_commands, scenario_commands  # noqa: PLC0415  # start-up time
+
+    scenarios = [defined.scenario]
+    return bool(scenario_commands(scenarios) or (environment and environment_commands(environment, used_by=scenarios)))
 
 
 def _declares_build(environment: EnvironmentDescription | None) -> bool:

@@ -49,6 +49,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     changed_scripts: tuple[str, ...] = ()
     copies: tuple[tuple[str, str], ...] = ()
     """Restored files and their destinations, if ``own_environment`` is in another directory than ``environment``."""
+    runs_commands: bool = False
+    """Whether a run needs ``--allow-commands``."""
     builds: bool = False
     """Whether the environment declares a command that builds its binaries."""
     copy_of: str = ""

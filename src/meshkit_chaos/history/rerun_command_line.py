@@ -35,6 +35,12 @@ def with_environment_file(context: RunContext, deployed: EnvironmentDescription 
     return structs.replace(context, built_from=deployed.path if was_built else context.built_from)
 
 
+def allowing_commands(context: RunContext) -> RunContext:
+    """Return run options that include ``--allow-commands``."""
+    option = "--allow-commands"
+    return context if option in context.options else structs.replace(context, options=(*context.options, option))
+
+
 def subject_options(pairs: Mapping[str, str]) -> list[str]:
     """Return a ``--subject key=value`` option for each label."""
     return [word for key, value in pairs.items() for word in ("--subject", f"{key}={value}")]
