@@ -287,37 +287,6 @@ def test_undeclared_program_with_equal_settings_is_the_same_build(
     )
 
 
-@pytest.mark.parametrize(
-    ("argument", "changed", "is_open"),
-    [
-        ("--config-file=${environment.dir}/${member.name}.conf", ("node-1.conf",), True),
-        ("${environment.dir}/conf.d/", ("deploy/conf.d/timeouts.yaml",), True),
-        ("${var.config}", ("deploy/meshd.toml",), True),
-        ("--config-file=${environment.dir}/${member.name}.conf", ("README.md",), False),
-        ("--config-file=${environment.dir}/${member.name}.conf", (), False),
-        ("--config-file=${environment.dir}/${member.name}.conf", None, False),
-        ("--data-dir=${member.dir}/data", ("data/example.json",), False),
-        ("--peer=http://localhost/docs", ("docs/index.md",), False),
-    ],
-)
-def test_a_changed_configuration_file_makes_a_new_build(argument, changed, is_open) -> None:
-    """With the same binary, only a change to a file in the command makes a new build.
-
-    ``changed`` is None if git cannot tell.
-    """
-    text = "version: 1\nname: lab\nkind: process\nclass: lab\nmembers: {count: 1, name: node}\n"
-    text += f"command: [/opt/meshd, '{argument}']\nvars: {{config: /checkout/deploy/meshd.toml}}\n"
-    recorded = RecordedScenarios(
-        file="s.yaml", scenarios={}, environments={"leader-killed": load_environment(text.encode(), path="lab.yaml").value}
-    )
-    reader = make_history(make_result("fail", commit="002471e", hours=30), make_result("pass", commit="c0ffee", hours=1))
-    sources = ScenarioSources(lambda _: recorded, changed_files=lambda _one, _other: changed)
-    found = add_identical_build_failures(
-        gather_evidence(reader, make_policy(), SUBJECT, now=NOW), reader, make_policy(), SUBJECT, sources
-    )
-    assert decide(make_policy(), found, subject=SUBJECT, now=NOW).open == is_open
-
-
 RENAMED_POLICY = COMMIT_POLICY.replace(b"leader-killed", b"leader-lost")
 
 

@@ -18,6 +18,7 @@ LAUNCHER = '#!/bin/sh\nexec etcd "$dir/../conf/lease.conf" "$dir/own.conf"\n'
 def environment_with(command):
     words = command.replace("DIR", "${environment.dir}").split()
     text = f"version: 1\nname: lab\nkind: process\nmembers: [node-1]\ncommand: {words}\n"
+    text += "vars: {config: /checkout/conf/node-1.toml}\n"
     return load_environment(text.encode(), path="chaos/lab.yaml").value
 
 
@@ -27,6 +28,8 @@ def test_only_a_change_to_a_named_file_changes_the_digest(tmp_path, monkeypatch)
         "/usr/bin/etcd --data-dir /var/lib/${member.name}": set(),
         "meshd --config=DIR/../conf/lease.conf": {"conf/lease.conf"},
         "meshd /builds/7/conf/lease.conf": {"conf/lease.conf"},
+        "meshd ${var.config}": {"conf/node-1.toml"},
+        "meshd --data-dir=${member.dir}/conf --peer=http://localhost/docs": set(),
         "meshd DIR/links/file": {"conf/lease.conf"},
         "meshd DIR/links": {"conf/lease.conf"},
         "meshd DIR/linked-directory/lease.conf": {"conf/lease.conf"},
