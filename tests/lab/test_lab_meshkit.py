@@ -31,7 +31,7 @@ FAULTS = [
     (LOOPBACK, "quiet", "stale-last-seen", "stay-all-alive", "all-alive did not stay good"),
     (LOOPBACK, "node-joins", "slow-join", "recover-all-alive", "all-alive"),
     (LOOPBACK, "leader-frozen", "no-step-down", "no-second-leader", "one-leader had not recovered"),
-    (LOOPBACK, "lease-store-away", "no-step-down", "recover-one-leader", "one-leader"),
+    (LOOPBACK, "lease-store-away", "no-step-down", "leader-steps-down", "no-leader"),
     (LOOPBACK, "leader-stopped", "drain-ignored", "converge-one-leader", "over the limit of 2 s"),
     (LOOPBACK, "clock-ahead", "local-clock", "stay-leader-stays", "leader-stays did not stay good"),
     (LOOPBACK, "clock-was-ahead", "local-clock", "converge-one-leader", "one-leader"),

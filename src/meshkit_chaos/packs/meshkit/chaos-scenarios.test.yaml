@@ -143,6 +143,10 @@ tests:
     scenario: lease-store-away
     world: {out of order: {from: 4s, for: 13s}}
     expect: {verdict: fail, objective: recover-one-leader}
+  - name: the leader keeps leading after its lease has expired
+    scenario: lease-store-away
+    world: {out of order: {from: 11s, for: 2s}}
+    expect: {verdict: fail, objective: leader-steps-down}
   - name: a leader that cannot renew leads on, and so does another one
     scenario: lease-store-away
     world: {out of order: {from: 10s, for: 3s}, two leaders: {from: 5s, for: 2s}}

@@ -33,6 +33,11 @@ indicators:
     good: "<= 1"
     good_when_down: true
     description: no two nodes say that they lead
+  no-leader:
+    promql: sum(probe_success{probe="one-leader"})
+    good: "== 0"
+    good_when_down: true
+    description: no node says that it leads
   fence-grows:
     probe:
       http:
@@ -189,6 +194,7 @@ scenarios:
       - {fault: kill, id: store-crashes, target: {dependency: leases}, hold: 12s}
     objectives:
       - {recover: one-leader, within: 2s}
+      - {converge: no-leader, within: 9s, id: leader-steps-down, flaps: allowed} # MeshKit's lease lasts 8 s
       - {stay: one-at-most, during: hold, tolerate: 500ms}
       - {stay: fence-grows, during: settle, tolerate: 0s, id: fence-grows-on}
 
