@@ -107,6 +107,20 @@ def test_renaming_an_objective_does_not_reset_its_renewals(tmp_path, monkeypatch
     assert needed == [False, False, True]
 
 
+def test_an_override_of_a_renamed_objective_is_reported(tmp_path, monkeypatch):
+    """The build failed under the old id and passed under the new one. The decision names the override that it needed."""
+    build = start_repository(tmp_path, monkeypatch)
+    Path("slow.yaml").write_text(MESH % SLOW)
+    imported_run("--env", "slow.yaml")
+    edit_scenarios({"{converge:": "{id: elect, converge:"})
+    commit_and_push()
+    assert command("run", "--out", "results/new", "--subject", f"commit={build}").code == 0
+    assert command("history", "import", "results/new").code == 0
+    merge_suggested_override(build)
+    (item,) = gate_decision(build)["items"]
+    assert (item["code"], len(item["overrides"])) == ("waived", 1)
+
+
 def test_a_build_that_is_too_old_for_a_scenario_is_advised_to_use_a_release_branch(tmp_path, monkeypatch):
     """After main has renamed a metric, its scenario is invalid on the build, and the release branch opens the gate."""
     build = start_repository(tmp_path, monkeypatch)

@@ -164,11 +164,12 @@ def test_the_advice_names_the_other_programs_that_ran_beside_a_binary(others):
     runs = tuple(structs.replace(run, binaries={"node": "a" * 64, **others}) for run in passed.runs)
     reader, policy = make_history(structs.replace(passed, runs=runs)), structs.replace(make_policy(), match="digest")
 
-    def follow_advice(digest):
-        build = structs.replace(SUBJECT, digests=(digest,), members={})
+    def follow_advice(*digests):
+        build = structs.replace(SUBJECT, digests=digests, members={})
         remedy = evaluate_gate(reader, policy, build, NOW, Overrides()).items[0].remedy
         members = dict(re.findall(r"--digest (\w+)=(\w{64})", remedy))
         return members, evaluate_gate(reader, policy, structs.replace(build, members=members), NOW, Overrides()).open
 
     assert follow_advice("a" * 64) == (others, True)
     assert follow_advice("f" * 64) == ({}, False)
+    assert follow_advice("f" * 64, "b" * 64) == ({}, False)

@@ -216,7 +216,7 @@ def _other_programs_advice(case: RequiredScenario) -> str:
     build = case.subject
     for binaries in (run.binaries for result in case.trail for run in result.runs):
         others = {name: one for name, one in binaries.items() if one not in build.digests and name not in build.members}
-        if others and all(others.values()) and not set(build.digests).isdisjoint(binaries.values()):
+        if others and all(others.values()) and build.digests and set(build.digests) <= set(binaries.values()):
             options = " ".join(f"--digest {name}={digest}" for name, digest in others.items())
             return (
                 f"a run of this binary also deployed other programs, as {format_list(others)}: add --digest FILE for each "
@@ -676,7 +676,9 @@ def _check_regression(case: RequiredScenario, evidence: Evidence, policy: Policy
     """
     result = case.newest
     assert result is not None
-    used = [name for name in case.counted_objectives(result) if name in case.waivers]
+    # An older failure may have an objective's former id.
+    counted = dict.fromkeys(name for one in case.every for name in case.counted_objectives(one))
+    used = [name for name in counted if name in case.waivers]
     base = _passing_item(case, result, used)
     if case.relaxed is not None:
         base = _waive_raised_limits(base, case, case.relaxed)
