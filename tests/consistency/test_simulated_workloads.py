@@ -1110,6 +1110,24 @@ def test_an_empty_batch_does_not_end_a_drain(monkeypatch, batch, pause_s, droppe
     assert (finding.verdict, finding.history.anomalies.get("lost", 0)) == (verdict, dropped)
 
 
+@pytest.mark.parametrize(("batch", "left"), [(7, 0), (50, 0), (200, 0), (50, 60)])
+def test_an_unanswered_drain_may_have_taken_the_last_batch(monkeypatch, batch, left):
+    """The response is lost for the batches after which at most ``left`` messages remain."""
+    apply, waiting = WorkloadStore.apply, []
+
+    def lose_response(store, model, member, request, behaviour):
+        reply = apply(store, model, member, request, behaviour)
+        if request.value is not None or reply.outcome != "ok":
+            return reply
+        waiting.extend(reply.value)
+        taken, waiting[:] = waiting[:batch], waiting[batch:]
+        return Reply("unknown") if taken and len(waiting) <= left else Reply("ok", taken)
+
+    monkeypatch.setattr(WorkloadStore, "apply", lose_response)
+    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
+    assert simulate("")["consistent-data"].verdict == "inconclusive"
+
+
 @pytest.mark.parametrize("kind", ["set", "log"])
 @pytest.mark.parametrize("outcome", ["fail", "unknown"])
 def test_an_early_read_shows_no_loss_if_no_later_one_succeeds(monkeypatch, kind, outcome):

@@ -95,7 +95,8 @@ class _Drains:
                 f"the final drains of {names} returned the same {format_count(len(shared), 'message')}; if a deposed primary "
                 "may still have answered, add a `rollback.verify` that waits until there is one primary"
             )
-        return [one for one in self.answers if one.values] or self.answers[:1]
+        # Only the last, empty answer shows a loss: an unknown drain before it may have taken a batch.
+        return [*(one for one in self.answers[:-1] if one.values), self.answers[-1]]
 
 
 @dataclass(slots=True, kw_only=True)
