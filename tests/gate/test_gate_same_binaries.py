@@ -10,6 +10,7 @@ from life_model import SCENARIO, SCENARIOS
 from life_oracle import Scenario
 from msgspec import structs
 
+from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
@@ -70,6 +71,8 @@ def is_open(
         ("hold: 5s", "hold: 9s", False),
         ("fault: kill", "fault: pause", True),
         ("id: dies", "id: renamed", False),
+        ("role: leader", "role: renamed", False),
+        ("role: leader", "not_role: leader", True),
         ("{converge:", "{id: renamed, converge:", False),
     ],
 )
@@ -100,6 +103,39 @@ def test_a_changed_configuration_file_makes_a_new_build(in_git, recorded, opens)
 def test_a_changed_dependency_makes_a_new_build(ttl, opens):
     """A changed dependency makes a new build, because a shorter lease in the store may be the fix."""
     assert is_open(dependencies=(STORE % 10, STORE % ttl)) == opens
+
+
+SETTINGS = """ports: [peer, web]
+vars: {ttl: '5'}
+joined: {all: {item: '${member.port.peer}'}}
+env: {OPTIONS: '${member.port.peer} ${member.port.web} ${var.ttl} ${joined.all}'}
+clients: [{name: setup, once: true, command: [/opt/configure, unsafe]}]
+"""
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "opens"),
+    [
+        ("peer", "raft", False),
+        ("ttl", "lease", False),
+        ("all", "cluster", False),
+        ("setup", "bootstrap", False),
+        ("vars: {", "vars: {unused: x, ", False),
+        ("'5'", "'3'", True),
+        ("port.web", "port.peer", True),
+        ("unsafe", "safe", True),
+    ],
+)
+def test_a_rename_in_the_environment_file_is_no_fix(old, new, opens):
+    """Only a change to what the programs receive makes a new build."""
+    assert is_open(changed=("lab.yaml",), dependencies=(SETTINGS, SETTINGS.replace(old, new))) == opens
+
+
+def test_a_setup_command_belongs_to_the_build():
+    """Main's version may hold the fix, so the gate neither requires it nor accepts it for an older build."""
+    texts = (ENVIRONMENT % "/opt/meshd" + more for more in (SETTINGS, SETTINGS.replace("unsafe", "safe")))
+    build, main = (load_environment(text.encode(), path="lab.yaml").value for text in texts)
+    assert (describe_missing_tooling(main, build, ""), changed_settings(build, main)) == ((), ("clients",))
 
 
 @pytest.mark.parametrize(

@@ -57,6 +57,30 @@ def test_a_pass_with_another_script_does_not_count(tmp_path, monkeypatch, argv, 
     assert blocking_codes(build) == {}
 
 
+@pytest.mark.parametrize(
+    ("named", "changed", "others"),
+    [
+        ("chaos/up.sh", "chaos/up.sh", {}),
+        ("tools/up.sh", "tools/up.sh", {}),
+        ("up.sh", "chaos/up.env", {"chaos/up.sh": '. "$(dirname "$0")/up.env"'}),
+        ("up.sh", "chaos/limits", {"chaos/up.sh": "set -e; source ./limits"}),
+        ("up.sh", "chaos/up.sh", {"deploy/up.sh": "true", "install.sh": "sh deploy/up.sh"}),
+        ("up.sh", "chaos/up.sh", {"deploy/up.sh": "true", "deploy/all.sh": "sh $here/up.sh"}),
+    ],
+)
+def test_a_changed_script_is_found_in_a_subdirectory(tmp_path, monkeypatch, named, changed, others):
+    """The script is named from the repository's root, is sourced, or has a namesake that the system uses."""
+    start_repository(tmp_path, monkeypatch)
+    add_role(f"[sh, {named}]", changed)
+    for name, text in {**others, "chaos/mesh.yaml": Path("mesh.yaml").read_text()}.items():
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).write_text(text)
+    commit_and_push()
+    Path(changed).write_text("true")
+    imported_run("--env", "chaos/mesh.yaml")
+    assert blocking_codes() == {"a": "no-objective"}
+
+
 def test_line_endings_and_configuration_files_may_differ(tmp_path, monkeypatch):
     """A checkout with CRLF has the same script, and a file that the script only reads may hold the build's settings."""
     start_repository(tmp_path, monkeypatch)
@@ -135,6 +159,10 @@ def test_the_advice_for_a_new_command_restores_its_script_and_allows_it(tmp_path
         ("app/node.py", "from lease import TTL", True),
         ("node.c", 'system("python3 -m lease");', True),
         ("app/node.py", "import release\nlease = 1", False),
+        ("node.c", "  /* lease.py checks this. */", False),
+        ("start.sh", "# see lease.py\nruff check lease.py\n", False),
+        ("start.sh", "chmod +x lease.py && ./lease.py", True),
+        ("compose.yaml", "command: python3 lease.py", True),
         ("README.md", "See lease.py", False),
     ],
 )

@@ -54,8 +54,19 @@ async def run_redacted_check(
     if isinstance(check, CommandCheck) and check.argv not in may_run:
         return not_checked(f"the command {check.argv[0]!r} was not allowed (--allow-commands)")
     filled = map_check_strings(render_check(check, values), secrets.reveal)
-    result = await run_check(filled, client=client, timeout=timeout, marker=marker, reach=reach)
+    folder = _command_directory(filled, values.get("environment.dir", "")) if isinstance(filled, CommandCheck) else None
+    result = await run_check(filled, client=client, timeout=timeout, marker=marker, reach=reach, folder=folder)
     return CheckResult(result.ok, _to_single_line(secrets.redactor.text(result.detail)), result.value)
+
+
+def _command_directory(check: CommandCheck, environment_directory: str) -> str | None:
+    """Return the environment file's directory if only that has the files that a command names, or None for the current one."""
+    words = [word for argument in check.argv for word in (argument, *argument.split()) if not word.startswith("/")]
+    here, beside = (
+        any(os.path.isfile(f"{folder}/{word}") for word in words)  # noqa: PTH113  # Path raises an error for a long word
+        for folder in (".", environment_directory or ".")
+    )
+    return environment_directory if beside and not here else None
 
 
 def not_checked(reason: str) -> CheckResult:
@@ -88,6 +99,7 @@ async def run_check(
     timeout: Duration,  # noqa: ASYNC109  # part of the check
     marker: str = "",
     reach: NetworkLocation = HOST_LOCATION,
+    folder: str | None = None,
 ) -> CheckResult:
     """Run an HTTP, TCP or command check whose placeholders are filled in. It fails after ``timeout``.
 
@@ -103,7 +115,7 @@ async def run_check(
                 case TcpCheck():
                     return await _run_tcp_check(check, reach, received)
                 case CommandCheck():
-                    return await _run_command_check(check, marker, reach)
+                    return await _run_command_check(check, marker, reach, folder)
     except TimeoutError:
         detail = f"no complete response within {timeout}: {_excerpt(received)}" if received else f"no response within {timeout}"
         return CheckResult(False, detail)
@@ -237,7 +249,7 @@ async def _send_and_expect(
     return CheckResult(False, f"the first {_MAX_RESPONSE_BYTES} bytes of the response do not contain {check.expect!r}")
 
 
-async def _run_command_check(check: CommandCheck, marker: str, reach: NetworkLocation) -> CheckResult:
+async def _run_command_check(check: CommandCheck, marker: str, reach: NetworkLocation, folder: str | None) -> CheckResult:
     """Run a check's command, which succeeds if it exits with code 0. Cancellation kills its process group."""
     marked = {MARKER_VARIABLE: marker} if marker else {}  # so that teardown kills it if nothing else can
     with _output_pipe() as (pipe, output):
@@ -250,6 +262,7 @@ async def _run_command_check(check: CommandCheck, marker: str, reach: NetworkLoc
                     stdout=pipe,
                     stderr=pipe,
                     start_new_session=True,
+                    cwd=folder,
                     env={**os.environ, **marked},
                     pass_fds=launch.descriptors,
                 )

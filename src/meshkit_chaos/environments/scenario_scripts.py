@@ -1,7 +1,8 @@
 """Find the scripts with which a scenario measures the system or injects its faults.
 
 They are as much a part of the scenario as its YAML is, so a run records their digests and the gate compares them with git.
-Commands run in the directory of the environment file, and all paths here are relative to it.
+A command names a script from the environment file's directory or from the repository's root. All paths here start at
+the environment file's directory.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ _SUFFIXES: Final = (".sh", ".bash", ".py", ".js", ".mjs", ".ts", ".rb", ".pl", "
 _MAX_BYTES: Final = 2**20
 _VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
 _PATH: Final = re.compile(r"[\w./@+-]+")
+_SOURCE: Final = re.compile(r"(?m)(?:^|[;&|{]|\bthen)[ \t]*(?:\.|source)[ \t]+([^;&|#\n]+)")
 _IMPORT: Final = re.compile(r"(?m)^\s*(?:from|import)\s+([\w., ]+)")
 
 
@@ -34,24 +36,34 @@ def find_script_digests(
 
     ``read`` returns the content of a file, or None if there is no such file.
     """
-    pending = [path for scenario in scenarios for path in _script_candidates(scenario, environment)]
+    folder = Path(environment.path).parent.resolve()
+    root = next((one for one in (folder, *folder.parents) if (one / ".git").exists()), folder)
+    pending = [(path, False) for scenario in scenarios for path in _script_candidates(scenario, environment)]
     digests: dict[str, str] = {}
     tried = set()
     while pending:
-        if (path := pending.pop()) not in tried and (content := read(path)) is not None:
-            digests[path] = _script_digest(path, content)
-            pending += _loaded_paths(path, content.decode(errors="replace")) if digests[path] else ()
-        tried.add(path)
+        word, sourced = candidate = pending.pop()
+        for path in () if candidate in tried else dict.fromkeys((word, os.path.relpath(root / word, folder))):
+            if (content := read(path)) is not None:
+                digests[path] = digests.get(path) or _script_digest(path, content, sourced=sourced)
+                pending += _loaded_paths(path, content.decode(errors="replace")) if digests[path] else ()
+                break
+        tried.add(candidate)
     return dict(sorted(digests.items()))
 
 
-def _loaded_paths(script: str, text: str) -> Iterator[str]:
-    """Yield the possible paths of the scripts that a script names or imports. A path may start with a shell variable."""
+def _loaded_paths(script: str, text: str) -> Iterator[tuple[str, bool]]:
+    """Yield the possible paths of the scripts that a script names, imports or sources, and whether it sources them.
+
+    A path may start with a shell variable.
+    """
+    sourced = [word for line in _SOURCE.findall(text) for word in _PATH.findall(line)]
     names = [word for word in _PATH.findall(text) if word.endswith(_SUFFIXES)]
     names += (f"{module.replace('.', '/')}.py" for line in _IMPORT.findall(text) for module in _PATH.findall(line))
-    for name in filter(None, (*names, *(name.partition("/")[2] for name in names))):
-        if not name.startswith("/"):
-            yield from (os.path.normpath(folder / name) for folder in (Path(script).parent, Path()))
+    for word in (*names, *sourced):
+        for name in (word, word.partition("/")[2]):
+            if name and not name.startswith("/"):
+                yield from ((os.path.normpath(folder / name), word in sourced) for folder in (Path(script).parent, Path()))
 
 
 def _script_candidates(scenario: Scenario, environment: EnvironmentDescription) -> tuple[str, ...]:
@@ -61,7 +73,7 @@ def _script_candidates(scenario: Scenario, environment: EnvironmentDescription) 
         *scenario_commands([structs.replace(scenario, prerequisites=())]),
         *environment_commands(tooling, used_by=[scenario]),
     )
-    commands = (*(use.argv for use in uses), *(client.command for client in environment.clients))
+    commands = (*(use.argv for use in uses), *(client.command for client in environment.clients if not client.once))
     return tuple(dict.fromkeys(_paths_in(commands, environment)))
 
 
@@ -70,6 +82,7 @@ def system_paths(environment: EnvironmentDescription) -> frozenset[str]:
     commands = (
         *((*one.command, *one.env.values(), *one.files.values()) for one in environment.members),
         *((*one.command, *one.env.values(), *one.files.values()) for one in environment.dependencies),
+        *((*one.command, *one.env.values()) for one in environment.clients if one.once),
         environment.env.values(),
         *(lever.do for lever in environment.levers.values()),
         *((binary.path, *binary.build) for binary in environment.binaries.values()),
@@ -85,9 +98,9 @@ def _paths_in(commands: Iterable[Iterable[str]], environment: EnvironmentDescrip
         yield from (os.path.normpath(word) for word in words if word.isprintable() and not word.startswith(("/", "-")))
 
 
-def _script_digest(path: str, content: bytes) -> str:
+def _script_digest(path: str, content: bytes, *, sourced: bool) -> str:
     """Return a script's SHA-256, whatever its line endings, or an empty string if the file is not a script."""
-    is_script = content.startswith(b"#!") or path.endswith(_SUFFIXES)
+    is_script = sourced or content.startswith(b"#!") or path.endswith(_SUFFIXES)
     return hashlib.sha256(content.replace(b"\r\n", b"\n")).hexdigest() if is_script and len(content) <= _MAX_BYTES else ""
 
 

@@ -8,12 +8,15 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.gate.git_access import read_committed_file
+from meshkit_chaos.gate.system_inputs import match_by_ending
 from meshkit_chaos.git import git_output
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 
 _NOT_CODE: Final = ("*.md", "*.rst", "*.txt", "*.adoc", "*.yaml", "*.yml", "Makefile", "CODEOWNERS", ".*", "test_*")
 """Files that may mention a script without making the system load it."""
+_HARMLESS_LINE: Final = r"^[[:space:]]*(# |//|/\*|\* |(shellcheck|shfmt|ruff|flake8|pylint|mypy|chmod) )[^;&|]*$"
+"""A comment, or a command that does not run the script."""
 
 
 def committed_script_digests(scenario: Scenario, environment: EnvironmentDescription, commit: str) -> dict[str, str]:
@@ -53,9 +56,23 @@ def _files_that_name(script: str, commit: str) -> set[str]:
     patterns = [re.escape(path.name) if path.suffix else f"[^ ]*/{re.escape(path.name)}"]
     if path.suffix not in ("", ".sh", ".bash"):
         patterns.append(f"(import|from|require|require_relative|-m)([^[:alnum:]_].*)?[^[:alnum:]_]{re.escape(path.stem)}")
-    found = git_output(Path(), "grep", "-lzIwE", *(f"-e{pattern}" for pattern in patterns), commit, "--", ":(top)")
+    search = ("-e", "|".join(patterns), "--and", "--not", "-e", _HARMLESS_LINE)
+    found = git_output(Path(), "grep", "-lzIwE", *search, commit, "--", ":(top)")
     names = (Path(name.removeprefix(f"{commit}:")) for name in found.split("\0") if name)
-    return {str(name) for name in names if not any(map(name.match, _NOT_CODE))}
+    code = (name for name in names if name.match("*compose*.y*ml") or not any(map(name.match, _NOT_CODE)))
+    return {str(name) for name in code if not _names_only_namesakes(name, path, commit)}
+
+
+def _names_only_namesakes(file: Path, script: Path, commit: str) -> bool:
+    """Return whether every mention of a script's name in a file is better explained by another file with that name."""
+    top = git_output(Path(), "rev-parse", "--show-toplevel")
+    tracked = git_output(Path(), "ls-tree", "-rz", "--full-tree", "--name-only", commit).split("\0")
+    namesakes = [name for name in tracked if name.rpartition("/")[2] == script.name]
+    own, beside = (os.path.relpath(path, top) for path in (script, file.with_name(script.name)))
+    text = (read_committed_file(Path(), commit, f"./{file}") or b"").decode(errors="replace")
+    mentions = [word for word in re.findall(r"[\w./-]+", text) if word.rpartition("/")[2] == script.name]
+    matches = (match_by_ending(word, namesakes) for word in mentions or [script.name])
+    return all(found and own not in ([beside] if beside in found else found) for found in matches)
 
 
 def path_beside(file: str, relative: str) -> str:

@@ -50,6 +50,8 @@ def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription)
     changed += (
         f"dependencies.{one.name}" for one in own.dependencies if started.get(one.name) != (one.command, one.env, one.files)
     )
+    own_setup, other_setup = ([(one.command, one.env) for one in side.clients if one.once] for side in (own, other))
+    changed += ["clients"] * (own_setup != other_setup)
     return tuple(dict.fromkeys(changed))
 
 
@@ -151,6 +153,8 @@ def _less_strict_keys(required: EnvironmentDescription, own: EnvironmentDescript
             names = {one.name for one in present}
             added = [one.name for one in wanted if one.name not in names]
             yield f"the added {field} ({', '.join(added)})" if added else f"`metrics` of the {field}"
+        elif field == "clients" and any(one.once for one in (*wanted, *present)):
+            yield "the `clients` without `once`"
         else:
             yield f"`{keys.get(field, field)}`"
 

@@ -129,6 +129,6 @@ def same_binary_failure(result: PastScenario, what: str = "binaries") -> Attribu
     )
 
 
-def _executable_digests(result: PastScenario) -> frozenset[tuple[str, str]]:
-    """Return the name and digest of each declared executable that a result deployed."""
-    return frozenset((one.name, one.digest) for run in result.runs for one in run.executables)
+def _executable_digests(result: PastScenario) -> frozenset[str]:
+    """Return the digest of each declared executable that a result deployed."""
+    return frozenset(one.digest for run in result.runs for one in run.executables)

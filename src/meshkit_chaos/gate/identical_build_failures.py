@@ -20,7 +20,7 @@ from meshkit_chaos.gate.intermittent_fix_confirmation import would_pass
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, no_committed_scenario
 from meshkit_chaos.gate.scenario_strictness import has_gentler_steps
-from meshkit_chaos.gate.system_inputs import runs_interpreter
+from meshkit_chaos.gate.system_inputs import runs_interpreter, system_settings
 from meshkit_chaos.gate.untimed_failures import without_misleading_times
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
 from meshkit_chaos.input_files import OVERRIDES
@@ -43,7 +43,7 @@ def add_identical_build_failures(
 
     With ``match: digest``, those failures already belong to the build.
     """
-    newest = {name: results[0] for name, results in evidence.tested.items() if _has_undeclared_program(results[0])}
+    newest = {name: results[0] for name, results in evidence.tested.items() if results[0].runs and not results[0].simulated}
     if policy.match == "digest" or not newest:
         return _without_withdrawn_tests(evidence, sources)
     against = dict(evidence.against)
@@ -55,7 +55,10 @@ def add_identical_build_failures(
     failures = [one for one in (*stored, *pruned) if not subject.tested_by(one, policy.match)]
     for name, failed in ((name, one) for name, others in names.items() for one in failures if one.scenario in others):
         own = newest[name]
-        if not _has_undeclared_program(failed) or _binary_digests(failed) != _binary_digests(own):
+        is_known = any(one.result.invocation == failed.invocation for one in against.get(name, ()))
+        if is_known or failed.simulated or not failed.runs or _binary_digests(failed) != _binary_digests(own):
+            continue
+        if not _declared_digests(failed) | _declared_digests(own) <= _binary_digests(own):  # a declared library may differ
             continue
         same_files = _has_same_files(failed, own, sources, overrides_file or OVERRIDES)
         if same_files or (_binary_digests(own) and _has_same_settings(failed, own, sources)):
@@ -121,7 +124,9 @@ def _was_harder_than(failed: PastScenario, required: Scenario, evidence: Evidenc
     record = sources.recorded(failed.invocation)
     names = (failed.scenario, *evidence.names.get(failed.scenario, ()))
     ran = next((record.scenarios[name] for name in names if name in record.scenarios), None) if record else None
-    return ran is not None and has_gentler_steps(required, than=ran)
+    if record is None or ran is None:
+        return False
+    return has_gentler_steps(required, than=ran, ran_in=record.environments.get(ran.id))
 
 
 def _has_same_files(failed: PastScenario, own: PastScenario, sources: ScenarioSources, overrides_file: str) -> bool:
@@ -149,7 +154,7 @@ def _has_same_environment(failed: PastScenario, own: PastScenario, sources: Scen
     first, second = (_recorded_environment(sources.recorded, one) for one in (failed, own))
     if first is None or second is None:
         return False
-    return all(getattr(first, key) == getattr(second, key) for key in ("members", "dependencies", "vars", "env", "joined"))
+    return system_settings(first) == system_settings(second)
 
 
 def _has_same_settings(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> bool:
@@ -178,11 +183,11 @@ def _recorded_environment(
     return record.environments.get(result.scenario) if record is not None else None
 
 
-def _has_undeclared_program(result: PastScenario) -> bool:
-    """Return whether a result ran a real system whose environment file does not declare its binaries."""
-    return bool(result.runs) and not result.simulated and not any(run.executables for run in result.runs)
+def _declared_digests(result: PastScenario) -> frozenset[str]:
+    """Return the digests of the binaries that a result's environment file declares."""
+    return frozenset(one.digest for run in result.runs for one in run.executables)
 
 
-def _binary_digests(result: PastScenario) -> frozenset[tuple[str, str]]:
-    """Return the (member, binary digest) pairs of a result."""
-    return frozenset(pair for run in result.runs for pair in run.binaries.items())
+def _binary_digests(result: PastScenario) -> frozenset[str]:
+    """Return the digests of the programs that a result deployed."""
+    return frozenset(digest for run in result.runs for digest in run.binaries.values())

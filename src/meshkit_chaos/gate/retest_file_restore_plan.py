@@ -244,7 +244,8 @@ class RestorePlanner:
         """
         changed = self._referenced_files(self._text(file, commit), file, commit, status="M")
         if (required := self._environment(path, commit)) is not None:
-            commands = repr((required.levers, required.named_levers, required.roles, required.observe, required.clients))
+            clients = [one for one in required.clients if not one.once]
+            commands = repr((required.levers, required.named_levers, required.roles, required.observe, clients))
             changed += self._referenced_files(commands, path, commit, status="M")
         return tuple(dict.fromkeys(changed))
 

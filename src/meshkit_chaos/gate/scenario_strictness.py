@@ -82,13 +82,44 @@ def find_environment_relaxations(required: EnvironmentDescription, actual: Envir
     return tuple(Relaxation(sentence=change) for change in _compare_fields(required, actual, "environment"))
 
 
-def has_gentler_steps(scenario: m.Scenario, *, than: m.Scenario) -> bool:
+def has_gentler_steps(scenario: m.Scenario, *, than: m.Scenario, ran_in: EnvironmentDescription | None = None) -> bool:
     """Return whether ``scenario`` injects fewer, milder or different faults than the scenario ``than``.
 
-    Step ids are ignored.
+    Step ids are ignored. If ``than`` ran in the environment ``ran_in``, a name that neither of them has counts as renamed.
     """
     old, new = ([structs.replace(step, id="") for step in fault_steps(one.steps)] for one in (than, scenario))
+    if ran_in is not None:
+        known = {
+            *ran_in.roles,
+            *ran_in.named_levers,
+            *(one.name for one in (*ran_in.members, *ran_in.others, *than.indicators)),
+        }
+        new = [
+            _with_former_names(step, former, known | _strings_in(than.steps)) for former, step in zip(old, new, strict=False)
+        ]
     return len(old) > len(new) or any(next(_compare_step(*pair), "") for pair in zip(old, new, strict=False))
+
+
+def _with_former_names(step: m.FaultStep, former: m.FaultStep, known: set[str]) -> m.FaultStep:
+    """Return a step with the ``former`` step's values wherever it names a role, member or action that is not ``known``."""
+
+    def choose(new: Any, old: Any) -> Any:
+        return old if old and _strings_in(new) - known else new
+
+    def restore(new: Any, old: Any, *keys: str) -> Any:
+        return structs.replace(new, **{key: choose(getattr(new, key), getattr(old, key)) for key in keys})
+
+    target = restore(step.target, former.target, "names", "role", "not_role", "same", "dependency")
+    action = {key: choose(value, former.parameters.get(key)) for key, value in step.parameters.items() if key == "name"}
+    renamed: m.FaultStep = restore(step, former, "when", "between")
+    return structs.replace(renamed, target=target, parameters={**step.parameters, **action})
+
+
+def _strings_in(value: object) -> set[str]:
+    """Return the strings in a part of a scenario, at any depth."""
+    if isinstance(value, Struct | tuple):
+        return set().union(*map(_strings_in, structs.astuple(value) if isinstance(value, Struct) else value))
+    return {value} if isinstance(value, str) else set()
 
 
 def _find_diluted_objectives(required: m.Scenario, actual: m.Scenario) -> Iterator[str]:
@@ -404,7 +435,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "observe": _any_change,
         "settings": _if_entries_changed,
         "lever_lag": _any_change,
-        "clients": _compare_items_by("name"),
+        "clients": lambda old, new: _compare_items_by("name")([one for one in old if not one.once], new),  # setup is under test
         "dependencies": _compare_items_by("name"),
         "membership": _any_change,
         "drain": _any_change,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import posixpath
 import re
@@ -31,6 +32,8 @@ _CODE_SUFFIXES: Final = (".js", ".mjs", ".cjs", ".ts", ".exe", ".dll")
 _COMMENT_LINE: Final = re.compile(r"(?m)^\s*#(?!!).*")
 _SCRIPT_WORD: Final = re.compile(r"[\w./-]+")
 _VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
+_JOINED: Final = re.compile(r"\$\{joined\.([^}]+)\}")
+_PORT: Final = re.compile(r"\$\{[^}]*\.port\.[^}]+\}")
 _PLACEHOLDER: Final = re.compile(r"\$\{[^}]+\}")
 _SEPARATORS: Final = re.compile(r"""[\s=,:'"]""")
 
@@ -43,7 +46,7 @@ def runs_interpreter(environment: EnvironmentDescription, read_script: Callable[
             return True
         if any(_hides_build(word, words) for word in (words if name in _REPLACED_WRAPPERS else words[:1])):
             return True
-    launchers = _launcher_paths(structs.replace(environment, dependencies=()), posixpath.dirname(environment.path))
+    launchers = _launcher_paths(structs.replace(environment, dependencies=(), clients=()), posixpath.dirname(environment.path))
     for words in filter(None, (_script_words(read_script(path)) for path in launchers)):
         if "exec" not in words or any(_is_interpreter(word, words) for word in words):
             return True
@@ -60,6 +63,21 @@ def _is_interpreter(program: str, arguments: Sequence[str]) -> bool:
     if not _INTERPRETERS.fullmatch(posixpath.basename(program)):
         return False
     return not _OWN_PROGRAM.fullmatch(program) or any(word.endswith(_CODE_SUFFIXES) for word in arguments)
+
+
+def system_settings(environment: EnvironmentDescription) -> object:
+    """Return a value that is equal for environments that start their programs with the same arguments, variables and files.
+
+    The names of ports, variables and members are left out, and so are the programs' paths, because digests identify those.
+    """
+    settings = [(one.command[1:], one.env, one.files) for one in _programs(environment)]
+    text = json.dumps([settings, environment.env], sort_keys=True)
+    text = _JOINED.sub(lambda found: repr(environment.joined.get(found[1])), text)
+    numbers: dict[str, str] = {}
+    text = _PORT.sub(lambda found: numbers.setdefault(found[0], f"port {len(numbers)}"), _expand_variables(environment, text))
+    if all(member.command for member in environment.members):
+        return text
+    return text, environment.members, environment.vars  # something else starts them, and any variable may configure it
 
 
 def named_files_digest(environment: EnvironmentDescription, revision: str) -> str:
@@ -91,17 +109,17 @@ def _find_named_paths(environment: EnvironmentDescription, tracked: Collection[s
             pattern = posixpath.normpath(folder + _PLACEHOLDER.sub("*", word.removeprefix(_DIRECTORY)))
             yield from (path for path in tracked if fnmatchcase(path, pattern)) if "*" in pattern else (pattern,)
         elif word.startswith("/") and not word.startswith("//"):  # the runner's checkout is not the gate's
-            yield from _match_by_ending(_PLACEHOLDER.sub("*", word), tracked)
+            yield from match_by_ending(_PLACEHOLDER.sub("*", word), tracked)
     for launcher in _launcher_paths(environment, folder):
         yield launcher
         script = read_committed_file(top, tree, launcher) or b""
         for word in _script_words(script.decode(errors="replace")) if script.startswith(b"#!") else ():
             if "." in (name := posixpath.basename(word)).strip("."):
-                found, beside = _match_by_ending(word, tracked), posixpath.join(posixpath.dirname(launcher), name)
+                found, beside = match_by_ending(word, tracked), posixpath.join(posixpath.dirname(launcher), name)
                 yield from (beside,) if beside in found else found
 
 
-def _match_by_ending(pattern: str, tracked: Collection[str]) -> list[str]:
+def match_by_ending(pattern: str, tracked: Collection[str]) -> list[str]:
     """Return the tracked paths that share the longest ending with a path whose start is unknown."""
     parts = pattern.strip("/").split("/")
     endings = ("/".join(parts[start:]) for start in range(len(parts)))
@@ -110,7 +128,9 @@ def _match_by_ending(pattern: str, tracked: Collection[str]) -> list[str]:
 
 
 def _programs(environment: EnvironmentDescription) -> list[MemberDescription | DependencyDescription]:
-    return [*environment.members, *environment.dependencies]
+    """Return the members, their dependencies, and the commands that set them up."""
+    setup = (MemberDescription(name=one.name, command=one.command, env=one.env) for one in environment.clients if one.once)
+    return [*environment.members, *environment.dependencies, *setup]
 
 
 def _words_in_settings(environment: EnvironmentDescription) -> set[str]:

@@ -56,7 +56,7 @@ def _find_stricter_version(result: PastScenario, evidence: Evidence, sources: Sc
     if (committed := find_required_version(sources, ran, result.scenario, name, branch)) is None:
         return None
     required, used = committed.scenario, ran.environments.get(result.scenario)
-    if not find_relaxations(required, actual) or has_gentler_steps(required, than=actual):
+    if not find_relaxations(required, actual) or has_gentler_steps(required, than=actual, ran_in=used):
         return None
     if committed.environment and used and len(committed.environment.members) != len(used.members):
         return None

@@ -125,11 +125,10 @@ def _collect_night(
         if one.subject.get("branch", "") == branch and routing.nightly.items() <= one.subject.items()
     }
     query = ResultQuery(subject={"branch": branch} if branch else {}, since=start, before=end, invalidated=True)
-    results = {
-        (one.invocation, one.scenario): one
-        for one in apply_renames(history.results(query), renames)
-        if one.invocation in night_invocations
-    }
+    stored = [one for one in history.results(query) if one.invocation in night_invocations]
+    first_rename = min((one.at for one in stored if one.was), default=end)  # perhaps in another shard
+    renames = find_renames([*(one for one in stored if one.at >= first_rename), *scenarios], history) | renames
+    results = {(one.invocation, one.scenario): one for one in apply_renames(stored, renames)}
     results |= {(one.invocation, one.scenario): one for one in scenarios}
     return NightResults(
         day=day,
