@@ -246,6 +246,20 @@ def test_summary_is_not_green_while_a_shard_is_missing(jobs, missing):
     assert command("history", "verify").code == 0
 
 
+def test_summary_counts_a_scenario_once_that_another_shard_renamed():
+    """The last job of the night does not run the renamed scenario."""
+    write_scenarios("a", "b")
+    imported_run("--subject", "trigger=nightly")
+    file = Path("chaos-scenarios.yaml")
+    file.write_text(file.read_text().replace("id: b\n", "id: c\n    was: b\n"))
+    titles = [
+        one.message.title
+        for selection in ("c", "a")
+        for one in notify_send(imported_run(selection, "--subject", "trigger=nightly"))
+    ]
+    assert [" 2 scenarios" in title for title in titles] == [True, True]
+
+
 @pytest.mark.parametrize("revoked", [False, True])
 def test_only_an_override_in_force_is_announced_as_expiring(revoked):
     """A revoked override gets no expiry reminder, because it has already ended."""
