@@ -58,3 +58,34 @@ def test_an_error_is_not_taken_for_a_no(response, fail, outcome):
 def test_an_empty_response_to_a_dequeue_is_an_empty_queue(f, status, outcome):
     """An empty drain needs a list, because mistaking it would report every message as lost."""
     assert asyncio.run(send(f, status, value=ValueSource(path="message"))) == outcome
+
+
+@pytest.mark.parametrize(("notice", "connections"), [(b"", 1), (b"PING\n", 3), (b"YES 0\n", 3), (b"\n", 3)])
+def test_data_between_two_requests_is_no_response(notice, connections):
+    """Otherwise every later request would get the response of the one before it."""
+    writers = []
+
+    async def answer(reader, writer):
+        writers.append(writer)
+        while request := await reader.read(4096):
+            writer.write(b"YES %s\n" % request)
+        writer.close()
+
+    async def read_three_times():
+        async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
+            check = TcpCheck(address=f"127.0.0.1:{server.sockets[0].getsockname()[1]}", send="${key}", expect="YES", until="\n")
+            requests = {"read": RequestTemplate(check=check, value=ValueSource(pattern="([0-9])"))}
+            host = SimpleNamespace(connect=asyncio.open_connection)
+            access = SimpleNamespace(values={"a": {}}, secrets=Secrets({}, folder=Path()), http=None, location=lambda _: host)
+            client, values = (
+                RequestClient(Workload(name="w", model="register", operations=("read",), requests=requests), access),
+                [],
+            )
+            for key in "123":
+                values.append((await client.send("a", Request("read", key, None, "client"))).value)
+                writers[-1].write(notice)
+                await asyncio.sleep(0.02)
+            await client.close()
+        return values
+
+    assert (asyncio.run(read_three_times()), len(writers)) == ([1, 2, 3], connections)

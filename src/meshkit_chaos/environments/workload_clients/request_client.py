@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 from typing import Final
 
@@ -90,10 +91,9 @@ class RequestClient:
 
     async def _send_tcp(self, member: str, check: TcpCheck) -> bytes:
         """Send a request, and return the response up to ``until``. The connection is kept only after a clean exchange."""
+        if check.address in self._connections and not await _is_idle(self._connections[check.address]):
+            self._connections.pop(check.address)[1].close()
         streams = self._connections.pop(check.address, None)
-        if streams is not None and (streams[0].at_eof() or streams[1].is_closing()):
-            streams[1].close()
-            streams = None
         reader, writer = streams = streams or await self._connect(member, check.address)
         terminator, response, searched = check.spoken(check.until or ""), bytearray(), 0
         try:
@@ -122,6 +122,18 @@ class RequestClient:
         for _, writer in self._connections.values():
             writer.close()
         self._connections.clear()
+
+
+async def _is_idle(streams: Streams) -> bool:
+    """Return whether a connection is open and has no unread data, which the next request would take for its response."""
+    try:
+        async with asyncio.timeout(0):
+            await streams[0].read(1)
+    except TimeoutError:
+        return not streams[1].is_closing()
+    except OSError:
+        pass
+    return False
 
 
 def _append_limited(response: bytearray, chunk: bytes) -> None:
