@@ -73,6 +73,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "lab/test_lab_storm.py::test_disrupted_run_leaves_nothing_and_never_falsely_passes": 4,
     "lab/test_lab_storm_faults.py::test_no_fault_leaves_anything_after_a_disruption": 2,
     "lab/test_lab_troubled_nights.py::test_mesh_recovers_after_a_troubled_night": 1,
+    "lab/test_lab_unready_restart.py::test_a_member_that_crashes_at_once_misses_its_limit": 1,
     "measure/test_prometheus_convergence.py::test_three_sources_agree_and_the_faster_one_is_narrower": 0,
     "measure/test_prometheus_ground_truth.py::test_every_reported_interval_contains_the_true_value": 2,
     "measure/test_prometheus_shared.py::test_measured_interval_contains_the_true_outage": 1,

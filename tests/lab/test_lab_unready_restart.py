@@ -58,14 +58,39 @@ HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
 def test_a_member_that_is_not_ready_in_time_misses_its_limit(tmp_path, on_restart, need, limit, verdict, step):
     """Otherwise a hang would be better than a slow start, because a retry replaces an inconclusive run."""
     (tmp_path / "server.py").write_text(SERVER % on_restart)
-    command = [sys.executable, "${environment.dir}/server.py", "${member.host}", "${member.port.http}"]
+    check_verdict(tmp_path, [], on_restart, need, limit, verdict, step)
+
+
+@pytest.mark.parametrize(
+    ("crashes", "step"),
+    [
+        (999, {"fault": "kill", "hold": "2s"}),
+        (999, {"fault": "restart"}),
+        (999, {"fault": "kill", "hold": "2s", "target": {"names": ["a", "b"]}}),
+        (999, {"fault": "restart", "target": {"names": ["a", "b"]}}),
+        (3, {"fault": "kill", "hold": "2s"}),
+    ],
+)
+def test_a_member_that_crashes_at_once_misses_its_limit(tmp_path, crashes, step):
+    """For ``crashes`` seconds, each new process exits before it can be observed."""
+    (tmp_path / "server.py").write_text(SERVER % "pass")
+    (tmp_path / "start.sh").write_text(
+        f"if [ -e ran ]; then date +%s >> tries; [ $(($(date +%s) - $(head -1 tries))) -ge {crashes} ] || exit 1; fi\n"
+        ': > ran; exec "$@"'
+    )
+    check_verdict(tmp_path, ["sh", str(tmp_path / "start.sh")], "", "all", "1s", "fail", step)
+
+
+def check_verdict(tmp_path, launcher, on_restart, need, limit, verdict, step):
+    """Run one step against two members, and check the verdict of its ``recover`` objective."""
+    command = [*launcher, sys.executable, "${environment.dir}/server.py", "${member.host}", "${member.port.http}"]
     environment = {"version": 1, "name": "lab", "kind": "process", "members": ["a", "b"], "ports": ["http"], "command": command}
     (tmp_path / "lab.yaml").write_text(yaml.safe_dump(environment | {"ready": HTTP | {"within": "8s"}}))
     scenario = {
         "id": "killed",
         "title": "Killed",
         "steady_state": {"for": "1s", "within": "20s", "indicators": ["serving"]},
-        "steps": [step | {"target": {"names": ["a"]}} if "fault" in step else step],
+        "steps": [{"target": {"names": ["a"]}} | step if "fault" in step else step],
         "blast_radius": {"members": 2},
         "objectives": [{"recover": "serving", "within": limit}],
         "rollback": {"within": "30s" if "sleep(9)" in on_restart or "remove" in on_restart else "4s"},

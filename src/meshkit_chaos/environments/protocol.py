@@ -172,6 +172,15 @@ class BoundsStarts(Protocol):
 
 
 @runtime_checkable
+class LaunchesProcesses(Protocol):
+    """An environment that launches its members' processes itself, and so knows of those that exit before they are seen."""
+
+    def launched_at(self, member: str) -> int:
+        """Return when a member's newest process was launched, in monotonic ns, or 0."""
+        ...
+
+
+@runtime_checkable
 class PullsTogether(Protocol):
     """An environment that runs all actions of a fault injection as a batch, as each is slow or needs a duration."""
 

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Mapping
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.protocol import BoundsStarts, Environment, SeesStarts
+from meshkit_chaos.environments.protocol import BoundsStarts, Environment, LaunchesProcesses, SeesStarts
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Join, LeverCall, MemberState, Start
 
@@ -56,11 +56,17 @@ async def detect_start(
             if isinstance(environment, BoundsStarts) and bounds.since is not None:
                 bounds.not_before = max(environment.started_after(member) or 0 for member in members) or None
         return
+    began, completed = clock.monotonic_ns(), False
     poller = asyncio.create_task(_poll_until_started(environment, clock, bounds, _identities(members, replacing)))
     try:
         yield bounds
+        completed = True
     finally:
         poller.cancel()
+        if bounds.since is None and isinstance(environment, LaunchesProcesses):  # a process may exit between two polls
+            launches = [environment.launched_at(member) for member in members]
+            if (min if completed else max)(launches) >= began:  # a failed start skips the remaining members
+                bounds.not_before, bounds.since = None, max(launches)
         await asyncio.gather(poller, return_exceptions=True)
 
 

@@ -465,6 +465,9 @@ class ProcessEnvironment:
             self._processes.add(child, member=spec.name)
         await self._conditions.reapply_after_start(spec, ready=False)
 
+    def launched_at(self, member: str) -> int:
+        return self._processes.spawned_at.get(member, 0)
+
     async def connect(self, host: str, port: int) -> Streams:
         return await self._checker.connect(host, port)
 

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import process_lookup_by_marker
 from meshkit_chaos.environments.kinds.process.graceful_stop import stop_gracefully, terminate_top_down
 from meshkit_chaos.environments.kinds.process.launch_argument_store import LaunchRecords
@@ -38,6 +39,7 @@ class MemberProcesses:
     def __init__(self, *, marker: str, data: str, secrets: Secrets) -> None:
         self.specs: Mapping[str, MemberSpec] = {}
         self.spawned: dict[str, subprocess.Popen[bytes]] = {}
+        self.spawned_at: dict[str, int] = {}
         self.launches, self.shared_memory = LaunchRecords(Path(data)), SharedMemoryTracker(Path(data))
         self._marker, self._data, self._secrets = marker, data, secrets
         self._children: dict[int, subprocess.Popen[bytes]] = {}
@@ -46,7 +48,7 @@ class MemberProcesses:
         """Track a child process that we started, for a member or, without ``member``, as a shared service."""
         self._children[child.pid] = child
         if member:
-            self.spawned[member] = child
+            self.spawned[member], self.spawned_at[member] = child, SystemClock().monotonic_ns()
             self.launches.record(member, self._launch_argv(self.specs[member]), pid=child.pid)
 
     def finish_launch(self, members: Iterable[str]) -> None:
