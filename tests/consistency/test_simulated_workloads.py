@@ -754,6 +754,24 @@ def test_a_drain_that_delivers_a_batch_again_is_not_a_log(monkeypatch, batch, co
     assert (finding.verdict, set(finding.history.anomalies)) == (("fail", {"duplicated"}) if copies > 1 else ("pass", set()))
 
 
+@pytest.mark.parametrize(("stuck", "batch"), [(1, 10**6), (1, 20), (5, 50), (100, 10**6)])
+def test_messages_that_no_drain_removes_are_duplicates(monkeypatch, stuck, batch):
+    """The other messages were delivered, so they are not lost."""
+    apply, waiting = WorkloadStore.apply, []
+
+    def keep_first(store, model, member, request, behaviour):
+        reply = apply(store, model, member, request, behaviour)
+        if request.value is not None or reply.outcome != "ok":
+            return reply
+        waiting.extend(reply.value)
+        taken, waiting[stuck:] = waiting[:batch], waiting[batch:]
+        return Reply("ok", taken)
+
+    monkeypatch.setattr(WorkloadStore, "apply", keep_first)
+    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
+    assert simulate("")["consistent-data"].history.anomalies == {"duplicated": stuck}
+
+
 @pytest.mark.parametrize("served", [0, 3])
 def test_a_pass_names_a_member_that_served_no_read_after_its_fault(monkeypatch, served):
     """It cannot have shown a stale value."""

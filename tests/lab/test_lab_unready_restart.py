@@ -68,6 +68,7 @@ def test_a_member_that_is_not_ready_in_time_misses_its_limit(tmp_path, on_restar
         (999, {"fault": "restart"}),
         (999, {"fault": "kill", "hold": "2s", "target": {"names": ["a", "b"]}}),
         (999, {"fault": "restart", "target": {"names": ["a", "b"]}}),
+        (999, {"fault": "rolling-restart", "target": {"names": ["a", "b"]}}),
         (3, {"fault": "kill", "hold": "2s"}),
     ],
 )

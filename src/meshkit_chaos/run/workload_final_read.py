@@ -81,13 +81,18 @@ class _Drains:
     def is_log(self) -> bool:
         return self.repeats >= (1 if self.leaves else _ATTEMPTS) and not self.removes and not self.is_empty
 
-    def deliveries(self) -> list[_Answer]:
+    def deliveries(self, acknowledged: Set[Hashable]) -> list[_Answer]:
         """Return the drains that belong in the history. Raises IncompleteRead if two members removed the same message.
 
         That may be a second delivery, but also a client that keeps a position in the queue for each member.
         """
         if self.is_log:
-            return self.answers[-1:]
+            stuck = set(self.answers[-1].values)
+            # The drains did remove messages if the ones that every answer repeats are all that is left.
+            removed = not self.leaves and all(stuck.issubset(one.values) for one in self.answers)
+            others = acknowledged - stuck
+            earlier = {one.values: one for one in self.answers if removed and not others.isdisjoint(one.values)}
+            return [*earlier.values(), self.answers[-1]]
         members_of = Counter(message for _, message in {(one.member, value) for one in self.answers for value in one.values})
         if shared := {message for message, count in members_of.items() if count > 1}:
             names = format_list(dict.fromkeys(one.member for one in self.answers if not shared.isdisjoint(one.values)))
@@ -248,12 +253,13 @@ class FinalRead:
             others = (one for one in drains.answers if one.values and one.values not in delivered)
             reads = {(one.member, one.values): one.process for one in others}.values()
             names = dict.fromkeys(reads, "read") | {one.process: "drain" for one in kept}
+            is_log = drains.is_log and len(kept) < 2
             answered = {one.process for one in drains.answers}
             for event in events:
                 if event.process in names:
                     self.record(structs.replace(event, f=names[event.process]))
                 elif event.process not in answered:
-                    self.record(structs.replace(event, type="fail") if drains.is_log and event.type == "info" else event)
+                    self.record(structs.replace(event, type="fail") if is_log and event.type == "info" else event)
 
     async def _drain_until_final(self, key: str, drains: _Drains, record: RecordEvent) -> list[_Answer]:
         while True:
@@ -261,7 +267,7 @@ class FinalRead:
             answers = await self._ask_all_members(key, record)
             has_new = drains.add_round(answers)
             if drains.is_empty or drains.is_log:
-                kept = drains.deliveries()
+                kept = drains.deliveries(self.expected[key])
                 if self._is_final(key, [message for one in kept for message in one.values], read_at=read_at):
                     return kept
                 await (asyncio.sleep(_EMPTY_PAUSE_S) if drains.is_empty else self._wait_for_late_values())

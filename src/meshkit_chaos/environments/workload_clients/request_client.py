@@ -45,6 +45,12 @@ class RequestClient:
 
     async def send(self, member: str, request: Request) -> Reply:
         """Send the operation's request, and classify the response."""
+        reply = await self._exchange(member, request)
+        if reply.outcome == "unknown":  # the real response may still arrive
+            await self.close()
+        return reply
+
+    async def _exchange(self, member: str, request: Request) -> Reply:
         template, values = self._workload.requests[request.f], {**self._access.values[member], **_template_values(request)}
         check = map_check_strings(template.check, lambda text: self._access.secrets.reveal(render(text, values)))
         try:
