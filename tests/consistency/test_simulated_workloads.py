@@ -772,6 +772,22 @@ def test_messages_that_no_drain_removes_are_duplicates(monkeypatch, stuck, batch
     assert simulate("")["consistent-data"].history.anomalies == {"duplicated": stuck}
 
 
+@pytest.mark.parametrize(("deposed", "answers"), [("1", 2), ("1", 5), ("2", 1), ("3", 4)])
+def test_the_longer_log_of_a_deposed_primary_shows_a_loss(monkeypatch, deposed, answers):
+    """One member still has the last ten messages in its first ``answers`` drains."""
+    apply, asked = WorkloadStore.apply, count()
+
+    def truncate(store, model, member, request, behaviour):
+        if request.f != "drain":
+            return apply(store, model, member, request, behaviour)
+        log = store.values[request.key]
+        return Reply("ok", log[:] if member.endswith(deposed) and next(asked) < answers else log[:-10])
+
+    monkeypatch.setattr(WorkloadStore, "apply", truncate)
+    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
+    assert simulate("")["consistent-data"].history.anomalies == {"lost": 10}
+
+
 @pytest.mark.parametrize("served", [0, 3])
 def test_a_pass_names_a_member_that_served_no_read_after_its_fault(monkeypatch, served):
     """It cannot have shown a stale value."""

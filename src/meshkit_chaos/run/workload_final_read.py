@@ -81,18 +81,28 @@ class _Drains:
     def is_log(self) -> bool:
         return self.repeats >= (1 if self.leaves else _ATTEMPTS) and not self.removes and not self.is_empty
 
+    def _removing_answers(self, acknowledged: Set[Hashable]) -> list[_Answer]:
+        """Return the drains that removed messages, if the repeated answer holds only messages that are stuck in a queue.
+
+        Such a queue returns each other message once, starting with its first answer. The longer log of a deposed primary
+        differs: it is read again at once, and has the same messages.
+        """
+        stuck = set(self.answers[-1].values)
+        if self.leaves or not all(stuck.issubset(one.values) for one in self.answers):
+            return []
+        others = acknowledged - stuck
+        returned = Counter(value for one in self.answers for value in set(one.values) if value in others)
+        if others.isdisjoint(self.answers[0].values) or max(returned.values()) > 1:
+            return []
+        return [one for one in self.answers if not others.isdisjoint(one.values)]
+
     def deliveries(self, acknowledged: Set[Hashable]) -> list[_Answer]:
         """Return the drains that belong in the history. Raises IncompleteRead if two members removed the same message.
 
         That may be a second delivery, but also a client that keeps a position in the queue for each member.
         """
         if self.is_log:
-            stuck = set(self.answers[-1].values)
-            # The drains did remove messages if the ones that every answer repeats are all that is left.
-            removed = not self.leaves and all(stuck.issubset(one.values) for one in self.answers)
-            others = acknowledged - stuck
-            earlier = {one.values: one for one in self.answers if removed and not others.isdisjoint(one.values)}
-            return [*earlier.values(), self.answers[-1]]
+            return [*self._removing_answers(acknowledged), self.answers[-1]]
         members_of = Counter(message for _, message in {(one.member, value) for one in self.answers for value in one.values})
         if shared := {message for message, count in members_of.items() if count > 1}:
             names = format_list(dict.fromkeys(one.member for one in self.answers if not shared.isdisjoint(one.values)))
