@@ -182,6 +182,16 @@ def test_writing_records_is_idempotent(tmp_path: Path) -> None:
         assert sum(map(is_delivery, history.store.names())) == 1
 
 
+@pytest.mark.parametrize(("last", "expired"), [("recovered", ["v1:a"]), ("still-failing", []), ("changed", [])])
+def test_pruning_keeps_what_numbers_a_failures_next_message(tmp_path: Path, last: str, expired: list[str]) -> None:
+    """Otherwise the next failure would reuse the key of a closed ticket."""
+    clock = ManualClock(wall_ns=START + 400 * 24 * 3600 * 10**9)
+    rules = RetentionRules(keep=Duration.parse("90d"), keep_failing=Duration.parse("365d"), keep_last=1)
+    with open_test_history(tmp_path, clock=clock) as history:
+        store_deliveries(history, DELIVERED, structs.replace(DELIVERED, key="v1:b", occasion=last, at=DELIVERED.at + 1))
+        assert [one.key for one in find_expired_deliveries(history, rules)] == expired
+
+
 def test_old_threads_are_pruned(tmp_path: Path) -> None:
     """A thread that has been idle for longer than failures are kept is removed, as are earlier states.
 
@@ -193,7 +203,7 @@ def test_old_threads_are_pruned(tmp_path: Path) -> None:
         waits = structs.replace(FAILED, key="v1:b", thread="u")
         young = structs.replace(DELIVERED, key="v1:c", thread="v", at=clock.wall_ns())
         history.store.add(dict([encode_delivery(structs.replace(waits, revision=0))]))
-        store_deliveries(history, PENDING, DELIVERED, waits, young)
+        store_deliveries(history, *(structs.replace(one, occasion="summary") for one in (PENDING, DELIVERED)), waits, young)
         old = find_expired_deliveries(history, rules)
         assert [one.key for one in old] == ["v1:a"]
         assert remove_deliveries(history, old) == 3

@@ -78,17 +78,22 @@ def find_expired_deliveries(history: History, rules: RetentionRules) -> tuple[De
     """Return the notification delivery records that are old enough to be pruned from the history.
 
     These are old superseded records, and whole message threads with nothing pending and no activity for as long as failures are
-    kept.
+    kept. Unresolved failures and the last recovery stay, so that the next message gets a key that a tracker has not seen.
     """
     now = history.clock.wall_ns()
     every = history.deliveries()
     cutoff = now - max(rules.keep, rules.keep_failing).ns
     open_states = ("pending", "sending", "ambiguous")
     active = {(one.channel, one.thread) for one in every if one.at >= cutoff or one.state in open_states}
+    in_order = sorted((one for one in every if one.state != "superseded"), key=lambda one: (one.at, one.position))
+    last = {(one.channel, one.thread): one for one in in_order}
+    active |= {thread for thread, one in last.items() if one.occasion in ("first-failure", "still-failing", "changed")}
+    recoveries = {one.key for one in last.values() if one.occasion == "recovered"}
     return tuple(
         one
         for one in every
-        if (one.channel, one.thread) not in active or (one.state == "superseded" and one.at < now - rules.keep.ns)
+        if ((one.channel, one.thread) not in active and one.key not in recoveries)
+        or (one.state == "superseded" and one.at < now - rules.keep.ns)
     )
 
 
