@@ -14,6 +14,9 @@ OBJECTIVE = f"{{converge: one-leader, within: {STRICT}s}}"
 EASY = "{recover: one-leader, within: 5s, disturbance: optional}"
 WEAKENINGS = {
     "informational": {OBJECTIVE: f"{OBJECTIVE[:-1]}, informational: true}}, {EASY}"},
+    "informational-beside-a-loose-copy": {
+        OBJECTIVE: f"{OBJECTIVE[:-1]}, informational: true}}, {{id: loose, converge: one-leader, within: {LAX}s}}"
+    },
     "renamed-indicator": {f"within: {STRICT}s": f"within: {LAX}s", "one-leader": "led"},
     "dropped": {OBJECTIVE: EASY},
     "dropped-and-step-renamed": {OBJECTIVE: EASY, "id: dies": "id: crash"},
@@ -119,6 +122,30 @@ def test_an_override_of_a_renamed_objective_is_reported(tmp_path, monkeypatch):
     merge_suggested_override(build)
     (item,) = gate_decision(build)["items"]
     assert (item["code"], len(item["overrides"])) == ("waived", 1)
+
+
+@pytest.mark.parametrize("changes", [{"serving": "up"}, {"serving": "up", "250ms": "500ms"}])
+def test_a_renamed_probe_measures_the_same(tmp_path, monkeypatch, changes):
+    """The run's own limit is raised too."""
+    start_repository(tmp_path, monkeypatch)
+    probe = "  serving: {probe: {tcp: {address: '${member.host}:${member.port.client}'}, need: all, every: 250ms}}\nscenarios:"
+    edit_scenarios({"scenarios:": probe, OBJECTIVE: "{converge: serving, within: 1s}"})
+    commit_and_push()
+    git("checkout", "-q", "-b", "feature")
+    edit_scenarios(changes | {"within: 1s": "within: 30s"})
+    commit_and_push()
+    imported_run(branch="feature")
+    assert gate_decision()["items"][0]["code"] == "failed"
+
+
+@pytest.mark.parametrize(("checkout", "label"), [(("-b", "fix/one"), "fix/one"), (("--detach",), "unmerged")])
+def test_the_advice_for_an_unmerged_commit_names_a_branch(tmp_path, monkeypatch, checkout, label):
+    """Without the label, the run would open or close the default branch's tickets."""
+    start_repository(tmp_path, monkeypatch)
+    imported_run()
+    git("checkout", "-q", *checkout)
+    git("commit", "-q", "--allow-empty", "-m", "change")
+    assert f"branch={label}" in gate_decision()["items"][0]["commands"][0].split()
 
 
 def test_a_build_that_is_too_old_for_a_scenario_is_advised_to_use_a_release_branch(tmp_path, monkeypatch):

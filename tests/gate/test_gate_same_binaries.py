@@ -209,3 +209,17 @@ def test_the_advice_names_the_other_programs_that_ran_beside_a_binary(others):
     assert follow_advice("a" * 64) == (others, True)
     assert follow_advice("f" * 64) == ({}, False)
     assert follow_advice("f" * 64, "b" * 64) == ({}, False)
+
+
+@pytest.mark.parametrize(
+    ("labels", "branch"),
+    [({"commit": "c0ffee"}, ""), ({}, ""), ({"commit": "002471e"}, "release/1"), ({"branch": "release/1"}, "release/1")],
+)
+def test_another_commit_with_the_same_binary_does_not_choose_the_branch(labels, branch):
+    """The release branch ran last. A decision names no branch for the default one."""
+    reader = make_history(
+        make_result("pass", hours=3, subject={"commit": "c0ffee", "branch": "main"}),
+        make_result("pass", hours=1, subject={"commit": "002471e", "branch": "release/1"}),
+    )
+    policy = structs.replace(make_policy(), match="digest", own_branch="main")
+    assert evaluate_gate(reader, policy, structs.replace(SUBJECT, pairs=labels), NOW, Overrides()).branch == branch

@@ -44,7 +44,7 @@ class Subject(Struct, frozen=True, kw_only=True):
     ``branches``: the branches on which the build was tested. ``lines``: the release branches on which the commit was made.
     ``forked``: the date of its newest ancestor on the default branch, or 0. ``branch``: the branch that the build belongs to,
     once that is resolved. ``merged_into``: the default branch, if it has the commit. ``unmerged``: git shows that the policy's
-    branch lacks the commit.
+    branch lacks the commit. ``feature_branch``: a name for the unprotected branch of such a commit.
     """
 
     pairs: dict[str, str] = {}
@@ -56,6 +56,7 @@ class Subject(Struct, frozen=True, kw_only=True):
     branch: str = ""
     merged_into: str = ""
     unmerged: bool = False
+    feature_branch: str = ""
     ancestors: tuple[str, ...] = ()
     merged: dict[str, int] = {}
     possibly_merged: tuple[str, ...] = ()

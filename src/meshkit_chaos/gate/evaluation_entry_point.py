@@ -41,7 +41,7 @@ def evaluate_gate(
     available, without their records.
     """
     evidence = gather_evidence(reader, policy, subject, now=now)
-    subject = subject.with_resolved_branch(tested_branches(evidence))
+    subject = subject.with_resolved_branch(tested_branches(evidence, policy, subject))
     if sources is not None:
         sources = replace(sources, recorded=cache(sources.recorded), findings=cache(sources.findings))
         branch = next(iter(candidate_branches(evidence, policy, subject)), "")

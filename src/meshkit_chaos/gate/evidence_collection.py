@@ -235,11 +235,17 @@ def _find_lost_shards(results: Sequence[PastScenario], files: ScenarioFiles | No
     return tuple(lost)
 
 
-def tested_branches(evidence: Evidence) -> tuple[str, ...]:
-    """Return the branches on which the build was tested, most recent first."""
+def tested_branches(evidence: Evidence, policy: Policy, subject: Subject) -> tuple[str, ...]:
+    """Return the branches on which the build was tested, most recent first.
+
+    Another commit with the same binaries does not show the build's branch. Without a commit, the default branch comes first.
+    """
     found = (one for held in (evidence.tested, evidence.set_aside) for results in held.values() for one in results)
-    newest = sorted(found, key=lambda one: one.at, reverse=True)
-    return tuple(dict.fromkeys(name for one in newest if (name := one.subject.get("branch"))))
+    by_digest = policy.match == "digest"
+    own = (one for one in found if not (by_digest and subject.commit and is_of_other_commit(one, policy, subject)))
+    newest = sorted(own, key=lambda one: one.at, reverse=True)
+    names = dict.fromkeys(name for one in newest if (name := one.subject.get("branch")))
+    return tuple(names if subject.commit else sorted(names, key=lambda name: name not in policy.default_branches))
 
 
 def _with_other_ids(scenarios: Iterable[str], names: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:

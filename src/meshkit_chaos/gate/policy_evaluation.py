@@ -71,7 +71,7 @@ def decide(
     ``checked`` holds the results of verifying the overrides' signatures.
     """
     file = count_renewals_across_renames(overrides or Overrides(), evidence.names, partial(_find_successors, evidence))
-    branches = tuple(dict.fromkeys(filter(None, (subject.branch, *tested_branches(evidence)))))
+    branches = tuple(dict.fromkeys(filter(None, (subject.branch, *tested_branches(evidence, policy, subject)))))
     tracker = _OverrideTracker(file, structs.replace(subject, branches=branches), now, {one.override: one for one in checked})
     items = [
         item

@@ -243,7 +243,7 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
     elif builds and planned_run is not None and planned_run.environment == context.environment:
         context = structs.replace(context, built_from=context.built_from or context.environment)
     pairs, template = dict(case.subject.pairs), _pick_template(case, cluster)
-    branch = case.branch or next(iter(case.subject.branches), "")
+    branch = case.branch or next(iter(case.subject.branches), "" if "tag" in pairs else case.subject.feature_branch)
     cluster = cluster or (cluster_of(template) if template is not None else "")
     pairs |= {key: value for key, value in (("branch", branch), ("cluster", cluster)) if value}
     return format_run_command(case.scenario, context, [*extra, *subject_options(pairs)])

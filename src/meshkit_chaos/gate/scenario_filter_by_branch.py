@@ -113,7 +113,7 @@ def candidate_branches(evidence: Evidence, policy: Policy, subject: Subject) -> 
 
     That is the build's own branch if it is protected, and otherwise the possible names of the default branch.
     """
-    own = subject.branch or subject.with_resolved_branch(tested_branches(evidence)).branch
+    own = subject.branch or subject.with_resolved_branch(tested_branches(evidence, policy, subject)).branch
     return (own,) if own and policy.protects(own) else policy.trunks
 
 

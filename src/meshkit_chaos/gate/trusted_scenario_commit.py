@@ -173,7 +173,18 @@ def locate_in_branches(subject: Subject, policy: Policy, policy_ref: str) -> Sub
         bases = _find_hotfix_bases(policy, policy_ref, commit, left_trunk, folder)
         releases = _filter_origin_branches(bases, policy_ref, commit, folder)
         fork = left_trunk if releases else fork
-    return structs.replace(subject, lines=releases, forked=commit_date(fork, folder), unmerged=True)
+    feature = "" if releases else _find_feature_branch(commit, policy, folder)
+    return structs.replace(subject, lines=releases, forked=commit_date(fork, folder), unmerged=True, feature_branch=feature)
+
+
+def _find_feature_branch(commit: str, policy: Policy, folder: Path) -> str:
+    """Return an unprotected branch that contains a commit, or a placeholder. A result without a branch counts as main's."""
+    names = (
+        name
+        for refs, depth in (("refs/remotes", 3), ("refs/heads", 2))
+        for name in git_output(folder, "for-each-ref", f"--format=%(refname:strip={depth})", "--contains", commit, refs).split()
+    )
+    return next((name for name in names if not policy.protects(name)), "unmerged")
 
 
 def _locate_merged_commit(subject: Subject, policy: Policy, policy_ref: str, commit: str, folder: Path) -> Subject:

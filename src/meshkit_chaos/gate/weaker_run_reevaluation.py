@@ -72,6 +72,10 @@ def _find_recorded_indicator(required: Indicator, actual: Scenario) -> Indicator
     for used in sorted(actual.indicators, key=lambda one: (one.name != required.name, one.band != required.band)):
         query = required.query.replace(f'probe="{required.name}"', f'probe="{used.name}"')
         renamed = structs.replace(required, name=used.name, query=query, description=used.description)
+        if required.probe and used.probe:  # neither another interval nor a longer timeout can cause a miss
+            timeout = max(required.probe.timeout, used.probe.timeout)
+            probe = structs.replace(required.probe, name=used.probe.name, every=used.probe.every, timeout=timeout)
+            renamed = structs.replace(renamed, source=used.source, probe=probe)
         if structs.replace(renamed, band=used.band, missing=used.missing) == used:
             return renamed
     return None
@@ -90,7 +94,8 @@ def _find_unenforced_objectives(required: Scenario, actual: Scenario, measured: 
         if wanted.informational or wanted.indicator not in names or (shortened and wanted.allowed.value):
             continue
         same_threshold = wanted.indicator not in measured or measured[wanted.indicator] in actual.indicators
-        versions = (structs.replace(one, id=wanted.id, within=one.within and wanted.within) for one in actual.objectives)
+        candidates = [one for one in actual.objectives if one.id == wanted.id] or actual.objectives
+        versions = (structs.replace(one, id=wanted.id, within=one.within and wanted.within) for one in candidates)
         if not (same_threshold and wanted in versions):
             yield structs.replace(
                 wanted, indicator=names[wanted.indicator], after=step_ids.get(wanted.after or "", wanted.after)
