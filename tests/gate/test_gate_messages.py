@@ -246,6 +246,16 @@ def test_summary_is_not_green_while_a_shard_is_missing(jobs, missing):
     assert command("history", "verify").code == 0
 
 
+def test_the_thread_of_an_untested_feature_branch_ends():
+    """The first decision has no result that names the branch."""
+    imported_run()
+    git("checkout", "-q", "-b", "hotfix")
+    build = commit_and_push()
+    (blocked,) = check_and_notify(build)
+    imported_run(branch="hotfix")
+    assert [(one.occasion, one.thread) for one in check_and_notify(build)] == [("gate-opened", blocked.thread)]
+
+
 def test_summary_counts_a_scenario_once_that_another_shard_renamed():
     """The last job of the night does not run the renamed scenario."""
     write_scenarios("a", "b")

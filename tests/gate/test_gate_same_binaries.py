@@ -223,3 +223,17 @@ def test_another_commit_with_the_same_binary_does_not_choose_the_branch(labels, 
     )
     policy = structs.replace(make_policy(), match="digest", own_branch="main")
     assert evaluate_gate(reader, policy, structs.replace(SUBJECT, pairs=labels), NOW, Overrides()).branch == branch
+
+
+@pytest.mark.parametrize("digests", ["ab", "ba", "abc"])
+def test_a_suggested_override_names_every_binary(digests):
+    """A later build that shares only some of them, such as a dependency, is not covered."""
+    failed = make_result("fail")
+    runs = tuple(structs.replace(run, binaries={one: one * 64 for one in digests}) for run in failed.runs)
+    reader, policy = make_history(structs.replace(failed, runs=runs)), structs.replace(make_policy(), match="digest")
+    build = structs.replace(SUBJECT, pairs={}, members={}, digests=tuple(one * 64 for one in digests))
+    labels = dict(
+        re.findall(r"--subject (digest)=(\S+)", evaluate_gate(reader, policy, build, NOW, Overrides()).items[0].remedy)
+    )
+    later = structs.replace(build, digests=(*build.digests[:-1], "f" * 64))
+    assert (build.matches_labels(labels), later.matches_labels(labels)) == (True, False)

@@ -147,13 +147,13 @@ class Subject(Struct, frozen=True, kw_only=True):
         return self._matches_commit(invocation.subject.get("commit", ""))
 
     def matches_labels(self, labels: Mapping[str, str]) -> bool:
-        """Return whether this build matches every label that a gate override names. A digest may be any of its binaries."""
+        """Return whether this build matches every label that a gate override names. It must have every listed digest."""
         return all(self._matches_label(key, value) for key, value in labels.items())
 
     def _matches_label(self, key: str, value: str) -> bool:
         """Return whether this build matches one label of a gate override, such as its commit, digest or branch."""
         if key == "digest":
-            return value in {*self.digests, *self.members.values()}
+            return set(value.split(",")) <= {*self.digests, *self.members.values()}
         if key == "commit":
             return self._matches_commit(value)
         return self.pairs.get(key) == value or (key == "branch" and value in self.branches)

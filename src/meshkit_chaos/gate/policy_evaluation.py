@@ -90,7 +90,7 @@ def decide(
     blocking = [item for item in items if item.blocks]
     exit_code = OPEN if not blocking else BLOCKED if any(item.code in FAILURE_CODES for item in blocking) else UNPROVEN
     uses = tracker.report_uses()
-    branch = next(iter(branches), subject.pairs.get("branch", ""))
+    branch = next(iter(branches), subject.pairs.get("branch", "" if evidence.tested else subject.feature_branch))
     return Decision(
         open=exit_code == OPEN,
         exit_code=exit_code,

@@ -88,6 +88,9 @@ class Gate(Struct, frozen=True, kw_only=True):
         decision = with_releasable_commit(
             decide_for(subject), subject, overrides, self.overrides or Path(OVERRIDES), decide_for
         )
+        if decision.open and not subject.commit and (commit := _find_branch_commit(decision, reader)):
+            of_commit = decide_for(structs.replace(subject, pairs={**subject.pairs, "commit": commit}))
+            decision = decision if of_commit.open else of_commit
         if log.problems:
             sentence = f"the gate log was altered, so no decision can be added to it: {log.problems[0]}"
             decision = structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)
@@ -114,6 +117,19 @@ class Gate(Struct, frozen=True, kw_only=True):
         overrides = structs.replace(overrides, revoked=ended | overrides.revoked)
         past = (used, snapshots_from_log(log.entries, detect_project()) if log.entries else ())
         return with_review_status(overrides, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
+
+
+def _find_branch_commit(decision: Decision, reader: HistoryReader) -> str:
+    """Return the commit at which a build's binaries were tested, unless they belong to the default branch.
+
+    Only that commit shows which scenarios its branch added. The result is empty if git does not know the commit.
+    """
+    from meshkit_chaos.gate.commit_name_resolution import full_hash  # noqa: PLC0415  # starts git
+
+    used = {item.invocation for item in decision.items}
+    tested = (one for one in reader.invocations() if one.invocation in used) if not decision.default_branch else ()
+    commits = (one.subject.get("commit", "") for one in tested if one.subject.get("branch", "") == decision.branch)
+    return next(filter(None, (full_hash(commit, Path()) for commit in commits)), "")
 
 
 def locate_build(

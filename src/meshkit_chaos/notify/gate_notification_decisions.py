@@ -150,7 +150,7 @@ def _is_of_older_build(decision: Decision, thread: Thread) -> bool:
     (committed, tested), (last_committed, last_tested) = _build_times(decision), thread.last.build
     if committed and last_committed and committed != last_committed:
         return committed < last_committed
-    return 0 < tested < last_tested
+    return 0 < tested < (last_tested or max(one.action.build[1] for one in thread.deliveries))  # the last may be untested
 
 
 def _decide_gate_change(context: _GateContext, thread: Thread, decision: Decision) -> Iterator[NotifyAction]:
