@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 
 import pytest
 from gate_builders import NOW, SUBJECT, make_history, make_policy, make_result
+from gate_repository import git
 from life_model import SCENARIO, SCENARIOS
 from life_oracle import Scenario
 from msgspec import structs
+from real_repository import commit_and_push, imported_run, start_repository, write_scenarios
 
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
 from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.release_check_workflow import Gate
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
-from meshkit_chaos.history.data_model import RecordedScenarios, RunContext
+from meshkit_chaos.history.data_model import RecordedScenarios, ResultQuery, RunContext
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
@@ -237,3 +243,19 @@ def test_a_suggested_override_names_every_binary(digests):
     )
     later = structs.replace(build, digests=(*build.digests[:-1], "f" * 64))
     assert (build.matches_labels(labels), later.matches_labels(labels)) == (True, False)
+
+
+@pytest.mark.parametrize("branch", ["hotfix", "release/1"])
+def test_a_digest_must_pass_the_scenarios_that_its_branch_added(tmp_path, monkeypatch, branch):
+    """The gate gets no commit, and the added scenario has never run."""
+    start_repository(tmp_path, monkeypatch)
+    git("checkout", "-q", "-b", branch)
+    write_scenarios("added", file="more.yaml")
+    imported_run(commit=commit_and_push(), branch=branch)
+    policy = structs.replace(read_policy(Path("chaos-gate.yaml"), "origin/main"), match="digest")
+    with open_history() as history:
+        (result,) = history.results(ResultQuery())
+        runs = tuple(structs.replace(run, binaries={"node-1": "aaa"}) for run in result.runs)  # the simulator has none
+        reader, build = make_history(structs.replace(result, runs=runs)), structs.replace(SUBJECT, pairs={})
+        decision = Gate(policy_ref="origin/main").decide(history, reader, policy, build, result.at, Overrides())
+    assert [item.scenario for item in decision.items if item.blocks] == ["added"], decision.sentence
