@@ -174,3 +174,11 @@ def test_only_runs_with_the_same_injection_window_are_compared(golden) -> None:
     assert compare_results(with_spread(slow), before)[1].code == "no-baseline"
     assert compare_results(with_spread(slow), with_spread(before))[1].code == "regression"
     assert compare_results(with_spread(slow, 5 * 10**9), with_spread(before), rules=OPEN)[1].comparisons == ()
+
+
+def test_the_builds_own_version_does_not_displace_an_earlier_release() -> None:
+    """Only the oldest of the three earlier releases was fast."""
+    slow = tuple(time + 1000 for time in FAST_MS)
+    earlier = [past_release(name, days, slow) for name, days in (("1.4.2", 15), ("1.4.1", 20), ("1.4.0", 25))]
+    _, item = compare_results(candidate_result(2000, 2100, 1900, 2050, 1950), *earlier, past_release("1.3.0", 30))
+    assert item.code == "regression"

@@ -40,12 +40,21 @@ def test_pass_counts_only_if_all_runs_used_the_binaries() -> None:
     [
         (Subject(members={"node-1": "aaa", "node-2": "bbb"}), 0),
         (Subject(members={"node-1": "aaa"}), 2),
+        (Subject(members={"node-1": "aaa", "node-2": "bbb", "proxy": "ccc"}), 2),
         (Subject(members={"node-1": "bbb", "node-2": "aaa"}), 2),
         (Subject(members={"node-1": "aaa"}, digests=("bbb",)), 0),
         (Subject(digests=("aaa",)), 2),
         (Subject(digests=("aaa", "bbb")), 0),
     ],
-    ids=["both named", "one unaccounted for", "the wrong way round", "a member and a file", "one file", "two files"],
+    ids=[
+        "both named",
+        "one unaccounted for",
+        "never-deployed",
+        "the wrong way round",
+        "a member and a file",
+        "one file",
+        "two files",
+    ],
 )
 def test_every_binary_is_accounted_for(subject: Subject, code: int) -> None:
     """A named member must have exactly its digest, and every other member must have the digest of a given file."""

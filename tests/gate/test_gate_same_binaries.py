@@ -259,3 +259,15 @@ def test_a_digest_must_pass_the_scenarios_that_its_branch_added(tmp_path, monkey
         reader, build = make_history(structs.replace(result, runs=runs)), structs.replace(SUBJECT, pairs={})
         decision = Gate(policy_ref="origin/main").decide(history, reader, policy, build, result.at, Overrides())
     assert [item.scenario for item in decision.items if item.blocks] == ["added"], decision.sentence
+
+
+@pytest.mark.parametrize(
+    ("deployed", "opens"),
+    [({"node-1": "aaa", "load": "b"}, False), ({"x": "aaa", "y": "b", "z": "c"}, False), ({"node-1": "c", "load": "b"}, True)],
+)
+def test_a_failure_beside_other_programs_belongs_to_the_digest(deployed, opens):
+    """The binary also has a pass in an environment without those programs."""
+    failed = make_result("fail", hours=3)
+    failed = structs.replace(failed, runs=tuple(structs.replace(run, binaries=deployed) for run in failed.runs))
+    reader, policy = make_history(failed, make_result("pass")), structs.replace(make_policy(), match="digest")
+    assert evaluate_gate(reader, policy, structs.replace(SUBJECT, pairs={}), NOW, Overrides()).open == opens

@@ -70,6 +70,11 @@ class Subject(Struct, frozen=True, kw_only=True):
         """The commit of the build under test as the user gave it, or an empty string."""
         return self.pairs.get("commit", "")
 
+    @property
+    def all_digests(self) -> tuple[str, ...]:
+        """The distinct digests of the build's binaries, whether they were given as files or by member."""
+        return tuple(dict.fromkeys((*self.digests, *self.members.values())))
+
     def distance(self, result: PastScenario) -> int | None:
         """Return how many commits lie between a result's commit and this build, or None if it is no first-parent ancestor."""
         tested = commit_hash_of(result)
@@ -117,11 +122,15 @@ class Subject(Struct, frozen=True, kw_only=True):
         """Return whether a result tested this build.
 
         By digest, a pass matches only if all binaries of all runs that recorded any belong to the build. Any other result
-        matches if a single run's binaries do, so that a run that died before deployment cannot hide a failure.
+        matches if a single run's binaries do, so that a run that died before deployment cannot hide a failure. A failure
+        also matches if a run deployed the whole build beside other programs, such as a load generator.
         """
         if match == "commit":
             result_commit = result.subject.get("commit", "")
             return self._matches_commit(result_commit) or (result.verdict == "fail" and self.matches_movable_name(result))
+        deployed = (set(run.binaries.values()) for run in result.runs)
+        if result.verdict == "fail" and self.known(match) and any(one.issuperset(self.all_digests) for one in deployed):
+            return True
         own = [self._owns_binaries(run.binaries) for run in result.runs if run.binaries]
         return bool(own) and all(own) if result.verdict == "pass" else any(own)
 
@@ -153,7 +162,7 @@ class Subject(Struct, frozen=True, kw_only=True):
     def _matches_label(self, key: str, value: str) -> bool:
         """Return whether this build matches one label of a gate override, such as its commit, digest or branch."""
         if key == "digest":
-            return set(value.split(",")) <= {*self.digests, *self.members.values()}
+            return set(value.split(",")) <= set(self.all_digests)
         if key == "commit":
             return self._matches_commit(value)
         return self.pairs.get(key) == value or (key == "branch" and value in self.branches)

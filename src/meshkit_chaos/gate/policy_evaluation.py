@@ -363,7 +363,7 @@ def _undeployed_digests(evidence: Evidence, policy: Policy, subject: Subject) ->
     """
     runs = [run for results in evidence.tested.values() for result in results for run in result.runs]
     deployed = {digest for run in runs for digest in (*run.binaries.values(), *(one.digest for one in run.executables))}
-    return [one for one in subject.digests if one not in deployed] if policy.match == "digest" and deployed else []
+    return [one for one in subject.all_digests if one not in deployed] if policy.match == "digest" and deployed else []
 
 
 def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) -> Item:

@@ -275,7 +275,7 @@ def _restore_commands(defined: DefinedScenario | None) -> list[str]:
 def _format_override_command(case: RequiredScenario, objectives: Sequence[str], accept_option: str) -> str:
     """Build a ``gate override`` command for the build. ``accept_option`` is ``--within …`` or ``--failing-runs …``."""
     subject = case.subject
-    digest = ",".join(dict.fromkeys((*subject.digests, *subject.members.values()))) or "…"  # later builds may share some
+    digest = ",".join(subject.all_digests) or "…"  # later builds may share some
     pairs = {"commit": subject.commit} if subject.commit else {"digest": digest}
     pairs |= {"branch": case.branch} if case.branch else {}
     second = "" if case.renewed.isdisjoint(objectives) else " --second-approver …"

@@ -26,7 +26,7 @@ from meshkit_chaos.gate.nightly_failure_limit_check import apply_nightly_overrid
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.override_validation import find_runs_to_accept, has_late_measurement
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.release_comparison import find_objective
+from meshkit_chaos.gate.release_comparison import find_objective, group_releases
 from meshkit_chaos.gate.remedy_commands import (
     earlier_time_notes,
     further_run_commands,
@@ -693,6 +693,10 @@ def _check_regression(case: RequiredScenario, evidence: Evidence, policy: Policy
         )
         return make_item(case, "inconclusive", sentence, remedy="mark that result as invalid with `history invalidate`")
     earlier = [one for one in evidence.baseline.get(case.scenario, ()) if in_required_class(case.requirement, one)]
+    key = rules.baseline.releases_by
+    own_release = case.subject.pairs.get(key) or result.subject.get(key)
+    if any(one.name == own_release for one in group_releases(earlier, rules.baseline)):  # it must not displace an earlier one
+        rules = structs.replace(rules, baseline=structs.replace(rules.baseline, releases=rules.baseline.releases + 1))
     in_full = replace(case, own=case.without_weaker_runs(case.own))
     found = {name: compare_objective(in_full, name, earlier, rules) for name in case.counted_objectives(result)}
     return _apply_comparisons(base, case, policy, by_objective=found)
