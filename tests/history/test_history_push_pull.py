@@ -154,7 +154,7 @@ def test_push_does_not_download_existing_files(tmp_path: Path, remote: str) -> N
         assert isinstance(store, GitBranchStore)
         assert push(history, store) == TransferReport(invocations=1)
         objects = git(store._scratch / "names", "cat-file", "--batch-all-objects", "--batch-check=%(objecttype)").split()
-        assert objects.count("blob") == 2, "the read-me, and what was pushed"
+        assert objects.count("blob") == 3, "the read-me, and the pushed bundle with its marker"
     assert pull_history(tmp_path / "there", served) == TransferReport(invocations=4)
 
 

@@ -7,14 +7,14 @@ add to a directory, a bucket or a git branch in any order. Trials of different s
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Container
+from collections.abc import Container, Iterable, Iterator
 from pathlib import Path
 
 import msgspec
 
 from meshkit_chaos.bisect.commit_run_results import CommitTrial
 from meshkit_chaos.errors import JournalDamaged
-from meshkit_chaos.history.file_store import FileStore, FolderStore
+from meshkit_chaos.history.file_store import FileStore, FolderStore, read_files, require_content
 from meshkit_chaos.json_codec import decode, encode
 
 
@@ -28,7 +28,7 @@ class TrialStore:
     def __init__(self, folder: Path, *, question: object, commits: Container[str]) -> None:
         self._store, self._commits = FolderStore(folder), commits
         self._prefix = f"bisect-{hashlib.sha256(encode(question)).hexdigest()[:16]}/"
-        self._trials = {name: _load_trial(self._store, name) for name in self._list_trial_files(self._store)}
+        self._trials = dict(_load_trials(self._store, self._list_trial_files(self._store)))
 
     @property
     def trials(self) -> list[CommitTrial]:
@@ -45,8 +45,8 @@ class TrialStore:
         Raises HistoryProblem or JournalDamaged.
         """
         remote = self._list_trial_files(shared)
-        for name in remote - self._trials.keys():
-            self._save_locally(name, _load_trial(shared, name))
+        for name, trial in _load_trials(shared, remote - self._trials.keys()):
+            self._save_locally(name, trial)
         if local_only := self._trials.keys() - remote:
             shared.add({name: encode(self._trials[name]) for name in local_only})
 
@@ -60,10 +60,11 @@ class TrialStore:
         return {name for name in store.names() if name.startswith(self._prefix)}
 
 
-def _load_trial(store: FileStore, name: str) -> CommitTrial:
-    """Load the result of one run of a commit from a file in a store. Raises JournalDamaged if the file is invalid."""
-    try:
-        return decode(store.read(name), CommitTrial)
-    except (msgspec.MsgspecError, ValueError) as error:
-        hint = "delete that file; the search then continues without that run"
-        raise JournalDamaged(f"{store.where}/{name} is not a valid bisect run: {error}", hint=hint) from error
+def _load_trials(store: FileStore, names: Iterable[str]) -> Iterator[tuple[str, CommitTrial]]:
+    """Yield the name of each file with the result of the run that it holds. Raises JournalDamaged if a file is invalid."""
+    for name, content in read_files(store, sorted(names)):
+        try:
+            yield name, decode(require_content(content), CommitTrial)
+        except (msgspec.MsgspecError, ValueError) as error:
+            hint = "delete that file; the search then continues without that run"
+            raise JournalDamaged(f"{store.where}/{name} is not a valid bisect run: {error}", hint=hint) from error

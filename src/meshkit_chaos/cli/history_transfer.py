@@ -16,11 +16,13 @@ from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
+from meshkit_chaos.gate.commit_name_resolution import full_hash
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence
 from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.git_branch_store import GitBranchStore
 from meshkit_chaos.history.member_log_archives import read_logs
+from meshkit_chaos.history.old_passes import PassWindow
 from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA, area_of, new_area_name, normalise_repository_url
 from meshkit_chaos.history.project_registry import (
     RemoteArea,
@@ -64,8 +66,23 @@ def push_command(remote: str, history: str, artifacts: str | None, form: str) ->
     "--since",
     metavar="DURATION",
     help="Pull only invocations from the last DURATION, such as 90d. This saves time, because each invocation is evaluated "
-    "again.",
+    "again. A gate then misses older failures, so use --passes-since before `gate check`.",
 )
+@click.option(
+    "--passes-since",
+    metavar="DURATION",
+    help="Skip invocations that passed entirely and are older than DURATION, such as 30d. Failures and the last results of "
+    "each scenario are pulled at any age.",
+)
+@click.option(
+    "--commit",
+    "commits",
+    metavar="COMMIT",
+    multiple=True,
+    help="With --passes-since, pull every result of COMMIT, the commit that the gate will check. Repeatable. The default is "
+    "all commits that were tested within DURATION.",
+)
+@click.option("--no-logs", is_flag=True, help="Do not pull the members' logs.")
 @click.option(
     "--documents",
     "--reports",
@@ -74,18 +91,35 @@ def push_command(remote: str, history: str, artifacts: str | None, form: str) ->
     help="Also generate the report and the other result files for each invocation.",
 )
 @FORMAT
-def pull_command(remote: str, history: str, artifacts: str | None, since: str | None, documents: bool, form: str) -> int:
+def pull_command(
+    *,
+    remote: str,
+    history: str,
+    artifacts: str | None,
+    since: str | None,
+    passes_since: str | None,
+    commits: tuple[str, ...],
+    no_logs: bool,
+    documents: bool,
+    form: str,
+) -> int:
     """Download the results that REMOTE has and this history does not. Results that you pruned here are not restored.
 
     An altered bundle is reported and rejected, and the rest is imported. The command then exits with code 2.
     """
+    if since and passes_since:
+        raise UsageError("--since and --passes-since cannot be combined", hint="remove --since, which also skips failures")
+    window = parse_duration_option(passes_since, option="--passes-since") if passes_since else None
+    labels = tuple(label for commit in commits if commit.strip() for label in (commit, full_hash(commit.strip(), Path())))
     with (
         open_history(history, artifacts=artifacts, make=True) as opened,
         _open_project_area(remote, opened, register=False) as shelf,
     ):
         oldest = opened.clock.wall_ns() - parse_duration_option(since, option="--since").ns if since else 0
         make = render_reports if documents else no_documents
-        return _print_transfer(pull(opened, shelf, since=oldest, documents=make), f"pulled from {shelf.where}", form)
+        passes = None if window is None else PassWindow(since=opened.clock.wall_ns() - window.ns, commits=labels)
+        pulled = pull(opened, shelf, since=oldest, passes=passes, logs=not no_logs, documents=make)
+        return _print_transfer(pulled, f"pulled from {shelf.where}", form)
 
 
 @contextmanager

@@ -5,8 +5,11 @@ Raises HistoryProblem if git is missing, times out or fails. The message quotes 
 
 from __future__ import annotations
 
+import io
 import os
 import subprocess
+import tempfile
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -51,10 +54,34 @@ class BareRepository:
         """Run a git command and return its output as stripped text, such as an object id."""
         return self.run(*arguments, data=data).decode().strip()
 
-    def try_run(self, *arguments: str) -> str:
+    def try_run(self, *arguments: str, data: bytes = b"") -> str:
         """Run a git command and return its error message, or an empty string if it succeeded."""
-        process = self._run_process(*arguments)
+        process = self._run_process(*arguments, data=data)
         return "" if process.returncode == 0 else _error_message(process)
+
+    def object_sizes(self) -> dict[str, int]:
+        """Return the size of each local object by id. Unlike a query for one object, this never starts a download."""
+        lines = self.run_for_text("cat-file", "--batch-all-objects", "--batch-check=%(objectname) %(objectsize)").splitlines()
+        return {name: int(size) for name, size in map(str.split, lines)}
+
+    def read_blobs(self, blobs: Iterable[str]) -> dict[str, bytes]:
+        """Return the contents of local blobs by id."""
+        request = "".join(f"{blob}\n" for blob in blobs).encode()
+        output, found = io.BytesIO(self.run("cat-file", "--batch", data=request, action="read")), {}
+        while header := output.readline().decode():
+            blob, _, size = header.split()
+            found[blob] = output.read(int(size))
+            output.readline()
+        return found
+
+    def write_blobs(self, contents: Iterable[bytes]) -> list[str]:
+        """Store blobs, and return their ids in order."""
+        with tempfile.TemporaryDirectory(dir=self._folder) as folder:
+            paths = []
+            for number, data in enumerate(contents):
+                Path(folder, str(number)).write_bytes(data)
+                paths.append(f"{Path(folder).name}/{number}\n")
+            return self.run_for_text("hash-object", "-w", "--no-filters", "--stdin-paths", data="".join(paths).encode()).split()
 
     def _run_process(self, *arguments: str, data: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         """Run git without checking its exit code. Raises HistoryProblem if git is missing or times out."""

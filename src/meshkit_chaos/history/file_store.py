@@ -11,15 +11,19 @@ import os
 import re
 import secrets
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, Protocol, runtime_checkable
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_file_classification import digest
 
 MAX_FILE_BYTES: Final = 256 * 2**20
 """The size limit for one stored file. Anything larger was not written by this program."""
+BATCH_BYTES: Final = 64 * 2**20
+"""The size at which a batch of files in memory is full."""
+FileOrProblem = tuple[str, bytes | HistoryProblem]
+"""A file's name, with its bytes or the reason why it cannot be read."""
 _NAME: Final = re.compile(r"[a-z0-9][A-Za-z0-9_-]*(?:/[A-Za-z0-9][A-Za-z0-9_.-]*)*")
 
 
@@ -54,6 +58,35 @@ class Store(FileStore, Protocol):
     def remove(self, name: str) -> None:
         """Delete a file from the store."""
         ...
+
+
+@runtime_checkable
+class BatchReader(Protocol):
+    """A store that reads many files together faster than one at a time."""
+
+    def read_many(self, names: Sequence[str]) -> Iterator[FileOrProblem]:
+        """Yield the named files in order."""
+        ...
+
+
+def read_files(store: FileStore, names: Sequence[str]) -> Iterator[FileOrProblem]:
+    """Yield the named files in order, in the fastest way that the store has. Raises HistoryProblem if a whole batch fails."""
+    return store.read_many(names) if isinstance(store, BatchReader) else (try_read(store, name) for name in names)
+
+
+def try_read(store: FileStore, name: str) -> FileOrProblem:
+    """Read a file, and return any problem instead of raising it."""
+    try:
+        return name, store.read(name)
+    except HistoryProblem as problem:
+        return name, problem
+
+
+def require_content(content: bytes | HistoryProblem) -> bytes:
+    """Return the bytes of a file from ``read_files``, or raise its problem."""
+    if isinstance(content, HistoryProblem):
+        raise content
+    return content
 
 
 def is_safe_name(name: str) -> bool:

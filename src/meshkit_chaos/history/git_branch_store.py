@@ -10,14 +10,14 @@ from __future__ import annotations
 import re
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.git import without_password
 from meshkit_chaos.history.bare_git_repository import BareRepository, resolve_remote
-from meshkit_chaos.history.file_store import check_file_size, is_safe_name
+from meshkit_chaos.history.file_store import BATCH_BYTES, FileOrProblem, check_file_size, is_safe_name, require_content
 
 SCHEME: Final = "git:"
 DEFAULT_BRANCH: Final = "chaos-history"
@@ -31,9 +31,12 @@ _LOCAL_REF: Final = "refs/kept/history"
 _PARTIAL_CLONE_CONFIG: Final = {
     "core.repositoryformatversion": "1",
     "extensions.partialClone": "there",
+    "gc.auto": "0",
     "remote.there.promisor": "true",
     "remote.there.partialclonefilter": "blob:none",
 }
+_FETCH_BLOBS: Final = ("-c", "fetch.negotiationAlgorithm=noop", "fetch", "--quiet", "--no-tags", "--stdin", "there")
+"""Negotiation is off, because a server assumes that a client with a commit also has that commit's blobs."""
 _MAX_PUSH_ATTEMPTS: Final = 40
 
 
@@ -42,7 +45,7 @@ class GitBranchStore:
 
     PLACE is a path, a URL, or the name of a remote of the current repository. ``scratch`` is an empty directory that the caller
     removes. If the server supports it, names are fetched without contents, so that pushing to a large history stays cheap.
-    Contents are fetched by the first ``read``.
+    Contents are fetched when they are read, with one fetch for each call of ``read`` or ``read_many``.
     """
 
     def __init__(self, location: str, *, scratch: Path) -> None:
@@ -65,28 +68,49 @@ class GitBranchStore:
 
     def names(self) -> frozenset[str]:
         """Fetch the branch and return the names of its history files."""
-        self._known = None
-        return frozenset(self._blobs_by_name())
+        return frozenset(self._refresh())
 
     def read(self, name: str) -> bytes:
         """Return the bytes of a file in the git branch. Raises HistoryProblem if it is missing or too large."""
-        blob = self._blobs_by_name().get(name)
-        if blob is None:
+        return require_content(dict(self.read_many([name]))[name])
+
+    def read_many(self, names: Sequence[str]) -> Iterator[FileOrProblem]:
+        """Download files with one fetch, and yield them in order. Raises HistoryProblem if the fetch fails."""
+        if not names:
+            return
+        blobs = self._refresh() if self._known is None else self._known
+        git = self._repository_with({blobs[name] for name in names if name in blobs})
+        sizes = git.object_sizes()
+        batch: list[tuple[str, str | HistoryProblem]] = []
+        total = 0
+        for number, name in enumerate(names, 1):
+            try:
+                total += self._checked_size(name, sizes.get(blobs.get(name, "")))
+                batch.append((name, blobs[name]))
+            except HistoryProblem as problem:
+                batch.append((name, problem))
+            if total >= BATCH_BYTES or number == len(names):
+                contents = git.read_blobs(blob for _, blob in batch if isinstance(blob, str))
+                yield from ((file, contents[blob] if isinstance(blob, str) else blob) for file, blob in batch)
+                batch, total = [], 0
+
+    def _checked_size(self, name: str, size: int | None) -> int:
+        """Return a file's size. Raises HistoryProblem if the file is missing or too large."""
+        if size is None:
             raise HistoryProblem(f"{self.where} contains no {name[:200]}")
-        contents = self._contents_repository()
-        check_file_size(int(contents.run_for_text("cat-file", "-s", blob)), f"{self.where}/{name}")
-        return contents.run("cat-file", "blob", blob, action="read")
+        check_file_size(size, f"{self.where}/{name}")
+        return size
 
     def add(self, files: Mapping[str, bytes]) -> int:
         """Push the files that the branch lacks as one commit, and return their number.
 
         If another job pushed in the meantime, its commit is kept and the push is retried on top of it.
         """
-        written = {name: self._git.run_for_text("hash-object", "-w", "--stdin", data=data) for name, data in files.items()}
+        written = dict(zip(files, self._git.write_blobs(files.values()), strict=True))
         error = ""
         for attempt in range(_MAX_PUSH_ATTEMPTS):
-            self._known = None
-            missing = {name: blob for name, blob in written.items() if name not in self._blobs_by_name()}
+            known = self._refresh()
+            missing = {name: blob for name, blob in written.items() if name not in known}
             if not missing:
                 return 0
             parent = self._tip
@@ -99,13 +123,13 @@ class GitBranchStore:
             time.sleep(secrets.randbelow(50 * (attempt + 1)) / 1000)
         raise self._git.problem(f"pushed to, because other jobs pushed first {_MAX_PUSH_ATTEMPTS} times", error)
 
-    def _blobs_by_name(self) -> dict[str, str]:
-        """Return the blob id of each history file by name, cached from the last fetch."""
-        if self._known is None:
-            self._tip = self._remote_tip()
-            if self._tip is not None:
-                self._tip = self._fetch(self._git, "there", "--filter=blob:none")
-            self._known = self._list_fetched_files() if self._tip is not None else {}
+    def _refresh(self) -> dict[str, str]:
+        """Fetch the branch's file names if the branch has moved, and return the blob id of each history file by name."""
+        tip = self._remote_tip()
+        if self._known is None or tip != self._tip:
+            tip = tip and self._fetch(self._git, "there", "--filter=blob:none")
+            self._known = self._list_fetched_files() if tip else {}
+            self._tip = tip
         return self._known
 
     def _remote_tip(self) -> str | None:
@@ -113,10 +137,18 @@ class GitBranchStore:
         lines = self._git.run("ls-remote", "--heads", "there", f"refs/heads/{self._branch}", action="reached").decode().split()
         return lines[0] if lines else None
 
-    def _contents_repository(self) -> BareRepository:
-        """Return a local repository with the contents of the branch's files, fetching them on first use."""
+    def _repository_with(self, blobs: set[str]) -> BareRepository:
+        """Fetch the blobs that are not local yet, and return the repository that has them.
+
+        A server without filters has already sent every blob with the names. If a server has filters but rejects requests for
+        single blobs, the branch's tip is fetched in full.
+        """
         if self._contents is None:
+            request = "".join(f"{blob}\n" for blob in sorted(blobs - self._git.object_sizes().keys()))
+            if not request or not self._git.try_run(*_FETCH_BLOBS, data=request.encode()):
+                return self._git
             self._contents = BareRepository(self._scratch / "contents", where=self.where)
+        if blobs - self._contents.object_sizes().keys():
             self._fetch(self._contents, self.url)
         return self._contents
 

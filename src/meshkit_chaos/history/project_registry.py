@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from posixpath import normpath
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
@@ -11,7 +11,7 @@ import msgspec
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import portable_sql_execution, schema_compatibility_checks
-from meshkit_chaos.history.file_store import FileStore, Store
+from meshkit_chaos.history.file_store import FileOrProblem, FileStore, Store, read_files, require_content
 from meshkit_chaos.history.project_identity_and_namespaces import (
     MAIN_AREA,
     PROJECT_VARIABLE,
@@ -72,7 +72,8 @@ def register_in_index(database: Database, project: Project) -> list[Project]:
 
 def projects_in_remote(remote: FileStore) -> list[Project]:
     """Return the projects that are registered in a remote, in order of registration."""
-    return [_decode_project(remote.read(name)) for name in sorted(filter(_ENTRY.fullmatch, remote.names()))]
+    entries = read_files(remote, sorted(filter(_ENTRY.fullmatch, remote.names())))
+    return [_decode_project(require_content(content)) for _, content in entries]
 
 
 def register_in_remote(remote: FileStore, project: Project) -> list[Project]:
@@ -204,6 +205,11 @@ class RemoteArea(Generic[_StoreT]):
     def read(self, name: str) -> bytes:
         """Return the bytes of one of this project's files in the shared store."""
         return self._store.read(self._prefix + name)
+
+    def read_many(self, names: Sequence[str]) -> Iterator[FileOrProblem]:
+        """Yield the named files of this project in order."""
+        for name, content in read_files(self._store, [self._prefix + name for name in names]):
+            yield name.removeprefix(self._prefix), content
 
     def add(self, files: Mapping[str, bytes]) -> int:
         """Store the files that do not exist yet in this project's directory, and return how many were added."""

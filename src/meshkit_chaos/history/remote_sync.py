@@ -8,19 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Final
 
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.history.evidence_archives import parse_bundle_name
-from meshkit_chaos.history.file_store import FileStore
+from meshkit_chaos.history.file_store import BATCH_BYTES, FileStore, read_files, require_content
 from meshkit_chaos.history.gate_decision_file_names import decided_at, verify_decision_file
 from meshkit_chaos.history.member_log_archives import bundle_of_logs, log_archive_name
 from meshkit_chaos.history.notification_delivery_files import is_delivery, read_delivery
+from meshkit_chaos.history.old_passes import OldPasses, PassWindow
+from meshkit_chaos.history.pass_markers import missing_markers
 from meshkit_chaos.history.result_import_and_storage import DocumentRenderer, History, no_documents
 from meshkit_chaos.history.run_invalidations import is_mark
 from meshkit_chaos.history.unindexed_files import unindexed_bundles
-
-_BATCH_BYTES: Final = 64 * 2**20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,15 +50,24 @@ def push(history: History, remote: FileStore) -> TransferReport:
     lacking = sorted(name for name in local_names if name not in remote_names)
     rejected: list[tuple[str, str]] = []
     sent: list[str] = []
+    markers = missing_markers(history, remote_names)
     for batch in _read_in_batches(history.store, lacking, rejected):
-        remote.add(batch)
+        remote.add(batch if sent else batch | markers)
         sent += batch
-    marks, deliveries = sum(map(is_mark, sent)), sum(map(is_delivery, sent))
-    logs = sum(bundle_of_logs(name) is not None for name in sent)
-    decisions = sum(decided_at(name) is not None for name in sent)
-    invocations = len(sent) - marks - deliveries - logs - decisions
+    if markers and not sent:
+        remote.add(markers)
+    return _count_files(sent, rejected)
+
+
+def _count_files(names: list[str], rejected: list[tuple[str, str]]) -> TransferReport:
+    """Count the transferred files by type."""
     return TransferReport(
-        invocations=invocations, marks=marks, deliveries=deliveries, logs=logs, decisions=decisions, refused=tuple(rejected)
+        invocations=sum(parse_bundle_name(name) is not None for name in names),
+        marks=sum(map(is_mark, names)),
+        deliveries=sum(map(is_delivery, names)),
+        logs=sum(bundle_of_logs(name) is not None for name in names),
+        decisions=sum(decided_at(name) is not None for name in names),
+        refused=tuple(rejected),
     )
 
 
@@ -82,64 +90,85 @@ def _read_in_batches(store: FileStore, names: Iterable[str], rejected: list[tupl
             batch[name] = store.read(name)
         except ChaosError as error:
             rejected.append((name, error.message))
-        if sum(map(len, batch.values())) >= _BATCH_BYTES:
+        if sum(map(len, batch.values())) >= BATCH_BYTES:
             yield batch
             batch = {}
     if batch:
         yield batch
 
 
-def pull(history: History, remote: FileStore, *, since: int = 0, documents: DocumentRenderer = no_documents) -> TransferReport:
+def pull(
+    history: History,
+    remote: FileStore,
+    *,
+    since: int = 0,
+    passes: PassWindow | None = None,
+    logs: bool = True,
+    documents: DocumentRenderer = no_documents,
+) -> TransferReport:
     """Import the files that a remote has and the local run history lacks.
 
     Only invocations that started at or after ``since`` (ns since the epoch) are imported, but run invalidations, notification
-    records and gate decisions of any age. Logs are only imported together with their evidence archive, so pruned logs do not
-    come back. Raises HistoryProblem if the remote cannot be listed.
+    records and gate decisions of any age. With ``passes``, old passing invocations are skipped unless they are needed. Logs are
+    only imported together with their evidence archive, so pruned logs do not come back. Raises HistoryProblem if the remote
+    cannot be listed.
     """
     remote_names = remote.names()
-    new = sorted(remote_names - _already_imported(history))
+    new = remote_names - _already_imported(history)
     pruned = history.pruned_invocations()
-    invocations, marks, decisions = 0, 0, 0
-    logs: list[str] = []
-    delivery_files: dict[str, bytes] = {}
-    rejected: list[tuple[str, str]] = []
-    for name in new:
-        try:
-            bundle = parse_bundle_name(name)
-            if bundle is not None and bundle.invocation not in pruned and bundle.started_ms >= since // 10**6:
-                imported = history.add_bundle(name, remote.read(name), documents=documents).status in ("new", "grew")
-                invocations += imported
-                logs += [log_archive_name(name)] if imported and log_archive_name(name) in remote_names else []
-            elif is_mark(name):
-                marks += history.add_mark(name, remote.read(name))
-            elif decided_at(name) is not None:
-                decisions += history.store.add({name: verify_decision_file(name, remote.read(name))})
-            elif is_delivery(name):
-                data = remote.read(name)
-                read_delivery(name, data)
-                delivery_files[name] = data
-        except ChaosError as error:
-            rejected.append((name, error.message))
-    history.add_deliveries(delivery_files)
-    log_count = sum(_pull_logs(history, remote, name, rejected) for name in logs)
-    return TransferReport(
-        invocations=invocations,
-        marks=marks,
-        deliveries=len(delivery_files),
-        logs=log_count,
-        decisions=decisions,
-        refused=tuple(rejected),
-    )
+    bundles = {
+        bundle.name
+        for bundle in map(parse_bundle_name, new)
+        if bundle and bundle.invocation not in pruned and bundle.started_ms >= since // 10**6
+    }
+    records = {name for name in new if is_mark(name) or is_delivery(name) or decided_at(name) is not None}
+    old = OldPasses(remote, remote_names, passes) if passes else None
+    skipped = bundles & old.bundles if old else set()
+    importer = _Importer(history, remote, documents)
+    importer.download(records | (bundles - skipped))
+    while old and skipped and (needed := skipped & old.needed_by(history)):
+        importer.download(needed)
+        skipped -= needed
+    if logs:
+        importer.download(remote_names & {log_archive_name(name) for name in importer.added if name in bundles})
+    return _count_files(importer.added, importer.rejected)
 
 
-def _pull_logs(history: History, remote: FileStore, name: str, rejected: list[tuple[str, str]]) -> bool:
-    """Import one log archive and return whether that succeeded. A failure is appended to ``rejected``."""
-    try:
-        history.add_logs(name, remote.read(name))
-    except ChaosError as error:
-        rejected.append((name, error.message))
-        return False
-    return True
+class _Importer:
+    """Imports a remote's files into a history, and records the names of the added and the rejected ones."""
+
+    def __init__(self, history: History, remote: FileStore, documents: DocumentRenderer) -> None:
+        self._history, self._remote, self._documents = history, remote, documents
+        self.added: list[str] = []
+        self.rejected: list[tuple[str, str]] = []
+
+    def download(self, names: Iterable[str]) -> None:
+        """Download and import files. Delivery records are imported together, in one transaction."""
+        deliveries: dict[str, bytes] = {}
+        for name, content in read_files(self._remote, sorted(names)):
+            try:
+                data = require_content(content)
+                if is_delivery(name):
+                    read_delivery(name, data)
+                    deliveries[name] = data
+                elif self._import_file(name, data):
+                    self.added.append(name)
+            except ChaosError as error:
+                self.rejected.append((name, error.message))
+        if deliveries:
+            self._history.add_deliveries(deliveries)
+            self.added += deliveries
+
+    def _import_file(self, name: str, data: bytes) -> bool:
+        """Import a mark, a decision, a log archive or a bundle, and return whether it is new."""
+        if is_mark(name):
+            return self._history.add_mark(name, data)
+        if decided_at(name) is not None:
+            return bool(self._history.store.add({name: verify_decision_file(name, data)}))
+        if bundle_of_logs(name) is not None:
+            self._history.add_logs(name, data)
+            return True
+        return self._history.add_bundle(name, data, documents=self._documents).status in ("new", "grew")
 
 
 def _already_imported(history: History) -> frozenset[str]:

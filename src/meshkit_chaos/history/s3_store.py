@@ -8,18 +8,20 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.file_store import check_file_size, is_safe_name
+from meshkit_chaos.history.file_store import FileOrProblem, check_file_size, is_safe_name, try_read
 from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry
 
 if TYPE_CHECKING:
     from obstore.store import RetryConfig, S3Store
 
 SCHEME: Final = "s3://"
+_PARALLEL_READS: Final = 16
 _RETRIES: Final[RetryConfig] = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)}
 _TRANSIENT_ERROR: Final = re.compile(r"HTTP error|status code: (?:5\d\d|408|429)")
 """Matches obstore's messages for no response, and for a response that means "try again later"."""
@@ -58,6 +60,12 @@ class BucketStore:
             response = obstore.get(self._store, name)
             check_file_size(response.meta["size"], f"{self._url}/{name}")
             return bytes(response.bytes())
+
+    def read_many(self, names: Sequence[str]) -> Iterator[FileOrProblem]:
+        """Download files in parallel, because S3 has no request for several objects, and yield them in order."""
+        with ThreadPoolExecutor(_PARALLEL_READS) as pool:
+            for start in range(0, len(names), _PARALLEL_READS):
+                yield from pool.map(lambda name: try_read(self, name), names[start : start + _PARALLEL_READS])
 
     def add(self, files: Mapping[str, bytes]) -> int:
         """Upload the files that the S3 bucket lacks, and return how many were uploaded."""

@@ -1,0 +1,28 @@
+"""The period from which a gate policy needs every passing result."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.slo import Duration
+
+_MINIMUM: Final = Duration.parse("30d")
+"""Longer than the gate's fixed periods: 14 days for digests, and ten nights for timing-dependent failures."""
+_DAY: Final = Duration.parse("1d")
+
+
+def pass_window(policy: Policy) -> Duration | None:
+    """Return the value of ``history pull --passes-since`` for a policy, or None if the policy needs the whole history.
+
+    A comparison with earlier releases needs the whole history, because a baseline can have any age.
+    """
+    if any(requirement.regression for requirement in policy.requirements):
+        return None
+    periods = [
+        *(requirement.fresh.ns for requirement in policy.requirements),
+        *(requirement.failures.nights * _DAY.ns for requirement in policy.requirements if requirement.failures),
+        *(period.ns for period in policy.exercised_within.values()),
+        policy.nightly.grace.ns if policy.nightly else 0,
+    ]
+    return Duration(max(_MINIMUM.ns, max(periods) + _DAY.ns))  # the extra day allows for clocks that differ
