@@ -9,6 +9,8 @@ from meshkit_chaos.slo import Duration
 
 _MINIMUM: Final = Duration.parse("30d")
 """Longer than the gate's fixed periods: 14 days for digests, and ten nights for timing-dependent failures."""
+_MAXIMUM: Final = Duration.parse("365d")
+"""Options accept no duration of more than a year."""
 _DAY: Final = Duration.parse("1d")
 
 
@@ -25,4 +27,5 @@ def pass_window(policy: Policy) -> Duration | None:
         *(period.ns for period in policy.exercised_within.values()),
         policy.nightly.grace.ns if policy.nightly else 0,
     ]
-    return Duration(max(_MINIMUM.ns, max(periods) + _DAY.ns))  # the extra day allows for clocks that differ
+    window = max(_MINIMUM.ns, max(periods) + _DAY.ns)  # the extra day allows for clocks that differ
+    return Duration(window) if window <= _MAXIMUM.ns else None
