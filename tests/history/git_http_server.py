@@ -8,8 +8,17 @@ import subprocess
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+
+
+@dataclass
+class Traffic:
+    """The number of requests that a server answered, and the bytes of their bodies in both directions."""
+
+    requests: int = 0
+    size: int = 0
 
 
 def token_in(header: str) -> str:
@@ -19,7 +28,7 @@ def token_in(header: str) -> str:
 
 
 @contextmanager
-def serve_git(root: Path, *, token: str) -> Iterator[str]:
+def serve_git(root: Path, *, token: str, traffic: Traffic | None = None) -> Iterator[str]:
     """Serve the repositories below ``root``, and yield the server's URL. Like GitHub, it rejects a duplicate header."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -42,6 +51,9 @@ def serve_git(root: Path, *, token: str) -> Iterator[str]:
                 "HTTP_CONTENT_ENCODING": self.headers.get("Content-Encoding", ""),
             }
             reply = subprocess.run(["git", "http-backend"], input=request, env=variables, capture_output=True, check=False)
+            if traffic is not None:
+                traffic.requests += 1
+                traffic.size += len(request) + len(reply.stdout)
             self.wfile.write(b"HTTP/1.0 " + (b"" if reply.stdout.startswith(b"Status: ") else b"200 OK\r\n"))
             self.wfile.write(reply.stdout.removeprefix(b"Status: "))
 

@@ -7,6 +7,7 @@ time, and ``simulate_crash`` truncates its journal. ``open_test_history`` opens 
 from __future__ import annotations
 
 import functools
+import json
 import re
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -60,6 +61,15 @@ def make_variant(evidence: Mapping[str, bytes], number: int, *, subject: str = "
     renamed = {name: _replace_ids(data, new) if name.endswith(".jsonl") else data for name, data in evidence.items()}
     later = re.sub(rb'"wall_ns":\d+', b'"wall_ns":%d' % clock.wall_ns(), renamed[LOG])
     return {**renamed, LOG: later.replace(b'"subject":{"version":"1"}', b'"subject":{"version":"%b"}' % subject.encode())}
+
+
+def add_invocation(history: History, evidence: Mapping[str, bytes], *, at: int, **labels: str) -> str:
+    """Import a copy of the evidence that started at ``at`` (ns) with these subject labels, and return its id."""
+    copy = make_variant(evidence, (at - START) // SECOND)
+    subject = json.dumps(labels, separators=(",", ":"), sort_keys=True).encode()
+    copy[LOG] = re.sub(rb'"subject":\{[^}]*\}', b'"subject":' + subject, copy[LOG])
+    with tempfile.TemporaryDirectory() as folder:
+        return history.add(write_results_dir(copy, Path(folder))).invocation
 
 
 def _replace_ids(data: bytes, new: Mapping[str, str]) -> bytes:

@@ -8,10 +8,22 @@ from pathlib import Path
 
 import pytest
 from bucket_server import BUCKET, run_s3_server, s3_variables
-from history_builder import START, all_results, evidence_of, make_variant, open_test_history, simulate_crash, write_results_dir
+from history_builder import (
+    SECOND,
+    START,
+    TWO_SCENARIOS,
+    add_invocation,
+    all_results,
+    evidence_of,
+    make_variant,
+    open_test_history,
+    simulate_crash,
+    write_results_dir,
+)
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.old_passes import NEWEST_ON_BRANCH, PassWindow
 from meshkit_chaos.history.remote_sync import TransferReport, pull, push
 from meshkit_chaos.history.s3_store import BucketStore
 from meshkit_chaos.history.storage_url_opener import open_history_at, open_remote_store
@@ -49,6 +61,18 @@ def test_push_and_pull_through_a_bucket_copy_the_history(remote: str, tmp_path: 
         assert push(source, store) == TransferReport()
         assert pull(target, store) == TransferReport(invocations=3, marks=1)
         assert all_results(target) == all_results(source)
+
+
+def test_old_passes_in_a_bucket_are_skipped(remote: str, tmp_path: Path) -> None:
+    """A partial pull takes the old failure and the newest passes, and a full pull then adds the rest."""
+    with open_test_history(tmp_path / "here") as source, open_test_history(tmp_path / "there") as target:
+        failed = add_invocation(source, evidence_of(TWO_SCENARIOS), at=START)
+        for number in range(1, NEWEST_ON_BRANCH + 4):
+            add_invocation(source, evidence_of(), at=START + number * SECOND)
+        push(source, BucketStore(remote))
+        pull(target, BucketStore(remote), passes=PassWindow(since=START + 100 * SECOND))
+        assert failed in target.bundles()
+        assert pull(target, BucketStore(remote)) == TransferReport(invocations=3)
 
 
 def test_artifacts_can_be_stored_in_a_bucket(remote: str, tmp_path: Path) -> None:

@@ -121,3 +121,16 @@ def test_both_versions_notify_each_cause_once(location: str, tmp_path: Path, fir
     assert (len(tracker.issues), len(chat.messages)) == (len(CAUSES), len(CAUSES))
     with open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
         assert (len(history.invocations()), verify_history(history).problems) == (len(outs), ())
+
+
+@pytest.mark.parametrize("scheme", ["", "git:"])
+def test_first_release_shares_a_remote_with_pass_markers(first: Path, tmp_path: Path, scheme: str) -> None:
+    """Each version pushes a pass, and pulls the other's without errors."""
+    if scheme:
+        subprocess.run(["git", "init", "--quiet", "--bare", tmp_path / "remote"], check=True)
+    remote = f"{scheme}{tmp_path / 'remote'}"
+    for number, source in enumerate((ROOT / "src", first, ROOT / "src")):
+        out = write_results_dir(make_variant(evidence_of(), number), tmp_path / str(number) / "out")
+        assert run_with_version(source, out.parent, "h", "history", "pull", remote).startswith(f"{number} invocation")
+        run_with_version(source, out.parent, "h", "history", "import", "out")
+        assert run_with_version(source, out.parent, "h", "history", "push", remote).startswith("1 invocation")

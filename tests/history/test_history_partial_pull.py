@@ -1,0 +1,250 @@
+"""``history pull --passes-since`` skips old passes without changing what the gate and the notifications see."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+from random import Random
+
+import pytest
+from history_builder import (
+    LOG,
+    SECOND,
+    START,
+    add_invocation,
+    make_variant,
+    open_test_history,
+    simulate_crash,
+    write_results_dir,
+)
+from in_process_cli import command
+from life_model import MESH, SCENARIO, SCENARIOS
+from life_oracle import Scenario
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.gate import policy_and_override_reading
+from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS
+from meshkit_chaos.gate.history_window import pass_window
+from meshkit_chaos.gate.policy_data_model import FailureLimit, Policy, Requirement
+from meshkit_chaos.gate.scenario_filter_by_branch import MAX_SEARCHED_INVOCATIONS
+from meshkit_chaos.history import old_passes
+from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.evidence_archives import collect_evidence
+from meshkit_chaos.history.file_store import FolderStore
+from meshkit_chaos.history.member_log_archives import log_archive_name
+from meshkit_chaos.history.remote_sync import push
+from meshkit_chaos.notify.recurring_failure_history import BRANCH_RESULT_LIMIT, TOTAL_RESULT_LIMIT
+from meshkit_chaos.slo import Duration
+
+DAY = 86_400 * SECOND
+POLICY = 'version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ["*"]%s}]\n'
+
+
+def days_ago(days):
+    return SystemClock().wall_ns() - int(days * DAY)
+
+
+def pull_into(history, *options, remote="remote"):
+    """Pull with the command, and return the ids of the history's invocations."""
+    done = command("history", "pull", remote, "--history", history, *options)
+    assert done.code == 0, done.err
+    with open_test_history(Path(history)) as opened:
+        return set(opened.bundles())
+
+
+def git(*arguments):
+    words = ["git", "-c", "user.name=Jo", "-c", "user.email=jo@example.org", *arguments]
+    return subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
+
+
+def write_project(*, limit=2, takes=1, scenario="leader-killed"):
+    Path("mesh.yaml").write_text(MESH % takes)
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS + SCENARIO.format(one=Scenario(0, scenario, limit)))
+
+
+@pytest.fixture(scope="module")
+def recorded(tmp_path_factory):
+    """The evidence of each type of invocation. ``raised`` passes only because its limit is higher."""
+    changes = {"pass": {}, "fail": {"takes": 3}, "raised": {"takes": 3, "limit": 5}, "other": {"scenario": "other"}}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(tmp_path_factory.mktemp("recorded"))
+        patch.setenv("MESHKIT_CHAOS_STATE", str(Path("state").absolute()))
+        for name, change in changes.items():
+            write_project(**change)
+            file = shutil.copy("chaos-scenarios.yaml", "generated.yaml") if name == "other" else "chaos-scenarios.yaml"
+            assert command("run", "--file", file, "--out", name, "--seed", 1, "--subject", "version=1").code == (name == "fail")
+        return {name: collect_evidence(Path(name)) for name in changes}
+
+
+@pytest.fixture(scope="module")
+def green_nights(recorded, tmp_path_factory):
+    """A remote with passes from 1 to 65 days ago, and their ids, newest first."""
+    folder = tmp_path_factory.mktemp("green")
+    with open_test_history(folder / "source") as history:
+        ids = [
+            add_invocation(history, recorded["pass"], at=days_ago(day), branch="main", commit=f"{day:07d}abc")
+            for day in range(1, 66)
+        ]
+        push(history, FolderStore(folder / "remote"))
+    return folder / "remote", ids
+
+
+@pytest.fixture
+def nights(green_nights, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    shutil.copytree(green_nights[0], "remote")
+    return green_nights[1]
+
+
+def publish(evidence, *, age, branch="main", **labels):
+    with open_test_history(Path("source")) as history:
+        invocation = add_invocation(history, evidence, at=days_ago(age), branch=branch, **labels)
+        push(history, FolderStore(Path("remote")))
+    return invocation
+
+
+def create_commits(count, requirement=""):
+    write_project()
+    Path("chaos-gate.yaml").write_text(POLICY % requirement)
+    git("init", "--quiet", "--initial-branch=main")
+    for number in range(count):
+        Path("code").write_text(str(number))
+        git("add", "code", "mesh.yaml", "chaos-gate.yaml", "chaos-scenarios.yaml")
+        git("commit", "--message", "Change")
+    return git("rev-list", "HEAD").split()
+
+
+def decide(history, commit, options=("--policy-ref", "main")):
+    done = command("gate", "check", *options, "--history", history, "--subject", f"commit={commit}", "--format", "json")
+    return done.code, [(item["scenario"], item["code"]) for item in json.loads(done.out)["items"]]
+
+
+def test_only_unneeded_passes_are_skipped(nights, recorded):
+    """Failures, crashes, a named commit and the last results of other scenarios, branches and clusters arrive at any age."""
+    needed = {
+        publish(recorded["fail"], age=400),
+        publish(simulate_crash(recorded["pass"]), age=401),
+        publish(recorded["other"], age=402),
+        publish(recorded["pass"], age=403, branch="release/1"),
+        publish(recorded["pass"], age=404, cluster="east"),
+    }
+    assert pull_into("job", "--passes-since", "30d", "--commit", "0000064AB") == {*nights[:60], nights[63], *needed}
+    assert pull_into("job", "--passes-since", "365d") == {*nights, *needed}
+
+
+def test_invalidated_passes_are_replaced(nights, recorded):
+    """An old failure does not move up into the newest results that notifications read."""
+    publish(recorded["fail"], age=400)
+    pull_into("full")
+    with open_test_history(Path("full")) as full:
+        for name in (nights[3], nights[45], nights[60]):
+            full.mark(full.invocation(name)[1][0].runs[0].run, counts=False, reason="bad disk", by="jo")
+        push(full, FolderStore(Path("remote")))
+        assert nights[-1] not in pull_into("job", "--passes-since", "30d")
+        with open_test_history(Path("job")) as job:
+            assert job.results(ResultQuery(newest=TOTAL_RESULT_LIMIT)) == full.results(ResultQuery(newest=TOTAL_RESULT_LIMIT))
+
+
+@pytest.mark.parametrize("crash_is_pushed", [True, False])
+def test_recovered_state_of_a_crash_is_not_skipped(nights, recorded, crash_is_pushed):
+    """An old invocation passes whether its crashed state is in the remote or only in the local history."""
+    whole = make_variant(recorded["pass"], (days_ago(100) - START) // SECOND)
+    whole[LOG] = whole[LOG].replace(b'{"version":"1"}', b'{"branch":"main"}')
+    for name, state in (("first" if crash_is_pushed else "job", simulate_crash(whole)), ("second", whole)):
+        with open_test_history(Path(name)) as history:
+            history.add(write_results_dir(state, Path(f"out-{name}")))
+            if name != "job":
+                push(history, FolderStore(Path("remote")))
+    assert nights[-1] not in pull_into("job", "--passes-since", "1h")
+    with open_test_history(Path("job")) as job:
+        assert {one.verdict for one in job.invocations()} == {"pass"}
+
+
+def test_passes_without_markers_are_pulled_until_a_push_adds_them(nights):
+    """The markers of another version do not count."""
+    next(Path("remote/passes").iterdir()).rename("remote/passes/00000000")
+    assert pull_into("first", "--passes-since", "1h") == set(nights)
+    assert command("history", "push", "remote", "--history", "first").code == 0
+    assert pull_into("second", "--passes-since", "1h") == set(nights[:30])
+
+
+@pytest.mark.parametrize("content", [b"[]", b"\xff"])
+def test_damaged_markers_skip_nothing(nights, content):
+    """A marker whose content does not match its name is ignored."""
+    for marker in Path("remote/passes").rglob("*.json"):
+        marker.write_bytes(content)
+    assert pull_into("job", "--passes-since", "30d") == set(nights)
+
+
+def test_no_logs_does_not_read_log_archives(recorded, tmp_path, monkeypatch):
+    """A damaged log archive is an error only for a pull that takes logs."""
+    monkeypatch.chdir(tmp_path)
+    invocation, remote = publish(recorded["fail"], age=1), FolderStore(Path("remote"))
+    remote.add({log_archive_name(name): b"damaged" for name in remote.names("runs")})
+    assert pull_into("job", "--no-logs") == {invocation}
+    assert command("history", "pull", "remote").code == 2
+
+
+@pytest.mark.parametrize("options", [("soon",), ("-1d",), ("30d", "--since", "30d")])
+def test_invalid_window_is_rejected(tmp_path, options):
+    """The window must be a duration, and excludes ``--since``."""
+    assert command("history", "pull", tmp_path, "--history", tmp_path / "h", "--passes-since", *options).code == 4
+
+
+@pytest.mark.parametrize(("kind", "options"), [("raised", ()), ("raised", ("--commit", "main")), ("fail", ()), ("other", ())])
+def test_old_results_that_close_the_gate_are_pulled(nights, recorded, kind, options):
+    """An old failure, pass under a raised limit, or scenario of a generated file blocks a build that ``--since`` releases."""
+    (commit,) = create_commits(1)
+    publish(recorded[kind], age=200, commit="earlier" if kind == "other" else commit[:9])
+    publish(recorded["pass"], age=0.1, commit=commit)
+    pull_into("job", "--since", "2d")
+    assert decide("job", commit)[0] == 0
+    assert nights[-1] not in pull_into("job", "--passes-since", "30d", *options)
+    assert decide("job", commit)[0] == (1 if kind == "fail" else 2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(2, 30))])
+def test_partial_and_full_pulls_give_the_same_decisions(nights, recorded, seed):
+    """Random results of several commits, branches and clusters are decided alike, with and without ``--policy-ref``."""
+    rng = Random(seed)
+    commits = create_commits(4, rng.choice(["", "", ", runs: 2, fresh: 25d", ", failures: {at_most: 0, nights: 25}"]))
+    for _ in range(12):
+        kind = rng.choices(["pass", "raised", "fail", "other"], [12, 5, 2, 0.5])[0]
+        labels = rng.choice([{}, {}, {}, {"branch": "feature"}, {"cluster": "east"}])
+        publish(recorded[kind], age=rng.randrange(2, 250) + 0.5, commit=rng.choice(commits)[: rng.choice([7, 40])], **labels)
+    for commit in commits[:3]:
+        publish(recorded["pass"], age=rng.random(), commit=commit)
+    everything = pull_into("full")
+    for commit in commits:
+        assert pull_into("job", "--passes-since", "30d", "--commit", commit) < everything
+        for options in ((), ("--policy-ref", "main")):
+            assert decide("job", commit, options) == decide("full", commit, options)
+
+
+def test_enough_results_are_pulled_for_every_reader():
+    """The history cannot import the limits of the gate and the notifications, so it repeats them."""
+    assert max(TOTAL_RESULT_LIMIT, BRANCH_RESULT_LIMIT) <= old_passes.NEWEST_RESULTS
+    assert 2 * MAX_EARLIER_RESULTS <= old_passes.EARLIER_RESULTS
+    assert MAX_SEARCHED_INVOCATIONS <= old_passes.NEWEST_ON_BRANCH
+    assert policy_and_override_reading._RECENT_COMMITS <= old_passes.NEWEST_COMMITS
+
+
+@pytest.mark.parametrize(
+    ("requirement", "exercised", "window"),
+    [
+        ({}, "7d", "30d"),
+        ({}, "365d", None),
+        ({}, "90d", "91d"),
+        ({"fresh": Duration.parse("45d")}, "7d", "46d"),
+        ({"failures": FailureLimit(at_most=1, nights=50)}, "7d", "51d"),
+        ({"regression": True}, "7d", None),
+    ],
+)
+def test_pass_window_covers_every_period_of_the_policy(requirement, exercised, window):
+    """The window is a day longer than the longest period, and a regression check needs the whole history."""
+    requirements = (Requirement(id="plain"), Requirement(id="other", **requirement))
+    policy = Policy(path="", digest="", requirements=requirements, exercised_within={"raft": Duration.parse(exercised)})
+    assert pass_window(policy) == (window and Duration.parse(window))
