@@ -6,7 +6,6 @@ NAME]`` everywhere else. Values too short to distinguish from ordinary text are 
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Mapping
 from functools import cached_property
@@ -18,6 +17,7 @@ import msgspec
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SecretSource
 from meshkit_chaos.secret_encodings import MIN_SECRET_LENGTH, secret_forms
+from meshkit_chaos.secret_variables import read_secret_variable
 from meshkit_chaos.text_files import single_value
 
 _MAX_FILE_BYTES: Final = 64 * 1024
@@ -96,7 +96,7 @@ def read_secret(name: str, source: SecretSource, *, folder: Path) -> str:
 
 
 def _read_from_variable(name: str, variable: str) -> str:
-    value = os.environ.get(variable)
+    value = read_secret_variable(variable)
     if value is None:
         raise CannotRun(
             f"secret {name}: the environment variable {variable} is not set", hint=f"export {variable}, then try again"

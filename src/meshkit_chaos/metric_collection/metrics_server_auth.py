@@ -7,7 +7,6 @@ responses. Raises ``CannotRun`` if a secret or a certificate cannot be read.
 from __future__ import annotations
 
 import base64
-import os
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -21,6 +20,7 @@ from meshkit_chaos.metric_collection.proxy_aware_http_client import create_outgo
 from meshkit_chaos.network.member_http_clients import tls_context
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef, ServerAccess
 from meshkit_chaos.secret_encodings import secret_forms
+from meshkit_chaos.secret_variables import read_secret_variable
 from meshkit_chaos.text_files import single_value
 
 _MAX_CONNECTIONS: Final = 10
@@ -33,7 +33,7 @@ class SourceSecrets:
 
     def __init__(self, *, folder: Path, variables: Mapping[str, str] | None = None) -> None:
         self._folder = folder
-        self._variables = os.environ if variables is None else variables
+        self._variables = variables
         self._known: set[str] = set()
 
     def read(self, reference: SecretRef, *, purpose: str) -> str:
@@ -58,11 +58,11 @@ class SourceSecrets:
     def _load(self, reference: SecretRef, purpose: str) -> str:
         """Read a secret from its environment variable or file. Raises CannotRun if that fails."""
         if reference.env:
-            if reference.env not in self._variables:
+            if (value := read_secret_variable(reference.env, self._variables)) is None:
                 raise CannotRun(
                     f"{purpose}: the environment variable {reference.env} is not set", hint="set it for this command"
                 )
-            return self._variables[reference.env]
+            return value
         path = self._folder / reference.file
         try:
             return single_value(path.read_bytes())
