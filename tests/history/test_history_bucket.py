@@ -111,3 +111,11 @@ def test_bucket_errors_are_reported_without_the_key(remote: str, monkeypatch: py
     monkeypatch.setenv("AWS_ENDPOINT", "http://127.0.0.1:1")
     with pytest.raises(HistoryProblem, match="cannot be written"):
         BucketStore(remote).add({"runs/x": b"x"})
+
+
+@pytest.mark.parametrize("value", ["", "$(UNDEFINED)"])
+def test_empty_variables_count_as_unset(remote: str, monkeypatch: pytest.MonkeyPatch, value: str) -> None:
+    """A pipeline can pass optional variables that the team has not defined."""
+    for name in ("AWS_SESSION_TOKEN", "AWS_REGION", "AWS_ENDPOINT_URL", "AWS_VIRTUAL_HOSTED_STYLE_REQUEST"):
+        monkeypatch.setenv(name, value)
+    assert BucketStore(remote.partition("[")[0]).add({f"runs/{len(value)}": b"x"}) == 1

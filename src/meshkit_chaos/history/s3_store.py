@@ -7,7 +7,9 @@ decides which of two writers came second. Raises UsageError for an invalid addre
 from __future__ import annotations
 
 import contextlib
+import os
 import re
+import threading
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -16,12 +18,17 @@ from typing import TYPE_CHECKING, Final
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.file_store import FileOrProblem, check_file_size, is_safe_name, try_read
 from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry
+from meshkit_chaos.secret_variables import read_secret_variable
 
 if TYPE_CHECKING:
     from obstore.store import RetryConfig, S3Store
 
 SCHEME: Final = "s3://"
 _PARALLEL_READS: Final = 16
+_SETTINGS_HINT: Final = (
+    "check AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that the bucket exists"
+)
+_ENVIRONMENT_LOCK: Final = threading.Lock()
 _RETRIES: Final[RetryConfig] = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)}
 _TRANSIENT_ERROR: Final = re.compile(r"HTTP error|status code: (?:5\d\d|408|429)")
 """Matches obstore's messages for no response, and for a response that means "try again later"."""
@@ -112,21 +119,43 @@ class BucketStore:
         try:
             yield
         except (BaseError, FileNotFoundError, PermissionError) as error:
-            cause = " ".join(str(error).partition("Debug source:")[0].split())[:300]
+            if "BadScheme" in str(error):
+                raise HistoryProblem(
+                    f"{self._url} cannot be {action}: the S3 endpoint does not use TLS",
+                    hint="use an https:// endpoint, or set AWS_ALLOW_HTTP=true to allow an http:// endpoint",
+                ) from error
             problem = HistoryAway if _TRANSIENT_ERROR.search(str(error)) else HistoryProblem
-            raise problem(
-                f"{self._url} cannot be {action}: {cause}",
-                hint="check AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that the bucket exists",
-            ) from error
+            raise problem(f"{self._url} cannot be {action}: {_describe(error)}", hint=_SETTINGS_HINT) from error
+
+
+def _describe(error: Exception) -> str:
+    return " ".join(str(error).partition("Debug source:")[0].split())[:300]
+
+
+@contextlib.contextmanager
+def _without_empty_variables() -> Iterator[None]:
+    """Hide the ``AWS_*`` variables that a pipeline passed without a value. obstore reads the process's environment itself."""
+    with _ENVIRONMENT_LOCK:
+        names = [name for name in os.environ if name.startswith("AWS_") and not read_secret_variable(name)]
+        hidden = {name: os.environ.pop(name) for name in names}
+        try:
+            yield
+        finally:
+            os.environ.update(hidden)
 
 
 def _open_bucket(bucket: str, prefix: str) -> S3Store:
-    """Open an obstore client for a bucket. Raises HistoryProblem if obstore is not installed."""
+    """Open an obstore client for a bucket. Raises HistoryProblem if obstore is not installed, or a setting is invalid."""
     try:
+        from obstore.exceptions import BaseError  # noqa: PLC0415  # optional dependency
         from obstore.store import S3Store  # noqa: PLC0415  # optional dependency
     except ImportError as error:
         raise HistoryProblem(
             "a history in a bucket needs obstore, which is not installed",
             hint="install the extra meshkit-chaos[s3]",
         ) from error
-    return S3Store(bucket, prefix=prefix or None, retry_config=_RETRIES)
+    try:
+        with _without_empty_variables():
+            return S3Store(bucket, prefix=prefix or None, retry_config=_RETRIES)
+    except BaseError as error:
+        raise HistoryProblem(f"the AWS_* variables are invalid: {_describe(error)}", hint=_SETTINGS_HINT) from error
