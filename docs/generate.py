@@ -79,6 +79,7 @@ The [category](exit-codes.md#error-categories) says who can fix it.
 | `MESHKIT_CHAOS_ARTIFACTS` | The default for `--artifacts`. |
 | `AWS_ENDPOINT`, `AWS_REGION`, `AWS_ACCESS_KEY_ID`, … | Settings for `s3://` URLs. Without TLS, set `AWS_ALLOW_HTTP=true`. |
 | `MESHKIT_CHAOS_MACHINE` | If `ignored`, failures count even on [a busy machine](../measuring.md#run-on-a-busy-machine). |
+| `MESHKIT_CHAOS_LFS` | If `download`, `bisect` and `compare` download missing Git LFS objects. The default is `local`. |
 | `MESHKIT_CHAOS_TRACEBACK` | If set, an internal error prints its traceback. |
 """
 

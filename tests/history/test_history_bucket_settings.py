@@ -12,8 +12,6 @@ from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.outage_retry import HistoryAway
 from meshkit_chaos.history.s3_store import BucketStore
 
-pytest.importorskip("obstore")
-
 
 @pytest.fixture
 def endpoint(monkeypatch):

@@ -18,9 +18,15 @@ from typing import Final
 from meshkit_chaos.bisect.commit_range import Commit, CommitRange
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.git import GitUnavailable, call_git, safe_directory_hint, without_password
+from meshkit_chaos.logs import logger
 from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.text_formatting import format_count
 
 MAX_COMMITS: Final = 5000
+LFS_VARIABLE: Final = "MESHKIT_CHAOS_LFS"
+_LFS_POINTER: Final = b"version https://git-lfs.github.com/spec/"
+_LFS_FILTERS: Final = ("-c", "filter.lfs.process=git-lfs filter-process", "-c", "filter.lfs.clean=git-lfs clean -- %f")
+"""A CI checkout may configure the filters only in its own repository, and a submodule's clone does not inherit them."""
 _GIT_TIMEOUT_S: Final = 600
 _MAX_TEXT_LENGTH: Final = 200
 _REVERTS: Final = re.compile(r"^This reverts commit ([0-9a-f]{40,64})", re.MULTILINE)
@@ -104,9 +110,20 @@ class SourceRepository:
         return self.root / self._git_output("rev-parse", "--git-common-dir").removesuffix("\n") / "worktrees"
 
     def check_out(self, commit: Commit, folder: Path, *, variables: Mapping[str, str]) -> None:
-        """Check out a commit and its submodules into a new detached worktree, running git with extra ``variables``."""
+        """Check out a commit and its submodules into a new detached worktree, running git with extra ``variables``.
+
+        Git LFS files whose objects are not local stay pointer files, with a warning, unless the user asked for downloads.
+        """
+        download = _wants_lfs_downloads()
+        variables = {**variables, "GIT_LFS_SKIP_SMUDGE": "1"}
         self._git_output("worktree", "add", "--quiet", "--detach", str(folder), commit.id, variables=variables)
-        self._check_out_submodules(folder, variables)
+        trees = [folder, *self._check_out_submodules(folder, variables)]
+        if missing := [file for tree in trees for file in _fill_lfs_files(tree, variables, download=download)]:
+            logger.warning(
+                f"warning: {commit.short} lacks the content of {format_count(len(missing), 'Git LFS file')}, such as "
+                f"{one_line(str(missing[0].relative_to(folder)))}; if the build needs the content, run `git lfs fetch --all` "
+                f"or set {LFS_VARIABLE}=download, and start again with an empty --out directory"
+            )
 
     def uncommitted_paths(self) -> list[str]:
         """Return the tracked files that differ from the commit that is checked out."""
@@ -120,29 +137,52 @@ class SourceRepository:
             raise UsageError(f"{first.short} and {second.short} have no common ancestor in {self.root}", hint=_FETCH_HINT)
         return process.stdout.decode().strip()
 
-    def _check_out_submodules(self, folder: Path, variables: Mapping[str, str]) -> None:
-        """Populate a worktree's submodules from the user's checkout, or else from their remotes.
+    def _check_out_submodules(self, folder: Path, variables: Mapping[str, str]) -> list[Path]:
+        """Populate a worktree's submodules from the user's checkout, or else from their remotes, and return their paths.
 
         Using the checkout needs neither network access nor credentials.
         """
         if not (folder / ".gitmodules").is_file():
-            return
-        for row in self._git_output("-C", str(folder), "ls-files", "--stage", "-z").split("\0"):
+            return []
+        trees: list[Path] = []
+        for row in SourceRepository(folder)._git_output("ls-files", "--stage", "-z").split("\0"):
             if link := _SUBMODULE.fullmatch(row):
                 commit, path = link.groups()
-                local = SourceRepository(self.root / path)
-                if local._try_local_clone(commit, folder / path, variables):
-                    local._check_out_submodules(folder / path, variables)
-                else:
-                    update = ("submodule", "--quiet", "update", "--init", "--recursive", "--", path)
-                    self._git_output("-C", str(folder), *update, variables=variables)
+                tree, candidates = folder / path, self._submodule_repositories(folder, path)
+                source = next((one for one in candidates if one._try_local_clone(commit, tree, variables)), None)
+                if source is None:
+                    _fetch_submodule(folder, path, commit, variables)
+                    source = candidates[0] if candidates else SourceRepository(tree)
+                if (tree / ".git").exists():  # git skips a submodule with `update = none`
+                    trees += [tree, *source._check_out_submodules(tree, variables)]
+        return trees
+
+    def _submodule_repositories(self, folder: Path, path: str) -> list[SourceRepository]:
+        """Return this checkout's repositories for the submodule at ``path`` in the worktree ``folder``.
+
+        Git stores a submodule's repository under its name, and keeps it when the submodule is moved or removed.
+        """
+        listed = _run_git(folder, ("config", "--file", ".gitmodules", "--null", "--get-regexp", r"^submodule\..*\.path$"))
+        entries = (entry.partition("\n") for entry in os.fsdecode(listed.stdout).split("\0"))
+        names = [key.removeprefix("submodule.").removesuffix(".path") for key, _, value in entries if value == path]
+        modules = (self._git_directory() / "modules").resolve()
+        stored = ((modules / name).resolve() for name in names)
+        found = [self.root / path] if (self.root / path / ".git").exists() else []
+        found += [one for one in stored if one.is_relative_to(modules) and (one / "HEAD").is_file()]
+        return [SourceRepository(one) for one in found]
+
+    def _git_directory(self) -> Path:
+        """Return the git directory. For a submodule without a working tree, that is ``root``."""
+        if not (self.root / ".git").exists():
+            return self.root
+        return Path(self._git_output("rev-parse", "--absolute-git-dir").removesuffix("\n"))
 
     def _try_local_clone(self, commit: str, folder: Path, variables: Mapping[str, str]) -> bool:
-        """Clone this checkout into ``folder`` at a commit, and return whether that succeeded."""
-        if not (self.root / ".git").exists():
-            return False
+        """Clone this repository into ``folder`` at a commit, and return whether that succeeded."""
+        folder.mkdir(parents=True, exist_ok=True)
         # Large files and nested submodules are fetched from the origin.
-        origin = os.fsdecode(_run_git(self.root, ("config", "remote.origin.url")).stdout).strip() or str(self.root)
+        config = _run_git(self.root, ("--work-tree=.", "config", "remote.origin.url"))  # its own working tree may be gone
+        origin = os.fsdecode(config.stdout).strip() or str(self.root)
         steps = (
             ("clone", "--quiet", "--shared", "--no-checkout", "--origin=origin", str(self.root), "."),
             ("config", "remote.origin.url", origin),
@@ -170,6 +210,51 @@ class SourceRepository:
                 hint=f"to see the error, run this in that directory: git {' '.join(arguments)}",
             )
         return process.stdout.decode(errors="replace")
+
+
+def _fetch_submodule(folder: Path, path: str, commit: str, variables: Mapping[str, str]) -> None:
+    """Check out a worktree's submodule from its remote. Raises CannotRun."""
+    process = _run_git(folder, ("submodule", "--quiet", "update", "--init", "--", path), variables)
+    if process.returncode:
+        raise CannotRun(
+            f"the checkout lacks commit {commit[:10]} of the submodule {one_line(path)}, and it cannot be fetched: "
+            f"{truncate(_error_message(process), 2 * _MAX_TEXT_LENGTH)}",
+            hint="check out the submodules with their full history first: run `git submodule update --init --recursive`, or "
+            "set `submodules: recursive` and a fetch depth of 0 in the CI job",
+        )
+
+
+def _wants_lfs_downloads() -> bool:
+    """Return whether the user asked for Git LFS downloads. Raises UsageError for an unknown setting."""
+    setting = os.environ.get(LFS_VARIABLE) or "local"
+    if setting not in ("local", "download"):
+        raise UsageError(f"{LFS_VARIABLE} has the unknown value {setting!r}", hint="use local or download")
+    return setting == "download"
+
+
+def _fill_lfs_files(tree: Path, variables: Mapping[str, str], *, download: bool) -> list[Path]:
+    """Replace a worktree's Git LFS pointers with their content, and return the files that are still pointers.
+
+    Raises CannotRun if a download fails.
+    """
+    listed = _run_git(tree, ("--no-literal-pathspecs", "ls-files", "-z", "--", ":(attr:filter=lfs)"))
+    pointers = [tree / name for name in os.fsdecode(listed.stdout).split("\0")[:-1] if _is_lfs_pointer(tree / name)]
+    if not pointers:
+        return []
+    process = _run_git(tree, (*_LFS_FILTERS, "lfs", "pull" if download else "checkout"), variables)
+    if download and process.returncode:
+        raise CannotRun(
+            f"Git LFS files cannot be downloaded: {truncate(_error_message(process), 2 * _MAX_TEXT_LENGTH)}",
+            hint=f"check that git-lfs is installed and has credentials, or unset {LFS_VARIABLE} to use only local objects",
+        )
+    return list(filter(_is_lfs_pointer, pointers))
+
+
+def _is_lfs_pointer(file: Path) -> bool:
+    if file.is_symlink() or not file.is_file():
+        return False
+    with file.open("rb") as content:
+        return content.read(len(_LFS_POINTER)) == _LFS_POINTER
 
 
 def _parse_commit(text: str) -> Commit:
