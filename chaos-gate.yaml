@@ -3,7 +3,7 @@
 version: 1
 match: commit
 files: [src/meshkit_chaos/demo/chaos-scenarios.yaml]
-nightly: {cron: "17 2 * * *", grace: 6h, subject: {trigger: nightly}}
+nightly: {grace: 6h, subject: {trigger: nightly}}
 requirements:
   - id: leadership
     scenarios: [leader-killed, leader-paused]

@@ -27,6 +27,7 @@ from meshkit_chaos.faults import CATALOGUE, Fault, LinkPolicy, PacketCounts, mem
 from meshkit_chaos.gate.json_schema_and_reference import gate_reference
 from meshkit_chaos.notify.channels.webhook.sender import webhook_schema_json
 from meshkit_chaos.notify.routes_schema_and_reference import notify_reference
+from meshkit_chaos.project.schema_and_reference import project_reference
 from meshkit_chaos.promql import supported_subset
 from meshkit_chaos.promql.syntax_tree import ARITHMETIC, COMPARISONS, SET_OPERATORS
 from meshkit_chaos.report.gate_json import decision_schema_json
@@ -431,6 +432,7 @@ PAGES: Final[dict[str, Callable[[], str | bytes]]] = {
     "reference/exit-codes.md": exit_codes_page,
     "reference/faults.md": faults_page,
     "reference/gate.md": gate_reference,
+    "reference/project.md": project_reference,
     "reference/grammar.md": grammar_reference,
     "reference/journal.md": journal_page,
     "reference/notify.md": notify_reference,

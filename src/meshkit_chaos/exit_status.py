@@ -22,11 +22,12 @@ class ExitStatus:
     """The facts that can change a CLI command's exit code after the command has ended.
 
     ``results`` is the results directory that the command works in, which is checked for environments that were not restored.
-    ``internal_error`` is whether the command continued after a bug.
+    ``internal_error`` is whether the command continued after a bug. ``stopped`` is whether it handled a stop signal.
     """
 
     results: Path | None = None
     internal_error: bool = False
+    stopped: bool = False
 
 
 _current: ContextVar[ExitStatus | None] = ContextVar("exit_status", default=None)
@@ -52,6 +53,12 @@ def note_results_directory(out: Path) -> None:
     """
     if (status := _current.get()) is not None:
         status.results = out
+
+
+def note_stop_signal() -> None:
+    """Remember that the current command was asked to stop, so that a CI job starts no further scenarios."""
+    if (status := _current.get()) is not None:
+        status.stopped = True
 
 
 def defer_internal_error(error: Exception) -> None:

@@ -107,3 +107,14 @@ def run_git(folder: Path, *arguments: str, stdin: bytes = b"") -> subprocess.Com
     except GitUnavailable as error:
         raise UsageError(str(error), hint="install git, or omit --policy-ref and --overrides-ref") from error
     return answers[query]
+
+
+def read_committed_file(folder: Path, commit: str, path: str) -> bytes | None:
+    """Return a file's content at a commit, or None if it has no such file. Symbolic links within the commit are followed.
+
+    ``path`` is relative to the repository's root, or to ``folder`` if it starts with ``./``.
+    """
+    header, _, content = run_git(
+        folder, "cat-file", "--batch=%(objecttype)", "--follow-symlinks", stdin=os.fsencode(f"{commit}:{path}\n")
+    ).stdout.partition(b"\n")
+    return content.removesuffix(b"\n") if header == b"blob" else None

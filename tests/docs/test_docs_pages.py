@@ -14,6 +14,7 @@ from typing import Any, get_args, get_type_hints
 import click
 import pytest
 from documentation import DOCS, ROOT, Page, list_doc_pages, load_docs_generator
+from meshkit_chaos.pipelines.cluster_matrix_loader import load_matrix
 
 from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.errors import ChaosError
@@ -21,7 +22,6 @@ from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
 from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.pipelines.cluster_matrix_loader import load_matrix
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from meshkit_chaos.promql.supported_subset import AGGREGATIONS, FUNCTIONS
 from meshkit_chaos.run_journal import events as ev

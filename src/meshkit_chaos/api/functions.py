@@ -23,6 +23,7 @@ from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import POLICY, SCENARIOS, load_checked_scenarios, load_scenarios_alone
 from meshkit_chaos.plan import fault_steps
+from meshkit_chaos.project.lookup import reading_project_at
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
 from meshkit_chaos.slo import Duration
 
@@ -167,7 +168,9 @@ def check_gate(
     build = Subject(pairs=_stringify_values(subject), members={}, digests=tuple(file_sha256(Path(file)) for file in files))
     store = _optional_str(artifacts) or os.environ.get("MESHKIT_CHAOS_ARTIFACTS") or None
     rules = read_policy(_required_path("policy", policy), policy_ref)
-    return to_gate_decision(check_release(gate, rules, build, history=_resolve_history_location(history), artifacts=store))
+    with reading_project_at(policy_ref):
+        decision = check_release(gate, rules, build, history=_resolve_history_location(history), artifacts=store)
+    return to_gate_decision(decision)
 
 
 def _resolve_history_location(location: StrPath | None) -> str:

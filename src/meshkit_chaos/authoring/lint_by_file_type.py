@@ -10,8 +10,11 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
-from meshkit_chaos.input_files import MODULES, OVERRIDES, POLICY, ROUTES, SCENARIOS, TESTS, load_sibling_labels, read_document
+from meshkit_chaos.git import without_password
+from meshkit_chaos.input_files import MODULES, OVERRIDES, POLICY, ROUTES, load_sibling_labels, read_document
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import current_project, project_or_defaults
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 from meshkit_chaos.text_files import plain_utf8
 from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
@@ -66,9 +69,19 @@ def _downgrade_cannot_run_errors(problems: list[Problem]) -> list[Problem]:
 
 
 def _find_default_files() -> tuple[Path, ...]:
-    """Return the files to lint by default: the standard scenario file, and its test file if that exists."""
-    tests = Path(TESTS)
-    return (Path(SCENARIOS), tests) if tests.is_file() else (Path(SCENARIOS),)
+    """Return the files to lint by default: all files of the project, or else the standard scenario file and its tests."""
+    try:
+        project = current_project()
+    except DocumentError as error:
+        return (Path(error.problems[0].path),)
+    return _find_project_files(project)
+
+
+def _find_project_files(project: ProjectSettings) -> tuple[Path, ...]:
+    """Return the files that a project lists, and those with standard names that exist."""
+    standard = (project.folder / PROJECT_FILE, project.policy_file, project.overrides_file, project.folder / MODULES)
+    optional = (*project.test_files, *(standard if project.found else ()))
+    return tuple(dict.fromkeys((*project.listed_files, *filter(Path.is_file, optional))))
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,6 +139,11 @@ def _detect_foreign_file_type(data: bytes) -> str:
 def _lint_file(file: Path, data: bytes, context: _LintContext, sources: dict[str, bytes]) -> tuple[Problem, ...]:
     """Detect the type of one file and return its lint problems. Every file that is read is added to ``sources``."""
     sources[str(file)] = data
+    if file.name == PROJECT_FILE:
+        from meshkit_chaos.project.loader import load_project  # noqa: PLC0415  # start-up time
+
+        sources[str(file)] = without_password(plain_utf8(data).decode(errors="replace")).encode()
+        return load_project(data, path=str(file)).problems
     if file.name == MODULES:
         return _lint_module_table(file, data)
     keys = _read_top_level_keys(file, data)
@@ -134,9 +152,10 @@ def _lint_file(file: Path, data: bytes, context: _LintContext, sources: dict[str
     if "routes" in keys or file.name == ROUTES:
         from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 
-        return load_routing(data, path=str(file), labels=load_sibling_labels(file)).problems
+        name = project_or_defaults(file.parent).name
+        return load_routing(data, path=str(file), labels=load_sibling_labels(file), project=name).problems
     if "clusters" in keys:
-        from meshkit_chaos.pipelines.cluster_matrix_loader import load_matrix  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.project.cluster_list import load_matrix  # noqa: PLC0415  # start-up time
 
         return load_matrix(data, path=str(file)).problems
     if "tests" in keys:
@@ -171,7 +190,9 @@ def _lint_gate_file(file: Path, data: bytes) -> tuple[Problem, ...]:
     keys = _read_top_level_keys(file, data)
     if "overrides" in keys or (file.name == OVERRIDES and "requirements" not in keys):
         return load_overrides(data, path=str(file), now=SystemClock().wall_ns()).problems
-    return load_policy(data, path=str(file), labels=load_sibling_labels(file)).problems
+    return load_policy(
+        data, path=str(file), labels=load_sibling_labels(file), project=project_or_defaults(file.parent)
+    ).problems
 
 
 def _lint_scenarios(

@@ -17,7 +17,7 @@ from meshkit_chaos.cli.ci_log_command_escaping import sanitized_output
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.verbosity import add_verbosity_options, logging_to_stderr
 from meshkit_chaos.errors import ChaosError, DocumentError
-from meshkit_chaos.exit_status import TRACEBACK_VARIABLE, log_internal_error, tracking_exit_status
+from meshkit_chaos.exit_status import TRACEBACK_VARIABLE, log_internal_error, note_stop_signal, tracking_exit_status
 from meshkit_chaos.logs import logger, redact
 
 _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
@@ -58,6 +58,7 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
     },
     "CI and release": {
         "gate": ("gate", "Decide whether a build may be released, based on its results."),
+        "ci": ("ci", "Do the work of one CI job, on any CI system."),
         "pipelines": ("pipelines", "Generate CI pipelines, and check them for steps that hide failures."),
         "notify": ("notify", "Send notifications and open tickets for results."),
         "comment": ("comment", "Post a bisect result on its ticket, or a compare result on its pull request."),
@@ -114,11 +115,17 @@ add_verbosity_options(cli, hidden=False)
 
 def run(arguments: Sequence[str]) -> int:
     """Run one command line and return its exit code. Only internal errors print a traceback."""
-    with sanitized_output(), logging_to_stderr(), tracking_exit_status() as status:
+    with sanitized_output(), logging_to_stderr():
+        return run_nested(arguments)[0]
+
+
+def run_nested(arguments: Sequence[str]) -> tuple[int, bool]:
+    """Run a command line with the output that is already set up. Return its exit code, and whether a signal stopped it."""
+    with tracking_exit_status() as status:
         code, raised = _dispatch(arguments)
         if raised and code != DIRTY and status.results is not None and _report_dirty_runs(status.results):
-            return DIRTY
-    return INTERNAL if status.internal_error and code != DIRTY else code
+            code = DIRTY
+    return INTERNAL if status.internal_error and code != DIRTY else code, status.stopped
 
 
 def _dispatch(arguments: Sequence[str]) -> tuple[int, bool]:
@@ -129,6 +136,7 @@ def _dispatch(arguments: Sequence[str]) -> tuple[int, bool]:
         error.show()
         return USAGE, True
     except click.Abort:
+        note_stop_signal()
         logger.error("interrupted")
         return 2, True
     except ChaosError as error:

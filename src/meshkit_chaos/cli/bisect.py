@@ -27,6 +27,7 @@ from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.slo import Ratio
 
 _EXIT_UNFINISHED: Final = 2
@@ -161,7 +162,7 @@ def bisect_command(
         time_budget=None if lasting is None else parse_nonnegative_duration(lasting, option="--for"),
         share=share,
     )
-    has_history = history != DEFAULT_HISTORY or Path(DEFAULT_HISTORY).exists()
+    has_history = history != str(current_project().folder / DEFAULT_HISTORY) or Path(history).exists()
     if good is None and not has_history:
         hint = "pass one with --good, or pass a history of runs with --history"
         raise UsageError("bisect needs a commit on which the scenario passes", hint=hint)

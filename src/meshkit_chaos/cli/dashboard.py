@@ -14,8 +14,10 @@ from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json
+from meshkit_chaos.cli.project_defaults import LISTED_POLICY_FILE, existing_overrides, from_project
 from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_store_opener import open_history, open_project_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
@@ -23,11 +25,13 @@ from meshkit_chaos.text_formatting import format_count
 _POLICY = click.option(
     "--policy",
     type=click.Path(path_type=Path),
+    callback=LISTED_POLICY_FILE,
     help="The gate policy, which defines what a release requires and when nightly runs are due.",
 )
 _OVERRIDES = click.option(
     "--overrides",
     type=click.Path(path_type=Path),
+    callback=from_project(existing_overrides),
     help="The overrides file.  [default: chaos-overrides.yaml, if it exists]",
 )
 _OVERRIDES_REF = click.option(
@@ -47,6 +51,7 @@ _COMPARE_URL = click.option(
 _PROJECT = click.option(
     "--project",
     default="mesh",
+    callback=from_project(lambda project: project.name and detect_project().name),
     show_default=True,
     help="The project name. If the history contains a project of this name, the dashboard shows that project.",
 )

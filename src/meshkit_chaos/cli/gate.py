@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,6 +13,7 @@ from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.gate_override import override_command, revoke_command
 from meshkit_chaos.cli.history_options import HISTORY, add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, parse_key_values, should_use_colour
+from meshkit_chaos.cli.project_defaults import POLICY_FILE, existing_overrides, from_project
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
@@ -27,7 +29,13 @@ if TYPE_CHECKING:
 
 EXIT_UNDECIDED = 2
 POLICY_OPTION = click.option(
-    "--policy", "policy", type=click.Path(path_type=Path), default=Path(POLICY), show_default=True, help="The gate policy file."
+    "--policy",
+    "policy",
+    type=click.Path(path_type=Path),
+    default=Path(POLICY),
+    callback=POLICY_FILE,
+    show_default=True,
+    help="The gate policy file.",
 )
 
 
@@ -50,7 +58,10 @@ gate_command.add_command(revoke_command)
 @POLICY_OPTION
 @POLICY_REF
 @click.option(
-    "--overrides", type=click.Path(path_type=Path), help="The overrides file.  [default: chaos-overrides.yaml, if it exists]"
+    "--overrides",
+    type=click.Path(path_type=Path),
+    callback=from_project(existing_overrides),
+    help="The overrides file.  [default: chaos-overrides.yaml, if it exists]",
 )
 @click.option(
     "--overrides-ref",
@@ -71,7 +82,7 @@ gate_command.add_command(revoke_command)
     "digests",
     metavar="FILE|MEMBER=SHA256",
     multiple=True,
-    help="The path of a binary to be released, or MEMBER=SHA256 for the binary of one member. Can be repeated.",
+    help="The path or SHA-256 of a binary to be released, or MEMBER=SHA256 for the binary of one member. Can be repeated.",
 )
 @LOG
 @click.option(
@@ -111,7 +122,7 @@ def check_command(
 def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
     """Return the release candidate that the options ``--subject`` and ``--digest`` describe. Raises UsageError.
 
-    ``labels`` are KEY=VALUE texts, and each of ``digests`` is the path of a binary or MEMBER=SHA256.
+    ``labels`` are KEY=VALUE texts, and each of ``digests`` is the path or SHA-256 of a binary, or MEMBER=SHA256.
     """
     from meshkit_chaos.gate.candidate_build_matching import Subject  # noqa: PLC0415  # start-up time
 
@@ -120,6 +131,8 @@ def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
     for digest in digests:
         if Path(digest).is_file():
             files.append(file_sha256(Path(digest)))
+        elif re.fullmatch(r"(?:sha256:)?[0-9a-fA-F]{64}", digest):
+            files.append(digest.removeprefix("sha256:").lower())
         elif "=" in digest:
             members |= parse_key_values([digest], option="--digest")
         else:

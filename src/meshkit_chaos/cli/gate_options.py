@@ -6,7 +6,15 @@ from pathlib import Path
 
 import click
 
-POLICY_REF = click.option("--policy-ref", metavar="REF", help="Read the policy from this git ref, such as origin/main.")
+from meshkit_chaos.cli.project_defaults import trust_ref
+
+POLICY_REF = click.option(
+    "--policy-ref",
+    metavar="REF",
+    is_eager=True,
+    callback=trust_ref,
+    help="Read the policy and the project file from this git ref, such as origin/main.",
+)
 SIGNERS = click.option(
     "--allowed-signers",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),

@@ -10,6 +10,7 @@ import click
 
 from meshkit_chaos.cli.ci_log_command_escaping import print_unescaped
 from meshkit_chaos.cli.options import parse_duration_option, parse_pinned_subject
+from meshkit_chaos.cli.project_defaults import from_project
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.overrides_file_writer import (
@@ -66,6 +67,7 @@ from meshkit_chaos.logs import logger
     "--overrides",
     type=click.Path(path_type=Path),
     default=Path(OVERRIDES),
+    callback=from_project(lambda project: project.overrides_file),
     show_default=True,
     help="The overrides file to append to.",
 )
@@ -166,6 +168,7 @@ def _generate_override_id(scenario: str, now: int, content: object) -> str:
     "--overrides",
     type=click.Path(path_type=Path),
     default=Path(OVERRIDES),
+    callback=from_project(lambda project: project.overrides_file),
     show_default=True,
     help="The overrides file to append to.",
 )

@@ -26,6 +26,7 @@ from meshkit_chaos.history.retention_rules import BaselineRetention, RetentionDe
 from meshkit_chaos.history.verification_and_index_rebuild import CheckReport, rebuild_index, verify_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.report.history_text import align_columns, format_utc_minute
 from meshkit_chaos.text_formatting import format_count
 
@@ -133,7 +134,8 @@ def prune_command(
     A later `history pull` does not restore pruned results, and the history remembers which of them failed. Remotes are not
     changed.
     """
-    file = policy or (Path(POLICY) if Path(POLICY).is_file() else None)
+    default = current_project().policy_file
+    file = policy or (default if default.is_file() else None)
     rules = RetentionRules(
         keep=parse_duration_option(keep, option="--keep"),
         keep_failing=parse_duration_option(keep_failing, option="--keep-failing"),

@@ -7,12 +7,14 @@ from typing import TypeVar
 
 import click
 
+from meshkit_chaos.cli.project_defaults import artifacts_location, from_project, local_history
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 
 HISTORY = click.option(
     "--history",
     metavar="LOCATION",
     default=DEFAULT_HISTORY,
+    callback=from_project(local_history),
     show_default=True,
     envvar=HISTORY_VARIABLE,
     show_envvar=True,
@@ -21,6 +23,7 @@ HISTORY = click.option(
 ARTIFACTS = click.option(
     "--artifacts",
     metavar="LOCATION",
+    callback=from_project(artifacts_location),
     envvar="MESHKIT_CHAOS_ARTIFACTS",
     show_envvar=True,
     help="Where the history stores reports and the raw data of runs: a directory or s3://bucket/prefix.  [default: next to "

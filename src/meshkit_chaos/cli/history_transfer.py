@@ -14,6 +14,7 @@ from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.cli.history import EXIT_PROBLEMS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
+from meshkit_chaos.cli.project_defaults import require_remote
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.commit_name_resolution import full_hash
@@ -42,7 +43,7 @@ from meshkit_chaos.text_formatting import format_count
 if TYPE_CHECKING:
     from meshkit_chaos.history.result_import_and_storage import History
 
-_REMOTE = click.argument("remote", metavar="REMOTE")
+_REMOTE = click.argument("remote", metavar="[REMOTE]", required=False, callback=require_remote)
 
 
 @click.command("push", epilog="Example: meshkit-chaos history push git:origin#chaos-history")

@@ -12,12 +12,16 @@ from meshkit_chaos.authoring.scenario_pack_lookup import Pack, find_pack, list_p
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.file_editor import EMPTY_PROJECT, set_keys
+from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings
 
 _README: Final = "README.md"
 _LAB_ENVIRONMENT: Final = "etcd-lab.yaml"
 _SIMULATED_ENVIRONMENT: Final = "simulated-mesh.yaml"
 _ENVIRONMENT_PLACEHOLDER: Final = "ENVIRONMENT"
+_ACCEPT_SIMULATED: Final = "simulated: accepted # Remove this line before you gate a real release.\n"
 _STARTER_FILES: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
 
 
@@ -36,12 +40,14 @@ _STARTER_FILES: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
 )
 @FORMAT
 def init_command(folder: Path, simulated: bool, mesh: str | None, form: str) -> int:
-    """Create an example scenario file, its tests and an environment in DIR (default: the current directory).
+    """Create an example scenario file, its tests, an environment, a gate policy and a project file in DIR (default: the
+    current directory).
 
     The environment is a three-member etcd cluster if the `lab` extra is installed, and a simulated cluster otherwise. With
     --mesh, the command writes a pack for a known system instead: its environment, scenarios, tests, a gate policy and a README.
 
-    No file is overwritten. If one already exists, the command names it and exits with code 4. An existing README.md is kept.
+    No file is overwritten. If one already exists, the command names it and exits with code 4. An existing README, policy or
+    project file is kept.
     """
     if mesh == "":
         return _print_packs(form)
@@ -57,6 +63,8 @@ def init_command(folder: Path, simulated: bool, mesh: str | None, form: str) -> 
     files[environment] = _read_bundled_file("demo" if lab else "starter", environment)
     readme = _read_bundled_file("starter", _README).replace(_ENVIRONMENT_PLACEHOLDER, environment)
     files[_README] = readme
+    if simulated:
+        files[POLICY] = _read_bundled_file("starter", POLICY).replace("requirements:", f"{_ACCEPT_SIMULATED}requirements:")
     return _create_project_files(folder, files, form, "meshkit-chaos test && meshkit-chaos run")
 
 
@@ -80,16 +88,27 @@ def _install_pack(pack: Pack, folder: Path, output_format: str) -> int:
 def _create_project_files(folder: Path, files: dict[str, str], output_format: str, next_command: str) -> int:
     """Write the files into ``folder``, print their paths and the command to run next, and return 0.
 
-    An existing README is kept. Raises UsageError if any other file already exists.
+    A policy and a project file are added. If these or the README exist, they are kept. Raises UsageError if any other
+    file exists.
     """
-    _check_no_overwrite(folder, tuple(name for name in files if name != _README))
-    if (folder / _README).exists():
-        del files[_README]
+    files.setdefault(POLICY, _read_bundled_file("starter", POLICY))
+    files.setdefault(PROJECT_FILE, _format_project_file(files))
+    kept = [name for name in (_README, POLICY, PROJECT_FILE) if (folder / name).exists()]
+    files = {name: text for name, text in files.items() if name not in kept}
+    _check_no_overwrite(folder, tuple(files))
     _write_new_files(folder, files)
     written = [str(folder / name) for name in files]
     click.echo(format_json(written) if output_format == "json" else "\n".join(written))
     logger.info(f"next: {f'cd {folder} && ' if folder != Path() else ''}{next_command}")
     return 0
+
+
+def _format_project_file(files: dict[str, str]) -> str:
+    """Return the text of a project file that lists the scenario and test files among ``files``."""
+    names = sorted((name for name in files if name.startswith("chaos-scenarios")), key=len)
+    tests = [name for name in names if name.endswith(".test.yaml")]
+    keys = {"scenarios": [name for name in names if name not in tests], "tests": tests, "policy": POLICY}
+    return set_keys(EMPTY_PROJECT, {**keys, "history": DEFAULT_REMOTE, "schedule": ProjectSettings().schedule})
 
 
 def _read_bundled_file(folder: str, name: str) -> str:

@@ -44,11 +44,11 @@ from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, re
 def lint_command(
     files: tuple[Path, ...], environment: str | None, form: str, exposition: Path | None, live: str | None, target: bool
 ) -> int:
-    """Check FILES for errors without running anything. FILES can be scenario, test, environment, policy, override or routes
-    files.
+    """Check FILES for errors without running anything. FILES can be project, scenario, test, environment, policy, override or
+    routes files.
 
-    By default, the command checks chaos-scenarios.yaml and its tests. It makes no network requests, except with --live and
-    --target.
+    By default, the command checks all files of the project, or without a project file, chaos-scenarios.yaml and its tests. It
+    makes no network requests, except with --live and --target.
 
     Exits with code 0 if there are no errors, even if there are warnings, and with code 4 otherwise.
     """

@@ -10,6 +10,7 @@ import click
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_key_values
+from meshkit_chaos.cli.project_defaults import require_build_environment
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.native_builds import BUILD_RESULT_FILE, build_binaries, read_build_report
 from meshkit_chaos.json_codec import to_plain_data
@@ -77,9 +78,9 @@ def verify_command(
 @click.option(
     "--env",
     "environment",
-    required=True,
+    callback=require_build_environment,
     type=click.Path(path_type=Path),
-    help="The environment file that lists the binaries to build.",
+    help="The environment file that lists the binaries to build. Required unless there is a project file.",
 )
 @click.option(
     "--out",

@@ -10,6 +10,7 @@ import click
 
 from meshkit_chaos.authoring.scenario_file_appender import append_scenario, read_scenario_file, write_with_tests
 from meshkit_chaos.cli.options import parse_duration_option
+from meshkit_chaos.cli.project_defaults import SCENARIO_FILE
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import SCENARIOS
 from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
@@ -73,6 +74,7 @@ _MIN_DEFAULT_HOLD: Final = "4s"
     "file",
     type=click.Path(path_type=Path),
     default=Path(SCENARIOS),
+    callback=SCENARIO_FILE,
     show_default=True,
     help="The scenario file to add to.",
 )

@@ -20,6 +20,7 @@ from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import load_sibling_labels, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
+from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
@@ -158,7 +159,7 @@ def lint_command(routes: Path, form: str) -> int:
     from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
 
     data = read_document(routes)
-    loaded = load_routing(data, path=str(routes), labels=load_sibling_labels(routes))
+    loaded = load_routing(data, path=str(routes), labels=load_sibling_labels(routes), project=current_project().name)
     if form == "json":
         import dataclasses  # noqa: PLC0415  # start-up time
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from meshkit_chaos.cli.project_defaults import existing_overrides, from_project
 from meshkit_chaos.input_files import OVERRIDES, ROUTES
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
@@ -28,6 +29,7 @@ DECISION = click.option(
 OVERRIDES_OPTION = click.option(
     "--overrides",
     type=click.Path(path_type=Path),
+    callback=from_project(existing_overrides),
     help=f"Also notify about overrides in this file that expire soon.  [default: {OVERRIDES}, if it exists]",
 )
 
@@ -37,6 +39,7 @@ ROUTES_OPTION = click.option(
     "routes",
     type=click.Path(path_type=Path),
     default=Path(ROUTES),
+    callback=from_project(lambda project: project.routes_file),
     show_default=True,
     help="The routes file, which defines the notification channels and the events that each channel receives.",
 )

@@ -19,6 +19,7 @@ from meshkit_chaos.cli.notify_options import (
     serialize_outbox_entry,
 )
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
+from meshkit_chaos.cli.project_defaults import POLICY_FILE
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_override_decisions
 from meshkit_chaos.history.current_project import detect_project
@@ -145,6 +146,7 @@ def flush_command(routes: Path, history: str, artifacts: str | None, wait: str, 
     "policy",
     type=click.Path(path_type=Path),
     default=Path(POLICY),
+    callback=POLICY_FILE,
     show_default=True,
     help="The gate policy that contains the schedule of the nightly run.",
 )

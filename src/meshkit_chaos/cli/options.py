@@ -13,6 +13,7 @@ from typing import Any
 import click
 
 from meshkit_chaos.cli.ci_log_command_escaping import escape_ci_commands_in_json
+from meshkit_chaos.cli.project_defaults import SCENARIO_FILE, fallback_environment, from_project
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.slo.quantities import Duration
 from meshkit_chaos.text_formatting import PLACEHOLDER
@@ -23,6 +24,7 @@ FILE = click.option(
     "file",
     type=click.Path(path_type=Path),
     default=Path("chaos-scenarios.yaml"),
+    callback=SCENARIO_FILE,
     show_default=True,
     help="The scenario file.",
 )
@@ -30,6 +32,7 @@ ENVIRONMENT = click.option(
     "--env",
     "environment",
     metavar="FILE|ID",
+    callback=from_project(fallback_environment),
     help="Use this environment instead of the one named in the scenario file. Pass an environment file, or the id of a "
     "running environment.",
 )
@@ -142,6 +145,7 @@ ENVIRONMENT_FILE = click.option(
     "--env",
     "environment",
     type=click.Path(path_type=Path),
+    callback=from_project(fallback_environment),
     help="Use this environment file instead of the one named in the scenario file.",
 )
 OUT = partial(

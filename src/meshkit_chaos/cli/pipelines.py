@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import shlex
 from pathlib import Path
 
 import click
@@ -11,12 +10,11 @@ import click
 from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.options import FORMAT, format_json
+from meshkit_chaos.cli.options import format_json
+from meshkit_chaos.cli.pipelines_init import init_command
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.logs import logger
-from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.settings import PipelineSettings, validate_settings
 from meshkit_chaos.text_formatting import format_count
 
 FOUND, NOTHING_CHECKED = 1, 2
@@ -24,218 +22,10 @@ FOUND, NOTHING_CHECKED = 1, 2
 
 @click.group("pipelines", cls=CommandGroup, epilog="Example: meshkit-chaos pipelines init github --env etcd-lab.yaml")
 def pipelines_command() -> None:
-    """Generate CI pipelines for GitHub Actions or Azure Pipelines, and check pipelines for steps that hide failures."""
+    """Generate CI pipelines for GitHub, Azure or GitLab, and check pipelines for steps that hide failures."""
 
 
-@pipelines_command.command(
-    "init", epilog="Example: meshkit-chaos pipelines init github --env etcd-lab.yaml --shards 2 --tag smoke"
-)
-@click.argument("platform", type=click.Choice(list(PLATFORMS)))
-@click.option(
-    "--dir",
-    "folder",
-    type=click.Path(path_type=Path),
-    default=Path(),
-    help="The root of the repository.  [default: the current directory]",
-)
-@click.option("--force", is_flag=True, help="Overwrite existing files.")
-@click.option("--file", "-f", "file", default="chaos-scenarios.yaml", show_default=True, help="The scenario file.")
-@click.option("--tests", default="chaos-scenarios.test.yaml", show_default=True, help="The test file for the scenarios.")
-@click.option(
-    "--env",
-    "environments",
-    metavar="FILE|ID",
-    multiple=True,
-    help="Run the nightly scenarios in this environment: an environment file, or the id of a running environment. Can be "
-    "repeated.",
-)
-@click.option(
-    "--matrix",
-    metavar="FILE",
-    default="",
-    help="Run the nightly scenarios on every cluster listed in FILE, each with its own runner and secrets. Use this instead "
-    "of --env.",
-)
-@click.option("--tag", "tags", multiple=True, help="Run only scenarios with this tag. Can be repeated.")
-@click.option(
-    "--shards",
-    type=click.IntRange(1, 64),
-    default=1,
-    show_default=True,
-    help="The number of parallel jobs that share the scenarios of each environment.",
-)
-@click.option(
-    "--simulated",
-    metavar="FILE",
-    default="",
-    help="Run the scenarios for each pull request in the environment in FILE, which must describe a simulated cluster. "
-    "Without this option, the pull request job only runs `lint` and `test`.",
-)
-@click.option(
-    "--native",
-    is_flag=True,
-    help="Add a step that compiles the system under test, as defined under `binaries` in the environment file. The scenarios "
-    "then run against the compiled binaries.",
-)
-@click.option(
-    "--bisect",
-    metavar="DURATION",
-    default="",
-    help="After a new failure, run `bisect` for up to DURATION to find the commit that caused it.",
-)
-@click.option(
-    "--compare",
-    metavar="FILE",
-    default="",
-    help="Build each pull request and its base commit, run the scenarios on both in the environment in FILE, and compare the "
-    "results.",
-)
-@click.option("--policy", default="chaos-gate.yaml", show_default=True, help="The gate policy file.")
-@click.option(
-    "--branch",
-    default="main",
-    show_default=True,
-    help="The protected branch, from which the gate reads its policy and overrides.",
-)
-@click.option(
-    "--install",
-    "install",
-    metavar="LINE",
-    multiple=True,
-    help="A shell command that installs meshkit-chaos from a source that you trust. Can be repeated. Without it, the jobs "
-    "fail at the installation step.",
-)
-@click.option(
-    "--runs-on",
-    "runs_on",
-    metavar="LABEL",
-    multiple=True,
-    help="Run scenarios on your own machines: a runner label on GitHub (can be repeated), or a pool on Azure.  [default: "
-    "hosted runners]",
-)
-@click.option("--python", default="3.13", show_default=True, help="The Python version that the jobs use.")
-@click.option(
-    "--spread",
-    metavar="DURATION",
-    default="10s",
-    show_default=True,
-    help="Delay the first fault by up to DURATION, with a different delay in each run. A scenario's own `spread` setting "
-    "takes precedence.",
-)
-@click.option(
-    "--control",
-    is_flag=True,
-    help="In nightly runs, also run each scenario without its faults, as a control. This doubles the run time.",
-)
-@click.option("--cron", default="17 2 * * *", show_default=True, help="The cron schedule of the nightly pipeline, in UTC.")
-@click.option(
-    "--recover-cron",
-    default="47 5 * * *",
-    show_default=True,
-    help="The cron schedule, in UTC, of the pipeline that rolls back anything a nightly run left broken.",
-)
-@click.option(
-    "--routes",
-    metavar="FILE",
-    default="",
-    help="Send notifications as configured in this routes file, such as chaos-notify.yaml.",
-)
-@click.option(
-    "--watch-cron",
-    default="47 8 * * *",
-    show_default=True,
-    help="With --routes: the cron schedule, in UTC, of the check for a missing nightly run.",
-)
-@click.option(
-    "--pages",
-    is_flag=True,
-    help="Deploy the dashboard to GitHub Pages. Everyone who can see the repository's Pages site can read it.",
-)
-@click.option(
-    "--allow-commands",
-    is_flag=True,
-    help="Allow the nightly, on-demand and recovery jobs to execute the commands in scenario and environment files. The "
-    "steps that --native, --bisect and --compare add always execute them.",
-)
-@FORMAT
-def init_command(platform: str, folder: Path, force: bool, form: str, **given: object) -> int:
-    """Generate the nightly, on-demand, release gate, pull request and recovery pipelines in a repository.
-
-    The nightly pipeline also exports the dashboard, as the artifact chaos-dashboard.
-
-    With --routes, the pipelines send notifications, and two more are generated: one to call from your release workflow, and one
-    that reports a missing nightly run. The routes file must exist, because the names of the secrets are read from it.
-
-    With --matrix, each cluster has its own job, which receives only that cluster's secrets.
-
-    If a file already exists and you do not pass --force, the command names the file, writes nothing and exits with code 4.
-    """
-    from meshkit_chaos.pipelines.generator import render_pipeline_files  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.setup.setup_notes import list_setup_notes  # noqa: PLC0415  # start-up time
-
-    ci = PLATFORMS[platform]
-    _reject_unsupported_options(ci)
-    if given["compare"] and not ci.comparison_templates:
-        raise UsageError(f"--compare is not supported on {ci.title}", hint="call `meshkit-chaos compare` in a job of your own")
-    if len(given["runs_on"]) > 1 and ci.single_runner_hint:  # type: ignore[arg-type]  # click passes a tuple
-        raise UsageError("--runs-on was given more than once", hint=ci.single_runner_hint)
-    settings = _build_settings(platform, folder, given)
-    texts = render_pipeline_files(platform, settings)
-    taken = [str(folder / name) for name in texts if (folder / name).exists() or (folder / name).is_symlink()]
-    if taken and not force:
-        raise UsageError(f"nothing was written: {', '.join(taken)} would be overwritten", hint="add --force to overwrite them")
-    for name, text in texts.items():
-        _write_file(folder / name, text)
-    written = [str(folder / name) for name in texts]
-    click.echo(format_json(written) if form == "json" else "\n".join(written))
-    for note in list_setup_notes(platform, settings, folder):
-        logger.warning(f"note: {note}")
-    logger.info("next: commit these files, and run `meshkit-chaos pipelines check` after every edit")
-    return 0
-
-
-def _build_settings(platform: str, folder: Path, options: dict[str, object]) -> PipelineSettings:
-    """Build the pipeline settings from the options of ``pipelines init``.
-
-    The settings include the command line itself, so that the files can be regenerated.
-    """
-    from meshkit_chaos.pipelines.setup.cluster_matrix_settings import load_matrix_settings  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets, load_route_secrets  # noqa: PLC0415  # start-up time
-
-    command_line = ["meshkit-chaos", "pipelines", "init", platform]
-    for parameter in init_command.params:
-        value = options.get(parameter.name or "")
-        if parameter.name not in options or value in (
-            parameter.default,
-            (),
-            parameter.get_default(click.Context(init_command)),
-        ):
-            continue
-        if isinstance(value, bool):
-            command_line += [parameter.opts[0]]
-        else:
-            command_line += [f"{parameter.opts[0]}={item}" for item in (value if isinstance(value, tuple) else (value,))]
-    if options["routes"]:
-        options |= load_route_secrets(folder / str(options["routes"]), platform)
-    if matrix := str(options.pop("matrix")):
-        if options["environments"]:
-            raise UsageError(
-                "--env and --matrix cannot be used together", hint=f"list each environment as a cluster in {matrix}"
-            )
-        options |= load_matrix_settings(folder, matrix, platform)
-    else:
-        environment_files = tuple(folder / name for name in options["environments"])  # type: ignore[attr-defined]  # click passes a tuple
-        options["run_secrets"] = load_environment_secrets(environment_files, platform)
-    return validate_settings(PipelineSettings(command=shlex.join(command_line), **options))  # type: ignore[arg-type]  # click checked the types
-
-
-def _write_file(path: Path, text: str) -> None:
-    """Write a text file, creating its parent directories. Raises UsageError on failure."""
-    try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text, encoding="utf-8", newline="\n")
-    except OSError as error:
-        raise UsageError(f"{path} cannot be written: {error.strerror}", hint="choose another directory with --dir") from error
+pipelines_command.add_command(init_command)
 
 
 @pipelines_command.command("check", epilog="Example: meshkit-chaos pipelines check .github/workflows --format github")
@@ -331,16 +121,11 @@ def publish_command(out: Path, to: str) -> int:
 
     Like `report`, the command exits with code 0 only if every scenario passed.
     """
-    from meshkit_chaos.campaign.result_loader import read_results  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.report_file_writer import write_reports  # noqa: PLC0415  # start-up time
     from meshkit_chaos.judge.exit_code import exit_code  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.artifact_secret_scrubbing import withhold_leaked_files  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.artifact_secret_scrubbing import prepare_for_upload  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.ci_annotations import format_annotations  # noqa: PLC0415  # start-up time
 
-    results = read_results(out)
-    for sentence in withhold_leaked_files(out, results):
-        logger.warning(sentence)
-    write_reports(out, results, recover_command=f"meshkit-chaos recover {out}")
+    results = prepare_for_upload(out)
     print_ci_commands(format_annotations(results.verdict, platform=to))
     print_ci_commands(PLATFORMS[to].publish_summary(out / "summary.md"))
     return exit_code(results.verdict)
@@ -394,12 +179,3 @@ def approval_id_command(file: Path, stage: str) -> int:
 
     click.echo(find_approval_id(_read_file(file), stage=stage))
     return 0
-
-
-def _reject_unsupported_options(ci: CiPlatform) -> None:
-    """Raise UsageError if the command line has an option that the platform's templates do not honour."""
-    context = click.get_current_context()
-    for parameter in context.command.params:
-        if context.get_parameter_source(parameter.name or "") is click.core.ParameterSource.COMMANDLINE:
-            for option in ci.unsupported_options.keys() & parameter.opts:
-                raise UsageError(f"{option} is not supported on {ci.title}", hint=ci.unsupported_options[option])

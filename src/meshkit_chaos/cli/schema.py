@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.scenario.json_schema_generator import DocumentKind
 
 
-_FILE_TYPES: Final = ("scenarios", "environment", "tests", "gate", "overrides", "notify", "verdict", "decision")
+_FILE_TYPES: Final = ("scenarios", "environment", "tests", "gate", "overrides", "notify", "project", "verdict", "decision")
 
 
 @click.command("schema", epilog="Example: meshkit-chaos schema scenarios > chaos-scenarios.schema.json")
@@ -21,7 +21,7 @@ _FILE_TYPES: Final = ("scenarios", "environment", "tests", "gate", "overrides", 
 def schema_command(document: str) -> int:
     """Print the JSON Schema (draft-07) of a file type, for validation and completion in editors.
 
-    DOCUMENT is scenarios (the default), environment, tests, gate, overrides, notify, verdict or decision.
+    DOCUMENT is scenarios (the default), environment, tests, gate, overrides, notify, project, verdict or decision.
     """
     click.echo(format_json(_build_schema(document)))
     return 0
@@ -41,6 +41,10 @@ def _build_schema(file_type: str) -> dict[str, Any]:
         from meshkit_chaos.gate.json_schema_and_reference import gate_schema  # noqa: PLC0415  # imports pydantic's schema writer
 
         return gate_schema(cast("GateDocument", file_type))
+    if file_type == "project":
+        from meshkit_chaos.project.schema_and_reference import project_schema  # noqa: PLC0415  # imports pydantic's schema writer
+
+        return project_schema()
     if file_type == "notify":
         from meshkit_chaos.notify.routes_schema_and_reference import notify_schema  # noqa: PLC0415  # imports pydantic's schema writer
 

@@ -10,7 +10,7 @@ import click
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.scenario_test_runner import load_test_file, run_test_file
-from meshkit_chaos.input_files import TESTS
+from meshkit_chaos.project.lookup import current_project
 
 EXIT_TEST_FAILED: Final = 1
 
@@ -26,7 +26,7 @@ EXIT_TEST_FAILED: Final = 1
 @click.option("--junit", type=click.Path(path_type=Path), help="Also write the results to this file as JUnit XML.")
 @FORMAT
 def test_command(files: tuple[Path, ...], strict: bool, junit: Path | None, form: str) -> int:
-    """Run the scenario tests in FILES (default: chaos-scenarios.test.yaml).
+    """Run the scenario tests in FILES (default: the project's test files, or chaos-scenarios.test.yaml).
 
     A test describes how a simulated system behaves (its `world`), or names a recorded run, and states the expected verdict.
     Simulations run in virtual time, so no member is started and no command is run. The command also lists key objectives that
@@ -36,7 +36,7 @@ def test_command(files: tuple[Path, ...], strict: bool, junit: Path | None, form
     """
     from meshkit_chaos.report.scenario_test_output_formats import format_test_results, results_to_json, results_to_junit  # noqa: PLC0415  # start-up time
 
-    loaded = [load_test_file(file) for file in files or (Path(TESTS),)]
+    loaded = [load_test_file(file) for file in files or current_project().test_files]
     rehearsals = tuple(run_test_file(document, strict=strict) for document in loaded)
     if junit is not None:
         _write_junit_file(junit, results_to_junit(rehearsals))

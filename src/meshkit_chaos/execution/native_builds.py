@@ -12,6 +12,7 @@ from msgspec import structs
 
 from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.errors import BUILD_FAILED, CannotRun, UsageError
+from meshkit_chaos.exit_status import note_stop_signal
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.build_report import BuildReport
@@ -83,6 +84,7 @@ def _run_builds(
             logger.info(f"{binary.name}: {' '.join(binary.build) or 'nothing to build'}")
             results.append(build(binary, path=render(binary.path, values), context=context))
     except KeyboardInterrupt:
+        note_stop_signal()
         raise CannotRun("interrupted; the running build was killed, and no result was written") from None
     finally:
         for number, handler in old_handlers.items():

@@ -7,9 +7,8 @@ import re
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.gate.git_access import read_committed_file
 from meshkit_chaos.gate.system_inputs import match_by_ending
-from meshkit_chaos.git import git_output
+from meshkit_chaos.git import git_output, read_committed_file
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 

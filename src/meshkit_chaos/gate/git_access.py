@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.git import git_output, run_git, safe_directory_hint
+from meshkit_chaos.git import git_output, read_committed_file, run_git, safe_directory_hint
 
 _SYMLINK_MODE: Final = "120000"
 
@@ -35,17 +35,6 @@ def read_file_at_ref(ref: str, path: Path, *, option: str) -> FileAtRef:
         raise UsageError(f"{option} {ref!r} is not a commit in this repository{f': {why}' if why else ''}", hint=hint)
     commit = resolved.stdout.decode("ascii").strip()
     return FileAtRef(commit, read_committed_file(folder, commit, f"./{path.name}"))
-
-
-def read_committed_file(folder: Path, commit: str, path: str) -> bytes | None:
-    """Return a file's content at a commit, or None if it has no such file. Symbolic links within the commit are followed.
-
-    ``path`` is relative to the repository's root, or to ``folder`` if it starts with ``./``.
-    """
-    header, _, content = run_git(
-        folder, "cat-file", "--batch=%(objecttype)", "--follow-symlinks", stdin=os.fsencode(f"{commit}:{path}\n")
-    ).stdout.partition(b"\n")
-    return content.removesuffix(b"\n") if header == b"blob" else None
 
 
 def find_link_target(commit: str, path: str) -> str:

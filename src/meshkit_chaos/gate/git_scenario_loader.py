@@ -15,7 +15,6 @@ from msgspec import structs
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.committed_scripts import required_script_digests
 from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
-from meshkit_chaos.gate.git_access import read_committed_file
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.recorded_path_resolution import RecordedPathResolver
 from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario
@@ -24,7 +23,7 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, Scenar
 from meshkit_chaos.gate.scenario_selection import depends_on_names, explicit_scenarios
 from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
 from meshkit_chaos.gate.trusted_scenario_commit import LimitSource, find_limit_source
-from meshkit_chaos.git import git_output
+from meshkit_chaos.git import git_output, read_committed_file
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.scenario_renames import related_ids
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription

@@ -19,9 +19,10 @@ from typing import TYPE_CHECKING, Any
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.gate.override_data_model import Override, Overrides
 from meshkit_chaos.history.current_project import detect_project
-from meshkit_chaos.input_files import POLICY, build_document_error, read_document
+from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.text_files import as_utf8
 
 if TYPE_CHECKING:
@@ -176,7 +177,7 @@ def _protected_branch_predicate() -> Callable[[str], bool]:
     from meshkit_chaos.gate.policy_data_model import is_protected_branch  # noqa: PLC0415  # start-up time
 
     try:
-        return read_policy(Path(POLICY), None).reviews
+        return read_policy(current_project().policy_file, None).reviews
     except ChaosError:
         return is_protected_branch
 

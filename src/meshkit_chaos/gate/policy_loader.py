@@ -10,10 +10,9 @@ import hashlib
 import re
 from collections import Counter
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from typing import Final
 
-from cronsim import CronSim, CronSimError
+from msgspec import structs
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.exact_statistics import fisher_min_p_value, rank_critical_pairs
@@ -49,6 +48,8 @@ from meshkit_chaos.gate.policy_overrides_yaml_schema import (
     RegressionText,
     RequirementText,
 )
+from meshkit_chaos.project.loader import lint_cron
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels, lint_similar_name
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
@@ -63,8 +64,13 @@ from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 _RECORDED_CLASS: Final = re.compile(r"-[0-9a-f]{8}$")
 
 
-def load_policy(data: bytes, *, path: str, labels: ScenarioLabels | None = None) -> LoadResult[Policy]:
-    """Parse and lint a gate policy. ``labels``: the tags and modules of the scenarios, if they are known."""
+def load_policy(
+    data: bytes, *, path: str, labels: ScenarioLabels | None = None, project: ProjectSettings | None = None
+) -> LoadResult[Policy]:
+    """Parse and lint a gate policy.
+
+    ``labels``: the tags and modules of the scenarios, if they are known. ``project``: the source of two defaults.
+    """
     composed = parse_yaml(data, path=path)
     if composed.root is None:
         return make_load_result(None, composed.problems)
@@ -73,9 +79,19 @@ def load_policy(data: bytes, *, path: str, labels: ScenarioLabels | None = None)
     value = None
     if text is not None:
         value = _build_policy(text, path=path, digest=hashlib.sha256(data).hexdigest())
+        if project is not None and project.found:
+            value = _with_project_defaults(value, project)
         _lint_policy(text, value, at=Location(findings, ()))
         _lint_labels(value, labels or ScenarioLabels(), at=Location(findings, ()))
     return make_load_result(value, merge_with_yaml_problems(composed, (*problems, *findings.problems)))
+
+
+def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
+    """Fill in the protected branches and the nightly schedule, which the project file states in UTC."""
+    nightly = policy.nightly
+    if nightly is not None and not nightly.cron:
+        nightly = structs.replace(nightly, cron=project.schedule, timezone="UTC")
+    return structs.replace(policy, nightly=nightly, branches=policy.branches or project.branches)
 
 
 def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:
@@ -114,7 +130,7 @@ def _build_requirement(text: RequirementText, gate: GateText) -> Requirement:
 
 def _build_nightly(text: NightlyText) -> Nightly:
     """Convert the ``nightly`` section of a gate policy file into the nightly run's schedule."""
-    return build_value(Nightly, text, cron=text.cron, clusters=tuple(text.clusters or ()))
+    return build_value(Nightly, text, cron=text.cron or "", clusters=tuple(text.clusters or ()))
 
 
 def _build_regression(text: RegressionText) -> Regression:
@@ -210,15 +226,10 @@ def _lint_comparison(requirement: Requirement, policy: Policy, *, at: Location) 
 
 def _lint_nightly(nightly: Nightly, *, at: Location) -> None:
     """Report an invalid cron expression or time zone in the nightly schedule."""
-    try:
-        CronSim(nightly.cron, datetime(2026, 1, 1, tzinfo=UTC))
-        known = len(nightly.cron.split()) == 5
-    except CronSimError:
-        known = False
-    if not known:
-        at.child("cron").report(
-            "MC302", f"{nightly.cron!r} is not a valid cron expression; expected five fields", hint='for example, "0 2 * * *"'
-        )
+    if nightly.cron:
+        lint_cron(nightly.cron, at=at.child("cron"))
+    else:
+        at.report("MC012", "the key `cron` is missing", hint=f'add `cron: "17 2 * * *"`, or set `schedule` in {PROJECT_FILE}')
     try:
         load_time_zone(nightly.timezone)
     except ValueError as unknown:

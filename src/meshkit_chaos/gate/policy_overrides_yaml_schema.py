@@ -152,7 +152,11 @@ class RegressionText(StrictModel):
 class NightlyText(StrictModel):
     """The schedule of the nightly run. A missing nightly run closes the gate."""
 
-    cron: Line = required_key("The schedule of the nightly run, as a cron expression with five fields.", examples=["0 2 * * *"])
+    cron: Line | None = optional_key(
+        "The schedule of the nightly run, as a cron expression with five fields. Required unless there is a project file, "
+        "whose `schedule` is the default.",
+        examples=["0 2 * * *"],
+    )
     timezone: Line | None = optional_key("The time zone of the schedule.", Nightly.timezone, examples=["Europe/Berlin"])
     grace: PositiveDuration | None = optional_key("How late the nightly run may start.", Nightly.grace)
     subject: Pairs | None = optional_key(

@@ -15,10 +15,10 @@ from msgspec import structs
 
 from meshkit_chaos.gate.committed_scripts import committed_script_digests, path_beside, required_script_digests
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling, runs_same_programs
-from meshkit_chaos.gate.git_access import find_link_target, read_committed_file
+from meshkit_chaos.gate.git_access import find_link_target
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
-from meshkit_chaos.git import git_output
+from meshkit_chaos.git import git_output, read_committed_file
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 EnvironmentLoader = Callable[[str, str], EnvironmentDescription | None]

@@ -16,8 +16,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.commit_name_resolution import tree_hash
-from meshkit_chaos.gate.git_access import read_committed_file
-from meshkit_chaos.git import git_output, run_git
+from meshkit_chaos.git import git_output, read_committed_file, run_git
 from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
 
 _DIRECTORY: Final = "${environment.dir}"

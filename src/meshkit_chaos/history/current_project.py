@@ -7,21 +7,22 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.history.project_identity_and_namespaces import PROJECT_VARIABLE, Project, normalise_repository_url
+from meshkit_chaos.project.lookup import current_project
 
 PLACEHOLDER_NAME: Final = "the mesh"
 """The project name that ``notify init`` writes if it finds no better one. It does not identify a project."""
-_ROUTES: Final = "chaos-notify.yaml"
 
 
 def detect_project(routes_project: str | None = None) -> Project:
     """Return the project whose part of a shared run history the current command uses.
 
-    An environment variable can name it. Otherwise it is identified by ``project`` in chaos-notify.yaml and by the git remote
-    ``origin``. ``routes_project`` is the name in that file, if the caller has already read it.
+    An environment variable can name it. Otherwise it is identified by the name in the project file or the routes file, and by
+    the git remote ``origin``. ``routes_project`` is the name in the routes file, if the caller has already read it.
     """
     if name := os.environ.get(PROJECT_VARIABLE, "").strip():
         return Project(name=name)
-    name = routes_project if routes_project is not None else _read_project_name(Path(_ROUTES))
+    settings = current_project()
+    name = settings.name or (routes_project if routes_project is not None else _read_project_name(settings.routes_file))
     return Project(name="" if name == PLACEHOLDER_NAME else name, repository=origin_repository(Path()))
 
 

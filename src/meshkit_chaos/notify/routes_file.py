@@ -17,6 +17,7 @@ from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
 from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.notify.sender_protocol import Sender
 from meshkit_chaos.notify.sender_result_checks import call_channel
+from meshkit_chaos.project.lookup import current_project
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +40,7 @@ def read_routes(file: Path) -> RoutesFile:
             hint="pass its path with --routes, or create it with `meshkit-chaos notify init`",
         )
     data = read_document(file)
-    loaded = load_routing(data, path=str(file))
+    loaded = load_routing(data, path=str(file), project=current_project().name)
     if loaded.value is None:
         raise build_document_error(loaded.problems, {str(file): data})
     secrets = SourceSecrets(folder=file.parent)

@@ -97,7 +97,11 @@ class NotifyText(StrictModel):
     """The routes file, which defines who is notified of which events, and where tickets are opened."""
 
     version: Version = required_key("The version of the file format.", examples=[1])
-    project: Line = required_key("The name of the project under test, as shown in messages.", examples=["MeshKit"])
+    project: Line | None = optional_key(
+        "The name of the project under test, as shown in messages. Required unless the project file has a `name`, which "
+        "takes precedence.",
+        examples=["MeshKit"],
+    )
     channels: Annotated[list[ChannelText], Field(min_length=1)] = required_key(
         "The destinations that messages and tickets can be sent to."
     )

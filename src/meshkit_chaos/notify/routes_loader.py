@@ -32,8 +32,11 @@ _MIN_SECRET_LENGTH: Final = 8
 Value = TypeVar("Value")
 
 
-def load_routing(data: bytes, *, path: str, labels: ScenarioLabels | None = None) -> LoadResult[Routing]:
-    """Parse and lint a routes file. ``labels``: the owners, modules and tags of the scenarios, if they are known."""
+def load_routing(data: bytes, *, path: str, labels: ScenarioLabels | None = None, project: str = "") -> LoadResult[Routing]:
+    """Parse and lint a routes file.
+
+    ``labels``: the owners, modules and tags of the scenarios, if they are known. ``project``: the name in the project file.
+    """
     composed = parse_yaml(data, path=path)
     if composed.root is None:
         return make_load_result(None, composed.problems)
@@ -44,7 +47,10 @@ def load_routing(data: bytes, *, path: str, labels: ScenarioLabels | None = None
     )
     value = None
     if text is not None:
-        value = _build_routing(text, path=path, digest=hashlib.sha256(data).hexdigest())
+        value = _build_routing(text, path=path, digest=hashlib.sha256(data).hexdigest(), project=project)
+        if not value.project:
+            hint = "add `project: NAME`, or set `name` in chaos-project.yaml"
+            Location(findings, ()).report("MC012", "the key `project` is missing", hint=hint)
         lint_routing(text, value, at=Location(findings, ()))
         lint_labels(value, labels or ScenarioLabels(), at=Location(findings, ()))
     masked = (_hide_possible_secret(problem, composed.root) for problem in problems)
@@ -103,12 +109,12 @@ def _iter_literal_strings(node: YamlNode, key: str = "") -> Iterator[str]:
         yield node.data
 
 
-def _build_routing(text: NotifyText, *, path: str, digest: str) -> Routing:
+def _build_routing(text: NotifyText, *, path: str, digest: str, project: str) -> Routing:
     """Convert a parsed routes file to its settings, with defaults filled in."""
     return Routing(
         path=path,
         digest=digest,
-        project=text.project,
+        project=project or text.project or "",
         channels=tuple(one.settings() for one in text.channels),
         routes=tuple(_build_route(one) for one in text.routes),
         owners=tuple(one.settings(name) for name, one in (text.owners or {}).items()),

@@ -12,6 +12,7 @@ from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_and_override_reading import find_reverted_revocations, read_overrides_at, read_policy
+from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.gate.release_check_workflow import try_store_decision
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.result_import_and_storage import History
@@ -22,6 +23,7 @@ from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
 from meshkit_chaos.notify.result_import_and_enqueue import Decider, DeciderFactory, EnqueueResult
 from meshkit_chaos.notify.routes_file import RoutesFile
 from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.project.lookup import current_project
 
 
 def build_results_trigger(routing: Routing) -> DeciderFactory:
@@ -87,12 +89,19 @@ def _with_project(routing: Routing, decide: Decider) -> Decider:
 def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Callable[[str], None]) -> Decider:
     """Return a function that decides which notifications to send if the scheduled nightly run is missing.
 
-    That function also passes the nightly run's status to ``report``. Raises UsageError if the policy has no schedule, and
-    DocumentError if it is invalid.
+    That function also passes the nightly run's status to ``report``. Raises UsageError if neither the policy nor a project
+    file has a schedule, and DocumentError if either is invalid.
     """
     from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status  # noqa: PLC0415  # start-up time
 
-    nightly = read_policy(policy, None).nightly
+    rules, project = read_policy(policy, None), current_project()
+    scheduled = Nightly(
+        cron=project.schedule,
+        subject={"trigger": "nightly"},
+        branches=rules.default_branches,
+        clusters=tuple(cluster.id for cluster in project.clusters),
+    )
+    nightly = rules.nightly or (scheduled if project.found else None)
     if nightly is None:
         raise UsageError(f"{policy} has no schedule for the nightly run", hint="add `nightly: {cron: …}` to it")
 

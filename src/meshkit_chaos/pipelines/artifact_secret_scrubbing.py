@@ -10,13 +10,24 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.result_loader import Results
+from meshkit_chaos.campaign.result_loader import Results, read_results
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.report_file_writer import write_reports
+from meshkit_chaos.logs import logger
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, SAMPLES
 
 QUARANTINE_SUFFIX: Final = ".leaked"
+
+
+def prepare_for_upload(out: Path) -> Results:
+    """Withhold leaked files, and write the reports from the journals, so that a killed run has reports too."""
+    results = read_results(out)
+    for sentence in withhold_leaked_files(out, results):
+        logger.warning(sentence)
+    write_reports(out, results, recover_command=f"meshkit-chaos recover {out}")
+    return results
 
 
 def withhold_leaked_files(out: Path, results: Results) -> tuple[str, ...]:

@@ -8,16 +8,31 @@ from __future__ import annotations
 
 import importlib.resources
 import json
+import re
 from functools import cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
+
+import yaml
 
 from meshkit_chaos import __version__
 from meshkit_chaos.pipelines.pinned_github_actions import PINS
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
+from meshkit_chaos.project.settings import is_database
 
 if TYPE_CHECKING:
     from jinja2 import Environment
+
+CONSTRAINTS: Final = "chaos-constraints.txt"
+_DRIVERS: Final = {"s3": "obstore", "postgres": "'psycopg[binary]'"}
+_INSTALL_PLACEHOLDER: Final = (
+    "# Do not install meshkit-chaos by name: anyone could register that name on a public index. Use one of these sources:",
+    "#   a commit:          python -m pip install 'meshkit-chaos[lab] @ git+https://HOST/OWNER/REPOSITORY@COMMIT'",
+    "#   a wheel:           python -m pip install 'meshkit-chaos[lab] @ https://HOST/NAME.whl#sha256=DIGEST'",
+    f"#   your own index:    python -m pip install --index-url https://HOST/simple 'meshkit-chaos[lab]=={__version__}'",
+    "echo 'No command to install meshkit-chaos is configured: use pipelines init --install' >&2",
+    "exit 1",
+)
 
 
 def render_pipeline_files(platform: str, settings: PipelineSettings) -> dict[str, str]:
@@ -26,34 +41,33 @@ def render_pipeline_files(platform: str, settings: PipelineSettings) -> dict[str
     ci = PLATFORMS[platform]
     paths = {
         **ci.templates,
-        **(ci.notification_templates if settings.routes else {}),
+        **ci.user_templates,
+        **(ci.notification_templates if settings.project.routes else {}),
         **(ci.comparison_templates if settings.compare else {}),
     }
-    return {
-        path: environment.get_template(f"{platform}/{name}").render(
-            settings=settings, pin=PINS, install=settings.install or _install_placeholder(paths["setup.yml.j2"])
-        )
-        for name, path in paths.items()
-    }
+    values = {"settings": settings, "project": settings.project, "pin": PINS, "install": _install_lines(settings)}
+    texts = {path: environment.get_template(f"{platform}/{name}").render(values) for name, path in paths.items()}
+    if settings.pins_dependencies:
+        pinned = (importlib.resources.files("meshkit_chaos") / "pipelines" / "constraints.txt").read_text(encoding="utf-8")
+        texts[CONSTRAINTS] = f"# The versions of the dependencies of meshkit-chaos {__version__} that CI installs.\n{pinned}"
+    return texts
 
 
-def _install_placeholder(setup_path: str) -> tuple[str, ...]:
-    """Return shell lines for when no install command was given, which fail and explain what to add to the file."""
-    return (
-        (
-            "# Add the command that installs meshkit-chaos. Do not install it by name: anyone could register that name on a "
-            "public index."
-        ),
-        "#   a commit:          python -m pip install 'meshkit-chaos[lab] @ git+https://HOST/OWNER/REPOSITORY@COMMIT'",
-        "#   a wheel:           python -m pip install 'meshkit-chaos[lab] @ https://HOST/NAME.whl#sha256=DIGEST'",
-        f"#   your own index:    python -m pip install --index-url https://HOST/simple 'meshkit-chaos[lab]=={__version__}'",
-        (
-            f"echo 'No command to install meshkit-chaos is configured: add it to {setup_path}, or use "
-            "pipelines init --install' "
-            ">&2"
-        ),
-        "exit 1",
-    )
+def _install_lines(settings: PipelineSettings) -> tuple[str, ...]:
+    """Return the shell lines that install the tool and its history drivers, from pinned versions of all dependencies."""
+    if not settings.install:
+        return _INSTALL_PLACEHOLDER
+    if not settings.pins_dependencies:
+        return settings.install
+    tools = ("PIP", "UV") if any(re.search(r"\buv\b", line) for line in settings.install) else ("PIP",)
+    pinning = [f'export {tool}_CONSTRAINT="$PWD/{CONSTRAINTS}" {tool}_BUILD_CONSTRAINT="$PWD/{CONSTRAINTS}"' for tool in tools]
+    needed = {"s3": settings.uses_s3, "postgres": is_database(settings.project.history)}
+    drivers = [
+        package
+        for extra, package in _DRIVERS.items()
+        if needed[extra] and not any(re.search(rf"\[[^\]]*\b{extra}\b", line) for line in settings.install)
+    ]
+    return (*pinning, *settings.install, *([f"python -m pip install {' '.join(drivers)}"] if drivers else ()))
 
 
 @cache
@@ -71,6 +85,7 @@ def _jinja_environment() -> Environment:
     environment = Environment(
         loader=DictLoader(texts),
         undefined=StrictUndefined,
+        extensions=["jinja2.ext.do"],
         autoescape=False,  # noqa: S701  # the output is YAML; values are quoted or validated
         block_start_string="{%",
         block_end_string="%}",
@@ -83,9 +98,15 @@ def _jinja_environment() -> Environment:
         keep_trailing_newline=True,
     )
     environment.filters["quoted"] = _quote_yaml
+    environment.filters["flow"] = _flow_yaml
     return environment
 
 
 def _quote_yaml(value: object) -> str:
     """Format a value as one line of YAML, by writing it as JSON."""
     return json.dumps(value, ensure_ascii=False)
+
+
+def _flow_yaml(value: object) -> str:
+    """Format a value as one line of YAML, with quotes only where they are needed."""
+    return yaml.safe_dump([value], default_flow_style=True, sort_keys=False, width=1_000_000).strip()[1:-1]

@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import Final
 
+from meshkit_chaos.exit_status import note_stop_signal
+
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -34,6 +36,7 @@ class SignalLatch:
     def __call__(self, number: int, frame: FrameType | None) -> None:
         """Remember the first signal and, unless quiet, print that no new run will start."""
         del frame
+        note_stop_signal()
         self.received = self.received or signal.Signals(number).name
         if self.quiet:
             return
@@ -80,7 +83,14 @@ def blocked() -> Iterator[Callable[[], None]]:
 
 def handled_by(callback: Callable[[signal.Signals], None]) -> contextlib.AbstractContextManager[None]:
     """Return a context in which stop signals are passed to ``callback``."""
-    return _install_handler(lambda number, _: callback(signal.Signals(number)))
+
+    def handle(number: int, frame: FrameType | None) -> None:
+        """Pass a signal to the callback."""
+        del frame
+        note_stop_signal()
+        callback(signal.Signals(number))
+
+    return _install_handler(handle)
 
 
 @contextlib.contextmanager
@@ -101,6 +111,7 @@ def handled_in_loop(callback: Callable[[signal.Signals], None]) -> Iterator[None
     def handle(number: int, frame: FrameType | None) -> None:
         """Queue a signal, and schedule its delivery in the event loop."""
         del frame
+        note_stop_signal()
         arrived.append(signal.Signals(number))
         loop.call_soon_threadsafe(deliver)
 

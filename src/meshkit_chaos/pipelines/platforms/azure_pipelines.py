@@ -19,7 +19,7 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     scalar_text,
 )
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform, Level
-from meshkit_chaos.pipelines.settings import Cluster
+from meshkit_chaos.project.settings import Cluster
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 
@@ -98,6 +98,7 @@ AZURE: Final = Azure(
     name="azure",
     title="Azure",
     templates=_template_paths("nightly", "on-demand", "release-gate", "pull-request", "recover", "run-steps", "setup"),
+    user_templates={},
     notification_templates=_template_paths("tell", "watch"),
     comparison_templates=_template_paths("compare"),
     file_patterns=("azure-pipelines*.yml", "azure-pipelines*.yaml", "azure-pipelines/*.yml", "azure-pipelines/*.yaml"),

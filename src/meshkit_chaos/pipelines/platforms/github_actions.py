@@ -23,7 +23,7 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
 )
 from meshkit_chaos.pipelines.platforms.github_workflow_lint import github_problems, release_condition
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform, Level
-from meshkit_chaos.pipelines.settings import Cluster
+from meshkit_chaos.project.settings import Cluster
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 UPLOAD_PAGES: Final = "actions/upload-pages-artifact@"
@@ -107,9 +107,9 @@ class GitHub(CiPlatform):
             yield f"{cluster.id}: give the GitHub environment chaos-cluster-{cluster.id} the secrets {', '.join(names)}"
 
     def repository_notes(self, repository: Path) -> Iterator[str]:
-        """Yield a warning if the repository may be on a GitHub Enterprise Server, where the generated
-        workflows need changes.
-        """
+        """Yield what submodules and a GitHub Enterprise Server need, if the repository may use them."""
+        if (repository / ".gitmodules").is_file():
+            yield "if a submodule is private, create the secret CHAOS_CHECKOUT_TOKEN with a read-only token"
         if host := _self_hosted_origin(repository):
             yield (
                 f"if {host} is a GitHub Enterprise Server, it supports neither these artifact actions nor `queue`, and has no "
@@ -129,6 +129,7 @@ GITHUB: Final = GitHub(
         **_template_paths("nightly", "on-demand", "release-gate", "pull-request", "recover"),
         "setup.yml.j2": ".github/actions/chaos-setup/action.yml",
     },
+    user_templates={"prepare.yml.j2": ".github/actions/chaos-prepare/action.yml"},
     notification_templates=_template_paths("tell", "watch"),
     comparison_templates=_template_paths("compare", "compare-comment"),
     file_patterns=(

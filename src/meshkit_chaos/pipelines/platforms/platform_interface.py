@@ -11,7 +11,7 @@ from typing import Literal
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep
-from meshkit_chaos.pipelines.settings import Cluster
+from meshkit_chaos.project.settings import Cluster
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 Level = Literal["error", "warning"]
@@ -28,7 +28,9 @@ class CiPlatform(ABC):
     title: str
     """The name for messages."""
     templates: Mapping[str, str]
-    """The path in the repository of each template that is always written. ``setup.yml.j2`` is required."""
+    """The path in the repository of each template that is always written."""
+    user_templates: Mapping[str, str]
+    """The templates that are written only once, because the files then belong to the user."""
     notification_templates: Mapping[str, str]
     """The templates that are written if there is a routes file."""
     comparison_templates: Mapping[str, str]

@@ -10,27 +10,24 @@ from msgspec import Struct, structs
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.project.settings import ProjectSettings
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SecretSource
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 
-def load_route_secrets(path: Path, platform: str) -> dict[str, object]:
-    """Return the CI secrets that the notification channels of a routes file need, as pipeline settings.
-
-    ``secrets`` lists their names. GitHub's own token is not listed, because every job has it, and ``tickets`` is whether a
-    channel uses it.
-    """
+def load_route_secrets(project: ProjectSettings, platform: str) -> tuple[str, ...]:
+    """Return the secret variables that the project's notification channels read."""
     from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 
+    path = project.routes_file
     data = read_document(path)
-    loaded = load_routing(data, path=str(path))
+    loaded = load_routing(data, path=str(path), project=project.name)
     if loaded.value is None:
         raise build_document_error(loaded.problems, {str(path): data})
     names = loaded.value.variables()
     _check_secret_names(names, path, platform)
-    token = PLATFORMS[platform].job_token
-    return {"secrets": tuple(name for name in names if name != token), "tickets": token in names}
+    return names
 
 
 def load_environment_secrets(paths: tuple[Path, ...], platform: str) -> tuple[str, ...]:

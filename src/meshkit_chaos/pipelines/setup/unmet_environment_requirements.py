@@ -23,11 +23,9 @@ _STANDARD_PROGRAMS: Final = re.compile(r"sh|bash|env|python3?")
 _ENABLE_NAMESPACES: Final = "sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 && sudo chmod 666 /dev/net/tun"
 
 
-def describe_unmet_needs(
-    environment: EnvironmentDescription, name: str, settings: PipelineSettings, folder: Path
-) -> Iterator[str]:
+def describe_unmet_needs(environment: EnvironmentDescription, name: str, settings: PipelineSettings) -> Iterator[str]:
     """Yield a sentence for each thing that an environment lacks to run in CI, prefixed with its file ``name``."""
-    for need in (*_unmet_by_settings(environment, settings, folder), *_unmet_by_runner(environment, settings)):
+    for need in (*_unmet_by_settings(environment, settings), *_unmet_by_runner(environment, settings)):
         yield f"{name}: {need}"
     if environment.lease:
         yield (
@@ -36,15 +34,15 @@ def describe_unmet_needs(
         )
 
 
-def _unmet_by_settings(environment: EnvironmentDescription, settings: PipelineSettings, folder: Path) -> Iterator[str]:
+def _unmet_by_settings(environment: EnvironmentDescription, settings: PipelineSettings) -> Iterator[str]:
     """Yield a sentence for each pipeline option or secret file that would keep the environment from running in CI."""
-    if not settings.allow_commands and (count := _describe_command_count(environment, folder / settings.file)):
+    if not settings.allow_commands and (count := _describe_command_count(environment, settings.project.scenario_file)):
         yield f"its nightly runs need {count}, which are rejected unless you add --allow-commands"
     built = any(binary.build for binary in environment.binaries.values())
     if built and not settings.native:
         yield "it has binaries that must be built first; add --native"
     if settings.native and not environment.binaries:
-        yield "it has no binaries, so its nightly runs would be rejected; generate its pipelines without --native"
+        yield "it has no binaries, so --native builds nothing for it"
     if missing := find_secret_files(environment):
         yield (
             f"a secret is read from the file {missing[0]}, which CI jobs do not have; use a variable (`env:`), which "

@@ -1,4 +1,4 @@
-"""Load and lint ``clusters.yaml``, which lists the clusters that get their own pipeline jobs.
+"""The clusters that get their own pipeline jobs, as listed in the project file or in ``clusters.yaml``.
 
 Each cluster has an environment, a runner and secrets. The file contains the names of secrets, never their values.
 """
@@ -8,8 +8,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, Final
 
-from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.settings import Cluster, is_repository_path, is_runner_label
+from meshkit_chaos.project.settings import Cluster, is_repository_path, is_runner_label
 from meshkit_chaos.yaml_loading.field_types import Identifier, Line, VariableName, Version, optional_key, required_key
 from meshkit_chaos.yaml_loading.field_validator_annotations import Field
 from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
@@ -30,14 +29,14 @@ _RESERVED_VARIABLES: Final = re.compile(
 
 
 class ClusterText(StrictModel):
-    """The YAML keys of one cluster on which the nightly pipeline runs scenarios: its environment, runner and secrets."""
+    """One cluster on which the nightly pipeline runs scenarios: its environment, runner and secrets."""
 
     id: Identifier = required_key("The name of the cluster. Its results get the subject label `cluster=ID`.", examples=["eu-1"])
     environment: Line = required_key(
         "The cluster's environment file, relative to the root of the repository.", examples=["kubernetes.yaml"]
     )
     runs_on: list[Line] | None = optional_key(
-        "The runner labels on GitHub, or the pool on Azure. The default is the value of `--runs-on`."
+        "The runner labels on GitHub, the runner tags on GitLab, or the pool on Azure. The default is the value of `--runs-on`."
     )
     secrets: list[VariableName] | None = optional_key(
         "Secret variables that the job needs, in addition to those named in the environment file."
@@ -56,8 +55,8 @@ class MatrixText(StrictModel):
     )
 
 
-def load_matrix(data: bytes, *, path: str, platform: str | None = None) -> LoadResult[tuple[Cluster, ...]]:
-    """Parse and lint ``clusters.yaml``. If ``platform`` names a CI platform, also apply its restrictions."""
+def load_matrix(data: bytes, *, path: str, single_runner_hint: str | None = None) -> LoadResult[tuple[Cluster, ...]]:
+    """Parse and lint ``clusters.yaml``. With ``single_runner_hint``, a cluster may have only one runner label."""
     composed = parse_yaml(data, path=path)
     if composed.root is None:
         return make_load_result(None, composed.problems)
@@ -65,12 +64,12 @@ def load_matrix(data: bytes, *, path: str, platform: str | None = None) -> LoadR
     findings = ProblemCollector(path, composed.root)
     clusters = None
     if text is not None:
-        _lint_clusters(text.clusters, platform, at=Location(findings, ("clusters",)))
-        clusters = tuple(map(_build_cluster, text.clusters))
+        lint_clusters(text.clusters, single_runner_hint=single_runner_hint, at=Location(findings, ("clusters",)))
+        clusters = tuple(map(build_cluster, text.clusters))
     return make_load_result(clusters, merge_with_yaml_problems(composed, (*problems, *findings.problems)))
 
 
-def _build_cluster(text: ClusterText) -> Cluster:
+def build_cluster(text: ClusterText) -> Cluster:
     """Convert one validated entry of ``clusters.yaml`` to the settings of that cluster's CI job."""
     return Cluster(
         id=text.id,
@@ -81,8 +80,8 @@ def _build_cluster(text: ClusterText) -> Cluster:
     )
 
 
-def _lint_clusters(clusters: list[ClusterText], platform: str | None, *, at: Location) -> None:
-    """Report errors in ``clusters.yaml``: duplicate ids, and invalid environment paths, runner labels and secret names.
+def lint_clusters(clusters: list[ClusterText], *, at: Location, single_runner_hint: str | None = None) -> None:
+    """Report duplicate ids, and invalid environment paths, runner labels and secret names.
 
     ``at`` is the position of the list in the file.
     """
@@ -98,15 +97,15 @@ def _lint_clusters(clusters: list[ClusterText], platform: str | None, *, at: Loc
         if not is_repository_path(cluster.environment):
             message = f"{cluster.environment!r} is not a plain path inside the repository"
             location.child("environment").report("MC014", message, hint="use only letters, digits, `_`, `-`, `.` and `/`")
-        _lint_runner(cluster.runs_on or [], platform, at=location.child("runs_on"))
+        _lint_runner(cluster.runs_on or [], single_runner_hint, at=location.child("runs_on"))
         _lint_secrets(cluster.secrets or [], files=files, at=location.child("secrets"))
         _lint_secrets(cluster.secret_files or [], files=set(), at=location.child("secret_files"))
 
 
-def _lint_runner(labels: list[str], platform: str | None, *, at: Location) -> None:
+def _lint_runner(labels: list[str], single_runner_hint: str | None, *, at: Location) -> None:
     """Report CI runner labels that are invalid, or more labels than the CI platform allows. ``at`` is their position."""
-    if platform and len(labels) > 1 and (hint := PLATFORMS[platform].single_runner_hint):
-        at.report("MC014", f"{len(labels)} pools are listed", hint=hint)
+    if single_runner_hint and len(labels) > 1:
+        at.report("MC014", f"{len(labels)} pools are listed", hint=single_runner_hint)
     for number, label in enumerate(labels):
         if not is_runner_label(label):
             message = f"{label!r} cannot be used in a pipeline"

@@ -1,0 +1,169 @@
+"""The job that decides on a release, stores the decision, and reports which build it opened for."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.ci.job_page import set_outputs, show_summary
+from meshkit_chaos.ci.override_approval import look_up_approval
+from meshkit_chaos.ci.steps import options
+from meshkit_chaos.ci.trusted_checkout import run_git_step
+from meshkit_chaos.ci.trusted_job import TrustedJob
+from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.gate.commit_name_resolution import full_hash
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_policy
+from meshkit_chaos.gate.release_check_workflow import file_sha256
+from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.history.data_model import PastScenario, ResultQuery
+from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.logs import logger
+from meshkit_chaos.report.gate_junit import decision_junit
+from meshkit_chaos.report.gate_markdown import decision_markdown
+
+GATE: Final = Path("chaos-gate")
+GATE_LOG: Final = GATE / "chaos-gate-log.jsonl"
+RECENT_RESULTS: Final = GATE / "recent-results"
+TESTED: Final = "tested"
+"""The value of ``--digest`` that stands for the binaries that were last tested on the commit."""
+_SUMMARY, _JUNIT, _OUTPUTS = GATE / "decision.md", GATE / "junit.xml", GATE / "outputs.env"
+_PLAIN_VALUE: Final = re.compile(r"[\w.,/+@:-]*")
+
+
+@dataclass(frozen=True, kw_only=True)
+class OverrideRequest:
+    """An override for one pipeline run. ``accept`` is a duration, or a number of failing runs."""
+
+    scenario: str
+    objective: str
+    accept: str
+    reason: str
+    ticket: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class GateRequest:
+    """The build to release. Without a ``commit`` label, it is the commit of the pipeline run."""
+
+    labels: dict[str, str] = field(default_factory=dict)
+    digests: tuple[str, ...] = ()
+    override: OverrideRequest | None = None
+
+
+def remove_earlier_decision() -> None:
+    """Delete the files of an earlier decision from a reused workspace, before anything can fail."""
+    for file in (GATE_LOG, _SUMMARY, _JUNIT, _OUTPUTS):
+        file.unlink(missing_ok=True)
+    shutil.rmtree(RECENT_RESULTS, ignore_errors=True)
+
+
+def gate_release(job: TrustedJob, request: GateRequest) -> dict[str, str]:
+    """Decide on a release. Return the outputs, which are set only after the gate has opened and its decision is stored."""
+    given = request.labels.get("commit", job.context.commit)
+    labels = request.labels | {"commit": full_hash(given, job.workspace) or given}
+    _check_digest_option(job, request.digests)
+    if request.override is not None and not _commit_override(job, request.override, labels["commit"]):
+        return {}
+    if not job.pull(commit=labels["commit"]):
+        return {}
+    decision = decide(job, labels, request.digests, overrides_ref="HEAD" if request.override else job.ref)
+    if decision is None or not job.push() or not decision.open:
+        return {}
+    outputs = {"open": "true", "commit": labels["commit"], **_describe_binaries(job, decision)}
+    if unsafe := [value for value in outputs.values() if not _PLAIN_VALUE.fullmatch(value)]:
+        raise UsageError(f"{unsafe[0]!r} cannot be passed to the release job", hint="identify the build by its commit hash")
+    lines = (f"CHAOS_GATE_{name.upper()}={value}\n" for name, value in outputs.items() if value)
+    (job.workspace / _OUTPUTS).write_text("".join(lines), encoding="utf-8")
+    set_outputs(job.steps, job.context, outputs)
+    logger.info("outputs: " + " ".join(f"{name}={value}" for name, value in outputs.items() if value))
+    return outputs
+
+
+def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *, overrides_ref: str) -> Decision | None:
+    """Check the gate, and write the decision into ``chaos-gate``. Return None if no decision was reached."""
+    log = job.workspace / GATE_LOG
+    log.parent.mkdir(exist_ok=True)
+    if digests == (TESTED,):
+        digests = _last_tested_digests(job, labels["commit"])
+    build = options(
+        subject=[f"{key}={value}" for key, value in labels.items()],
+        digest=[file_sha256(job.workspace / one) if (job.workspace / one).is_file() else one for one in digests],
+    )
+    code = job.steps.run("gate", "check", *options(policy_ref=job.ref, overrides_ref=overrides_ref), *build, *options(log=log))
+    if not log.exists():
+        return None
+    decision = read_decision_file(log, detect_project())
+    (job.workspace / _SUMMARY).write_text(decision_markdown(decision), encoding="utf-8")
+    (job.workspace / _JUNIT).write_bytes(decision_junit(decision))
+    show_summary(job.steps, job.context, job.workspace / _SUMMARY)
+    if code == CannotRun.exit_code:
+        logger.info("hint: to test a commit in CI, start the nightly pipeline on its branch or tag")
+    return decision if code == decision.exit_code else None
+
+
+def matches_by_digest(job: TrustedJob) -> bool:
+    """Return whether the policy identifies a build by its binaries."""
+    return read_policy(job.project.policy_file, job.ref).match == "digest"
+
+
+def _check_digest_option(job: TrustedJob, digests: tuple[str, ...]) -> None:
+    """Raise UsageError unless digests are given exactly if the policy checks them."""
+    if matches_by_digest(job) and not digests:
+        raise UsageError(
+            "the policy has `match: digest`, but no digest was given",
+            hint=f"set the input `digest` (--digest) to the SHA-256 of each binary to release, or to `{TESTED}` if the release "
+            "job downloads the tested binaries",
+        )
+    if digests and not matches_by_digest(job):
+        raise UsageError(
+            "the policy has `match: commit`, so the gate would not check the given digest",
+            hint="set `match: digest` in the policy, or remove the input `digest` (--digest)",
+        )
+
+
+def _commit_override(job: TrustedJob, request: OverrideRequest, commit: str) -> bool:
+    """Add an approved override in a commit on top of the trusted branch, which is never pushed. Return whether it is valid."""
+    approval = look_up_approval(job.context.platform)
+    accepted = options(failing_runs=request.accept) if request.accept.isdecimal() else options(within=request.accept)
+    details = options(subject=f"commit={commit}", reason=request.reason, ticket=request.ticket)
+    people = options(author=approval.author, approver=approval.approver, approval_record=approval.record)
+    if job.steps.run("gate", "override", "--quiet", *accepted, *details, *people, "--", request.scenario, request.objective):
+        return False
+    run_git_step("add", "--force", "--", str(job.project.overrides_file))
+    run_git_step("commit", "--quiet", "--no-gpg-sign", "--message", "Add the override approved in this run")
+    return True
+
+
+def _last_tested_digests(job: TrustedJob, commit: str) -> tuple[str, ...]:
+    """Return the digests of the binaries in the commit's newest result from each environment. Raises CannotRun."""
+    with open_history(job.history, artifacts=job.artifacts) as history:
+        results = history.results(ResultQuery(subject={"commit": commit}))
+    deployed = [one for one in results if _digests_of(one)]
+    newest: dict[tuple[str, str], PastScenario] = {}
+    for result in [one for one in deployed if not one.simulated] or deployed:
+        newest.setdefault((result.environment_class, result.subject.get("cluster", "")), result)
+    if not newest:
+        raise CannotRun(f"no binary of {commit} has been tested", hint="start the nightly pipeline on its branch or tag")
+    return tuple(sorted(set().union(*map(_digests_of, newest.values()))))
+
+
+def _describe_binaries(job: TrustedJob, decision: Decision) -> dict[str, str]:
+    """Return the digests of the binaries whose results opened the gate, and the id of the CI run that last built them."""
+    used = {item.invocation for item in decision.items}
+    with open_history(job.history, artifacts=job.artifacts) as history:
+        found = (history.invocation(name) for name in used if name)
+        results = [result for one in found if one is not None for result in one[1] if not result.simulated]
+    built = max((one for one in results if one.context.built_from), key=lambda one: one.at, default=None)
+    run = re.search(r"(\d+)/?$", built.context.ci_run) if built else None
+    tested = set[str]().union(*map(_digests_of, results))
+    digests = set(decision.digests.values()) if decision.match == "digest" else tested
+    return {"digest": ",".join(sorted(digests)), "run": run[1] if run else ""}
+
+
+def _digests_of(result: PastScenario) -> set[str]:
+    """Return the digests of the binaries that a result's runs deployed."""
+    return {digest for run in result.runs for digest in run.binaries.values() if digest}

@@ -1,0 +1,48 @@
+"""The jobs that check a pull request. They run its code, so they need no secret."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshkit_chaos.ci.job_context import JobContext
+from meshkit_chaos.ci.job_page import show_summary
+from meshkit_chaos.ci.results_directory import finish_results, set_aside_earlier_results, start_results
+from meshkit_chaos.ci.run_job import Target
+from meshkit_chaos.ci.steps import Steps, options
+from meshkit_chaos.ci.tested_binaries import build_and_keep
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.project.lookup import current_project
+
+
+def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
+    """Find what would break the nightly run or the gate after the merge."""
+    form = options(format="github" if job.platform == "github" else "")
+    if steps.run("lint", *form):
+        return
+    project = current_project()
+    if not project.policy:  # the gate needs these files even if nothing lists them
+        steps.run("lint", project.policy_file, *filter(Path.exists, [project.overrides_file]), *form)
+    if any(next(Path().glob(pattern), None) for platform in PLATFORMS.values() for pattern in platform.file_patterns):
+        steps.run("pipelines", "check", *form, tolerate=2)  # 2: those files are for something else
+    if any(map(Path.exists, project.test_files)):
+        steps.run("test", "--strict")
+    if project.simulated and not steps.stopped:
+        set_aside_earlier_results(steps, job, allow_commands=False)
+        out = start_results(job, "simulated")
+        steps.run("run", *options(env=project.simulated, tag=project.tags, seed=1, out=out))
+        finish_results(steps, job, out, allow_commands=False)
+    if native:
+        for environment in project.all_environments or dict.fromkeys(map(Target().environment_of, project.scenarios)):
+            if not steps.stopped:
+                build_and_keep(steps, environment)
+
+
+def compare_with_base(steps: Steps, job: JobContext, *, base: str, environment: str | None, allow_commands: bool) -> None:
+    """Run the scenarios that a pull request affects on its build and on that of ``base``, and show the comparison."""
+    project = current_project()
+    summary = Path("chaos-compare/compare.md")
+    summary.unlink(missing_ok=True)
+    limits = options(changed=True, for_="60m", tag=project.tags, spread=project.spread)
+    steps.run("compare", base, "HEAD", *limits, *options(env=environment, allow_commands=allow_commands))
+    if summary.exists():
+        show_summary(steps, job, summary)

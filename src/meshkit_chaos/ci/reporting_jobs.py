@@ -1,0 +1,86 @@
+"""The jobs that store results, send notifications and export the dashboard."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from meshkit_chaos.ci.bisect_jobs import export_recent_results
+from meshkit_chaos.ci.gate_job import GATE_LOG, TESTED, decide, matches_by_digest
+from meshkit_chaos.ci.results_directory import find_results
+from meshkit_chaos.ci.steps import options
+from meshkit_chaos.ci.trusted_job import TrustedJob
+from meshkit_chaos.errors import CannotRun, ChaosError
+from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
+from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.logs import logger
+from meshkit_chaos.project.settings import PROJECT_FILE
+from meshkit_chaos.slo import Duration
+
+
+def report_results(job: TrustedJob, folders: Sequence[Path], *, gate: bool, for_bisect: bool) -> None:
+    """Store the results, check the gate, and send notifications.
+
+    The results are stored first, so that no later error can lose a failure. A closed gate does not stop the notifications.
+    """
+    results = find_results(job.workspace / folder for folder in folders)
+    if results:
+        job.steps.run("history", "import", *results)
+        job.push()
+    else:
+        logger.error(f"error: there are no results in {', '.join(map(str, folders))}; see the job that runs the scenarios")
+        job.steps.record(CannotRun.exit_code)
+    if not job.pull(commit=job.context.commit):
+        return
+    decided = gate and _decide_for_tested_build(job)
+    _send(job, results, job.workspace / GATE_LOG if decided else None)
+    job.push()
+    if for_bisect:
+        export_recent_results(job)
+
+
+def notify_about_artifacts(job: TrustedJob, folders: Sequence[Path]) -> None:
+    """Send notifications about the newest gate decision and any results in downloaded artifacts."""
+    folders = [job.workspace / folder for folder in folders]
+    logs = (log for folder in folders for log in folder.rglob(GATE_LOG.name))
+    newest = max(logs, key=lambda log: read_decision_file(log, detect_project()).at, default=None)
+    results = find_results(folders)
+    if newest is None and not results:
+        raise CannotRun("there is no gate decision to notify about", hint="see the job that checks the gate")
+    if job.pull():
+        _send(job, results, newest)
+        job.push()
+
+
+def watch_schedule(job: TrustedJob) -> None:
+    """Report a missing nightly run, and retry undelivered messages."""
+    if job.pull():
+        job.steps.run("notify", "watch")
+        job.push()
+
+
+def export_dashboard(job: TrustedJob, period: Duration) -> None:
+    """Export the dashboard into ``chaos-dashboard``, with at least the results of the last ``period``."""
+    if job.pull(at_least=period):
+        gate = options(policy=job.project.policy_file, policy_ref=job.ref, overrides_ref=job.ref)
+        shown = options(project=detect_project().name or job.context.repository_name, compare_url=job.context.compare_url)
+        job.steps.run("dashboard", "export", job.workspace / "chaos-dashboard", *gate, *shown)
+
+
+def _decide_for_tested_build(job: TrustedJob) -> bool:
+    """Check the gate for the pipeline run's commit, and return whether there is a decision."""
+    try:
+        digests = (TESTED,) if matches_by_digest(job) else ()
+        return decide(job, {"commit": job.context.commit}, digests, overrides_ref=job.ref) is not None
+    except ChaosError as error:
+        logger.error(f"error: the gate cannot decide: {error.with_hint}")
+        job.steps.record(error.exit_code)
+        return False
+
+
+def _send(job: TrustedJob, results: Sequence[Path], decision: Path | None) -> None:
+    """Send the notifications, if the project has routes."""
+    if not job.project.routes and (job.project.found or not job.project.routes_file.exists()):
+        logger.info(f"no notifications are sent, because {PROJECT_FILE} at {job.ref} has no `routes`")
+    elif results or decision:
+        job.steps.run("notify", "send", *results, *options(decision=decision))

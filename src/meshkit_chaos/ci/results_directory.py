@@ -1,0 +1,91 @@
+"""The directory ``chaos-results`` of a CI job, which has one subdirectory for each ``run`` command."""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.campaign.invocation_event_log import LOG
+from meshkit_chaos.ci.job_context import JobContext
+from meshkit_chaos.ci.steps import Steps, options
+from meshkit_chaos.errors import ChaosError, EnvironmentDirty
+from meshkit_chaos.judge.exit_code import exit_code
+from meshkit_chaos.logs import logger
+from meshkit_chaos.pipelines.artifact_secret_scrubbing import QUARANTINE_SUFFIX, prepare_for_upload
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+
+RESULTS: Final = Path("chaos-results")
+_UNFINISHED: Final = ".unfinished"
+"""The suffix of a marker that exists until a subdirectory's faults are rolled back and its verdict is published."""
+
+
+def start_results(job: JobContext, *names: str) -> Path:
+    """Return a new subdirectory's path, and mark it as unfinished. The name is unique, because artifacts get merged."""
+    name = re.sub(r"[^\w-]+", "-", "-".join(filter(None, names)))[:100]
+    out = RESULTS / f"{_prefix(job)}{name}-{secrets.token_hex(3)}"
+    RESULTS.mkdir(exist_ok=True)
+    out.with_suffix(_UNFINISHED).touch()
+    return out
+
+
+def finish_results(steps: Steps, job: JobContext, out: Path, *, allow_commands: bool) -> None:
+    """Roll back any remaining faults, withhold leaked secrets, and publish the verdict."""
+    recovered = True
+    if (out / LOG).exists():
+        recovered = steps.run("recover", out, *options(allow_commands=allow_commands)) == 0
+        _publish(steps, job, out)
+    if recovered:
+        out.with_suffix(_UNFINISHED).unlink(missing_ok=True)
+
+
+def find_unfinished() -> list[Path]:
+    """Return the subdirectories whose job was killed, or whose rollback failed."""
+    return sorted(marker.with_suffix("") for marker in RESULTS.glob(f"*{_UNFINISHED}"))
+
+
+def set_aside_earlier_results(steps: Steps, job: JobContext, *, allow_commands: bool) -> None:
+    """Move the results of earlier pipeline runs out of a reused workspace, so that they are not published again.
+
+    Raises EnvironmentDirty if one of their faults cannot be rolled back.
+    """
+    for out in sorted(RESULTS.glob("ci-*")):
+        if out.name.startswith(_prefix(job)) or not out.is_dir():
+            continue
+        marker = out.with_suffix(_UNFINISHED)
+        if marker.exists() and (out / LOG).exists() and steps.run("recover", out, *options(allow_commands=allow_commands)):
+            raise EnvironmentDirty(f"an earlier job left a fault behind in {out}", hint=f"meshkit-chaos recover {out}")
+        marker.unlink(missing_ok=True)
+        logger.info(f"{out} is from an earlier pipeline run, and was moved to {_move_out(out, '.earlier')}")
+
+
+def find_results(folders: Iterable[Path]) -> list[Path]:
+    """Return the results directories in or below these directories, however the artifacts were unpacked."""
+    return sorted({log.parent for folder in folders for log in folder.rglob(LOG)})
+
+
+def _prefix(job: JobContext) -> str:
+    """Return the start of the names of this pipeline run's subdirectories."""
+    return f"ci-{re.sub(r'[^0-9A-Za-z]', '', job.run) or 0}-"
+
+
+def _publish(steps: Steps, job: JobContext, out: Path) -> None:
+    """Write the reports from the journals, and show the verdict on the job's page if the platform has one."""
+    if job.platform in PLATFORMS:
+        steps.run("pipelines", "publish", out, *options(to=job.platform))
+    else:
+        try:
+            steps.record(exit_code(prepare_for_upload(out).verdict))
+        except ChaosError as error:
+            logger.error(f"error: {error.with_hint}")
+            steps.record(error.exit_code)
+    if (leaked := out.with_suffix(QUARANTINE_SUFFIX)).exists():
+        logger.error(f"{leaked} was moved to {_move_out(leaked, QUARANTINE_SUFFIX)}, which is not uploaded")
+
+
+def _move_out(folder: Path, suffix: str) -> Path:
+    """Move a subdirectory into a sibling of ``chaos-results``, and return its new path."""
+    RESULTS.with_suffix(suffix).mkdir(exist_ok=True)
+    return folder.rename(RESULTS.with_suffix(suffix) / folder.name)

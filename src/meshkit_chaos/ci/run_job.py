@@ -1,0 +1,158 @@
+"""The job that builds the system, runs the scenarios, rolls back and publishes, and the recovery that follows it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.campaign.shards import Shard
+from meshkit_chaos.ci.job_context import JobContext, with_tested_commit
+from meshkit_chaos.ci.job_variables import GIT_TOKEN, changed_variables, secret_files
+from meshkit_chaos.ci.results_directory import find_unfinished, finish_results, set_aside_earlier_results, start_results
+from meshkit_chaos.ci.steps import Steps, options
+from meshkit_chaos.ci.tested_binaries import build_and_keep
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.errors import CannotRun, EnvironmentDirty, UsageError
+from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.input_files import load_scenarios_alone, named_environment_file, read_document
+from meshkit_chaos.logs import logger
+from meshkit_chaos.project.settings import Cluster, ProjectSettings
+
+_DAY_NS: Final = 86_400 * 10**9
+
+
+@dataclass(frozen=True, kw_only=True)
+class Target:
+    """Where a job runs scenarios. Without an ``environment``, each scenario file runs in the one that it names."""
+
+    environment: str = ""
+    cluster: Cluster | None = None
+
+    def environment_of(self, file: str) -> str:
+        """Return the environment in which a scenario file runs, or an empty string if there is none."""
+        named = None if self.environment else named_environment_file(Path(file), read_document(Path(file)))
+        return os.path.normpath(named) if named else self.environment
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunRequest:
+    """The options of ``ci run``."""
+
+    scenarios: tuple[str, ...] = ()
+    shard: Shard | None = None
+    repeat: int | None = None
+    seed: int | None = None
+    night: int | None = None
+    trigger: str | None = None
+    native: bool = False
+    allow_commands: bool = False
+
+
+def select_targets(project: ProjectSettings, environment: str | None, cluster: str | None) -> list[Target]:
+    """Return the named environment or cluster, or else all of the project's. Raises UsageError."""
+    if environment and cluster:
+        raise UsageError("--env and --cluster cannot be used together", hint="a cluster has its own environment")
+    if environment:
+        return [Target(environment=environment)]
+    clusters = [Target(environment=one.environment, cluster=one) for one in project.clusters if cluster in (None, one.id)]
+    if cluster and not clusters:
+        known = ", ".join(one.id for one in project.clusters) or "none"
+        raise UsageError(f"the project has no cluster {cluster!r}", hint=f"available: {known}")
+    if len(clusters) > 1 and any(one.secrets or one.secret_files for one in project.clusters):
+        raise UsageError("each cluster has its own secrets, so it needs its own job", hint="add --cluster ID")
+    return clusters or [Target(environment=one) for one in project.environments] or [Target()]
+
+
+@contextlib.contextmanager
+def unprivileged(project: ProjectSettings) -> Iterator[None]:
+    """Work in the project's directory without the git token. Leases use a shared history only if the runner names one."""
+    history = os.environ.get(HISTORY_VARIABLE) or DEFAULT_HISTORY
+    with contextlib.chdir(project.folder), changed_variables({GIT_TOKEN: None, HISTORY_VARIABLE: history}):
+        yield
+
+
+def run_scenario_files(
+    steps: Steps, job: JobContext, project: ProjectSettings, targets: list[Target], request: RunRequest
+) -> None:
+    """Run the selected scenarios of every file on every target. A signal or a failed rollback ends the job."""
+    job = with_tested_commit(job)
+    request = replace(request, trigger=request.trigger or ("on-demand" if request.scenarios else job.trigger))
+    set_aside_earlier_results(steps, job, allow_commands=request.allow_commands)
+    selections = _select_by_file(project, request)
+    built: dict[str, Path | None] = {}
+    for target in targets:
+        for file, selection in selections.items():
+            environment = target.environment_of(file)
+            if request.native and environment not in built and not steps.stopped:
+                built[environment] = build_and_keep(steps, environment)
+            if steps.stopped or steps.exit_code == EnvironmentDirty.exit_code:
+                logger.warning(f"the job ends early, so {file} was not run")
+                steps.record(CannotRun.exit_code)
+                return
+            with secret_files(target.cluster):
+                out = start_results(job, target.cluster.id if target.cluster else Path(environment).stem, Path(file).stem)
+                places = options(file=file, env=target.environment, built=built.get(environment), out=out)
+                steps.run("run", *places, *_run_options(job, project, target, request), *selection)
+                finish_results(steps, job, out, allow_commands=request.allow_commands)
+
+
+def recover_job(steps: Steps, job: JobContext, *, allow_commands: bool) -> None:
+    """Finish what a killed ``ci run`` left undone in this workspace. This needs only the journals, not the project file."""
+    unfinished = find_unfinished()
+    if not unfinished:
+        logger.info("there is nothing to roll back")
+    for out in unfinished:
+        with secret_files(None):
+            finish_results(steps, job, out, allow_commands=allow_commands)
+
+
+def recover_environments(steps: Steps, project: ProjectSettings, targets: list[Target], *, allow_commands: bool) -> None:
+    """Restore the environments that outlive a job, after a runner has crashed."""
+    for target in targets:
+        with secret_files(target.cluster):
+            for environment in filter(None, dict.fromkeys(map(target.environment_of, project.scenarios))):
+                steps.run("recover", environment, *options(wait="30m", allow_commands=allow_commands))
+
+
+def _run_options(job: JobContext, project: ProjectSettings, target: Target, request: RunRequest) -> list[str]:
+    """Return the options of ``run`` that label the build and choose the injection times."""
+    full = request.trigger not in ("on-demand", "pull-request")
+    labels = {"commit": job.commit, "branch": job.branch, "tag": job.tag, "trigger": request.trigger}
+    labels["cluster"] = target.cluster.id if target.cluster else ""
+    day = SystemClock().wall_ns() // _DAY_NS if job.is_scheduled else None
+    night = request.night if request.night is not None else (job.night or day) if full else None
+    return options(
+        subject=[f"{key}={value}" for key, value in labels.items() if value],
+        spread=project.spread,
+        seed=request.seed,
+        night=night if request.seed is None else None,
+        repeat=request.repeat,
+        control=project.control and full,
+        allow_commands=request.allow_commands,
+    )
+
+
+def _select_by_file(project: ProjectSettings, request: RunRequest) -> dict[str, list[str]]:
+    """Return the arguments of ``run`` that select this job's scenarios, for each file that has some."""
+    tags = () if request.trigger == "on-demand" else project.tags
+    files = {name: load_scenarios_alone(Path(name)).scenarios for name in project.scenarios}
+    everything = [scenario for scenarios in files.values() for scenario in scenarios]
+    if not select_scenarios(everything, patterns=request.scenarios, tags=tags):
+        raise CannotRun(f"nothing was run: the selection matches none of {', '.join(one.id for one in everything)}")
+    selections = {}
+    for name, scenarios in files.items():
+        patterns = [one for one in request.scenarios if any(fnmatchcase(scenario.id, one) for scenario in scenarios)]
+        count = len(select_scenarios(scenarios, patterns=patterns, tags=tags)) if patterns or not request.scenarios else 0
+        shard = request.shard
+        if count >= (shard.number if shard else 1):
+            part = shard and Shard(shard.number, min(shard.total, count))
+            selections[name] = [*options(tag=tags, shard=part), *patterns]
+    if not selections:
+        raise UsageError(f"the shard {request.shard} has no scenario", hint="lower `shards`, and generate the pipelines again")
+    return selections

@@ -1,0 +1,101 @@
+"""Fetch the trusted branch, and work in a checkout of it, so that the commit under test cannot change a job's settings."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.ci.job_context import JobContext
+from meshkit_chaos.ci.job_variables import GIT_TOKEN, git_variables, job_token
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.git import GitUnavailable, call_git, git_output, safe_directory_hint, without_password
+from meshkit_chaos.history.git_branch_store import DEFAULT_BRANCH
+from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import current_project, find_project
+from meshkit_chaos.project.settings import ProjectSettings
+
+_TIMEOUT_S: Final = 1800
+_FETCH: Final = ("fetch", "--quiet", "--no-recurse-submodules", "--no-tags")
+_FETCH_HINT: Final = f"check --trusted-branch, and that {GIT_TOKEN} holds a token for the repository"
+
+
+def run_git_step(*arguments: str, hint: str = "") -> None:
+    """Run git with the job's token, without hooks or LFS downloads. Raises CannotRun with git's message."""
+    identity = {"NAME": "meshkit-chaos", "EMAIL": "meshkit-chaos@users.noreply.invalid"}
+    variables = {f"GIT_{role}_{key}": value for role in ("AUTHOR", "COMMITTER") for key, value in identity.items()}
+    variables = {**os.environ, **variables, **git_variables(), "GIT_LFS_SKIP_SMUDGE": "1"}
+    try:
+        done = call_git(["-c", f"core.hooksPath={os.devnull}", *arguments], environment=variables, timeout_s=_TIMEOUT_S)
+    except GitUnavailable as error:
+        raise CannotRun(str(error), hint="CI jobs need git 2.31 or later") from error
+    if done.returncode:
+        message = without_password(" ".join(done.stderr.decode(errors="replace").split()))
+        raise CannotRun(f"`git {arguments[0]}` failed: {message}", hint=safe_directory_hint(message) or hint)
+
+
+def fetch_trusted_project(job: JobContext) -> ProjectSettings:
+    """Fetch the tip of the trusted branch, and return the project as it is there."""
+    branch = job.require_trusted_branch()
+    logger.info(f"reading the settings from origin/{branch}")
+    depth = ("--depth=1",) if _is_shallow() else ()
+    run_git_step(*_FETCH, *depth, "origin", f"+refs/heads/{branch}:refs/remotes/origin/{branch}", hint=_FETCH_HINT)
+    return find_project(Path(), f"refs/remotes/origin/{branch}")
+
+
+def read_job_project(job: JobContext, *, holds_secrets: bool) -> ProjectSettings:
+    """Return the project for a job that runs the commit under test. With secrets, it comes from the trusted branch."""
+    if not holds_secrets or job.branch == job.require_trusted_branch():
+        return current_project()
+    ref = f"refs/remotes/origin/{job.trusted_branch}"
+    try:
+        project = fetch_trusted_project(job)
+    except CannotRun:
+        if job_token() or not git_output(Path(), "rev-parse", "--verify", "--quiet", ref):
+            raise
+        project = find_project(Path(), ref)  # the checkout fetched the branch, and then removed its credentials
+    present = tuple(name for name in project.scenarios if (project.folder / name).exists())
+    for name in sorted(set(project.scenarios).difference(present)):
+        logger.warning(f"warning: origin/{job.trusted_branch} lists {name}, which this commit does not have")
+    return structs.replace(project, scenarios=present or project.scenarios)
+
+
+def fetch_source_history(history: str) -> None:
+    """Fetch all branches and tags with their past commits, except for the branch that stores the results."""
+    skipped = {DEFAULT_BRANCH, history.partition("#")[2] if history.startswith("git:origin#") else DEFAULT_BRANCH}
+    excluded = (*(f"^refs/heads/{name}" for name in sorted(skipped)), "^refs/tags/origin/*")
+    logger.info("fetching the branches and tags")
+    depth = ("--unshallow",) if _is_shallow() else ()
+    run_git_step(*_FETCH, *depth, "--prune", "origin", "+refs/heads/*:refs/remotes/origin/*", *excluded, hint=_FETCH_HINT)
+    run_git_step(*_FETCH, "origin", "+refs/tags/*:refs/tags/*", *excluded, hint=_FETCH_HINT)
+    if shadows := git_output(Path(), "for-each-ref", "--format=%(refname)", "refs/tags/origin/", "refs/heads/origin/").split():
+        raise CannotRun(f"git would mistake {shadows[0]} for a branch of origin", hint="delete or rename it")
+
+
+def deepen_checkout(history: str) -> None:
+    """Fetch the past commits, unless the checkout already has them."""
+    if _is_shallow():
+        fetch_source_history(history)
+
+
+@contextlib.contextmanager
+def inside_checkout(ref: str, folder: Path) -> Iterator[None]:
+    """Make the project's ``folder`` in a temporary checkout of ``ref`` the working directory."""
+    prefix = git_output(folder, "rev-parse", "--show-prefix")
+    with tempfile.TemporaryDirectory(prefix="meshkit-chaos-trusted-") as scratch:
+        run_git_step("worktree", "add", "--quiet", "--detach", scratch, ref)
+        try:
+            with contextlib.chdir(Path(scratch, prefix)):
+                yield
+        finally:
+            git_output(Path(), "worktree", "remove", "--force", scratch)
+
+
+def _is_shallow() -> bool:
+    """Return whether the checkout lacks past commits."""
+    return git_output(Path(), "rev-parse", "--is-shallow-repository") == "true"

@@ -1,0 +1,94 @@
+"""The surroundings of a job that holds a write token or a channel's secret: the trusted branch and the shared history."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.ci.job_context import JobContext
+from meshkit_chaos.ci.job_variables import changed_variables, git_variables
+from meshkit_chaos.ci.steps import Steps, options
+from meshkit_chaos.ci.trusted_checkout import fetch_source_history, fetch_trusted_project, inside_checkout
+from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.gate.history_window import pass_window
+from meshkit_chaos.gate.policy_and_override_reading import read_policy
+from meshkit_chaos.history.bare_git_repository import resolve_remote
+from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE
+from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.project.settings import DEFAULT_REMOTE, ProjectSettings, is_remote, require_shared_storage
+from meshkit_chaos.slo import Duration
+
+_ARTIFACTS_VARIABLE: Final = "MESHKIT_CHAOS_ARTIFACTS"
+
+
+@dataclass(frozen=True, kw_only=True)
+class TrustedJob:
+    """A job whose working directory is a checkout of the trusted branch ``ref``. ``workspace`` is where it started.
+
+    ``history`` is what commands open. If there is a ``remote``, it is a temporary copy of that remote.
+    """
+
+    steps: Steps
+    context: JobContext
+    project: ProjectSettings
+    ref: str
+    workspace: Path
+    history: str
+    artifacts: str | None
+    remote: str
+
+    def pull(self, *, commit: str = "", at_least: Duration | None = None) -> bool:
+        """Download the results that the policy needs and those of the last ``at_least``. Return whether that succeeded."""
+        if not self.remote:
+            return True
+        try:
+            window = pass_window(read_policy(self.project.policy_file, self.ref))
+        except ChaosError:  # the step that needs the policy reports the error
+            window = None
+        window = window and max(window, at_least or window)
+        limits = options(passes_since=window, commit=window and commit, no_logs=at_least is None)
+        return self.steps.run("history", "pull", self.remote, *limits) == 0
+
+    def push(self) -> bool:
+        """Upload new results, decisions and delivery records. Return whether that succeeded."""
+        return not self.remote or self.steps.run("history", "push", self.remote) == 0
+
+
+@contextmanager
+def open_trusted_job(steps: Steps, context: JobContext, history: str | None) -> Iterator[TrustedJob]:
+    """Enter a checkout of the trusted branch, in which commands use the shared history. ``history`` replaces the project's."""
+    project, workspace = fetch_trusted_project(context), Path.cwd()
+    location = history or project.history or DEFAULT_REMOTE
+    remote = _with_absolute_path(location) if is_remote(location) else ""
+    artifacts = None if remote else os.environ.get(_ARTIFACTS_VARIABLE) or project.artifacts or None
+    require_shared_storage(location, artifacts or "")
+    fetch_source_history(location)
+    ref = f"origin/{context.trusted_branch}"
+    with ExitStack() as stack:
+        local = stack.enter_context(tempfile.TemporaryDirectory(prefix="meshkit-chaos-history-")) if remote else location
+        stack.enter_context(changed_variables({**git_variables(), HISTORY_VARIABLE: local, _ARTIFACTS_VARIABLE: artifacts}))
+        stack.enter_context(inside_checkout(ref, project.folder))
+        yield TrustedJob(
+            steps=steps,
+            context=context,
+            project=current_project(),
+            ref=ref,
+            workspace=workspace,
+            history=local,
+            artifacts=artifacts,
+            remote=remote,
+        )
+
+
+def _with_absolute_path(remote: str) -> str:
+    """Return a remote that also works from another directory. Only a repository on this machine needs a change."""
+    if not remote.startswith("git:"):
+        return remote
+    name, sign, branch = remote.removeprefix("git:").partition("#")
+    url = resolve_remote(name)
+    return f"git:{url}{sign}{branch}" if url.startswith("/") else remote

@@ -1,0 +1,50 @@
+"""The options and the exit code handling that the ``ci`` commands share."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import sys
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from meshkit_chaos.ci.steps import Steps
+from meshkit_chaos.cli.app import run_nested
+from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
+from meshkit_chaos.cli.options import FORMAT, format_json
+
+TRUSTED_BRANCH = click.option(
+    "--trusted-branch",
+    metavar="BRANCH",
+    default="",
+    help="The protected branch whose project file, policy and overrides apply.  [default: the default branch on GitHub and "
+    "GitLab]",
+)
+FOLDERS = click.argument("folders", metavar="[DIR]...", nargs=-1, type=click.Path(path_type=Path))
+
+
+def job_input(*names: str, **settings: Any) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    """Return an option that a ``CHAOS_`` variable can also set, so that a pipeline never pastes an input into a script."""
+    variable = "CHAOS_" + names[-1].removeprefix("--").replace("-", "_").upper()
+    return click.option(*names, envvar=variable, show_envvar=True, **settings)
+
+
+def job_command(job: Callable[..., Mapping[str, str] | None]) -> Callable[..., int]:
+    """Turn a function that takes ``Steps`` and may return outputs into a command with ``--format`` and an exit code."""
+
+    @FORMAT
+    @functools.wraps(job)
+    def command(form: str, **parameters: Any) -> int:
+        """Run the job. With JSON output, the steps print on stderr."""
+        steps = Steps(run_nested, print_ci_commands)
+        with contextlib.redirect_stdout(sys.stderr if form == "json" else sys.stdout):
+            outputs = job(steps, **parameters)
+        if form == "json":
+            done = [{"command": words, "exit_code": code} for words, code in steps.done]
+            click.echo(format_json({"exit_code": steps.exit_code, "steps": done, "outputs": outputs or {}}))
+        return steps.exit_code
+
+    return command

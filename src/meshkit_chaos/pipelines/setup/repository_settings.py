@@ -1,0 +1,84 @@
+"""Complete the pipeline settings with what the repository's files require: secrets, Git LFS and submodules."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from msgspec import structs
+
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.git import git_output
+from meshkit_chaos.input_files import read_document
+from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform
+from meshkit_chaos.pipelines.settings import PipelineSettings, validate_settings
+from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets, load_route_secrets
+from meshkit_chaos.project.settings import Cluster, ProjectSettings
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+
+
+def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapping[str, Any]) -> PipelineSettings:
+    """Return validated settings. ``options`` are the fields that come from the command line. Raises UsageError."""
+    folder, environments = project.folder, nightly_environments(project)
+    if not environments:
+        raise UsageError("no environment was specified", hint="add --env FILE for each environment, or use --matrix")
+    clusters = tuple(_with_environment_secrets(cluster, project, platform) for cluster in project.clusters)
+    run_secrets = (
+        tuple(dict.fromkeys(name for cluster in clusters for name in cluster.secrets))
+        if clusters
+        else load_environment_secrets(tuple(folder / name for name in environments), platform.name)
+    )
+    channels = load_route_secrets(project, platform.name) if project.routes else ()
+    settings = PipelineSettings(
+        project=structs.replace(project, clusters=clusters),
+        secrets=tuple(name for name in channels if name != platform.job_token),
+        tickets=platform.job_token in channels,
+        run_secrets=run_secrets,
+        lfs=bool(git_output(folder, "grep", "--untracked", "-l", "filter=lfs", "--", ":(glob)**/.gitattributes")),
+        submodules=(folder / ".gitmodules").is_file(),
+        **options,
+    )
+    _check_platform_support(platform, settings)
+    _check_separate_secrets(settings)
+    return validate_settings(settings)
+
+
+def nightly_environments(project: ProjectSettings) -> tuple[str, ...]:
+    """Return the project's environments, or else those that its valid scenario files name."""
+    if project.all_environments:
+        return project.all_environments
+    existing = (name for name in project.scenarios if (project.folder / name).is_file())
+    files = (load_scenarios(read_document(project.folder / name), path=name).value for name in existing)
+    return tuple(dict.fromkeys(str(Path(one.path).parent / one.environment) for one in files if one and one.environment))
+
+
+def _with_environment_secrets(cluster: Cluster, project: ProjectSettings, platform: CiPlatform) -> Cluster:
+    """Return a cluster that also has the secrets that its environment file reads."""
+    files = {name for one in project.clusters for name in one.secret_files}
+    read = (
+        name for name in load_environment_secrets((project.folder / cluster.environment,), platform.name) if name not in files
+    )
+    return structs.replace(cluster, secrets=tuple(dict.fromkeys((*read, *cluster.secrets))))
+
+
+def _check_platform_support(platform: CiPlatform, settings: PipelineSettings) -> None:
+    """Raise UsageError if the platform has no comparison, or allows fewer runner labels."""
+    if settings.compare and not platform.comparison_templates:
+        hint = "call `meshkit-chaos ci compare` in a job of your own"
+        raise UsageError(f"--compare is not supported on {platform.title}", hint=hint)
+    runners = {"--runs-on": settings.runs_on, "--history-runs-on": settings.history_runs_on}
+    runners |= {f"`runs_on` of the cluster {cluster.id}": cluster.runs_on for cluster in settings.project.clusters}
+    for where, labels in runners.items():
+        if len(labels) > 1 and platform.single_runner_hint:
+            raise UsageError(f"{where} was given more than once", hint=platform.single_runner_hint)
+
+
+def _check_separate_secrets(settings: PipelineSettings) -> None:
+    """Raise UsageError if the scenario jobs would get a secret that writes to the history. Clusters have their own values."""
+    shared = [name for name in settings.run_secrets if name in settings.history_secrets]
+    if shared and not settings.project.clusters:
+        raise UsageError(
+            f"an environment file reads {shared[0]}, so the code under test would get write access to the history",
+            hint="use another variable in the environment file",
+        )

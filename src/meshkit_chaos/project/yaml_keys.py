@@ -1,0 +1,77 @@
+"""The keys of the project file."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from meshkit_chaos.project.cluster_list import MAX_CLUSTERS, ClusterText
+from meshkit_chaos.project.settings import DEFAULT_REMOTE, MAX_SHARDS, ProjectSettings
+from meshkit_chaos.yaml_loading.field_types import DurationOrZero, Line, Version, optional_key, required_key
+from meshkit_chaos.yaml_loading.field_validator_annotations import Field
+from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
+
+
+class ProjectText(StrictModel):
+    """The settings that all commands and CI jobs of a project share. Paths are relative to this file."""
+
+    version: Version = required_key("The version of the file format.", examples=[1])
+    name: Line | None = optional_key(
+        "The project's name in messages, on the dashboard and in a shared history.", ProjectSettings.name, examples=["MeshKit"]
+    )
+    scenarios: Annotated[list[Line], Field(min_length=1)] | None = optional_key(
+        "The scenario files. CI runs them all. Commands that take one file use chaos-scenarios.yaml if it is listed, and "
+        "otherwise the first.",
+        as_list_field(ProjectSettings.scenarios),
+    )
+    tests: list[Line] | None = optional_key(
+        "The test files. Without this key, chaos-scenarios.test.yaml is used.", as_list_field(ProjectSettings.tests)
+    )
+    environments: list[Line] | None = optional_key(
+        "The environments in which CI runs every scenario file, as files or ids. Without this key, each scenario file runs in "
+        "the environment that it names. Outside CI, the first one is used for a scenario file that names none.",
+        as_list_field(ProjectSettings.environments),
+    )
+    clusters: Annotated[list[ClusterText], Field(max_length=MAX_CLUSTERS)] | None = optional_key(
+        "The clusters on which CI runs the scenarios, each with its own runner and secrets. Use this key instead of "
+        "`environments`."
+    )
+    history: Line | None = optional_key(
+        "Where results are stored: git:REMOTE#BRANCH, s3://bucket/prefix, postgresql://… or a directory. Without this key, CI "
+        f"uses {DEFAULT_REMOTE}.",
+        ProjectSettings.history,
+    )
+    artifacts: Line | None = optional_key(
+        "Where a history in PostgreSQL stores the raw data of runs: s3://bucket/prefix or a directory.",
+        ProjectSettings.artifacts,
+    )
+    policy: Line | None = optional_key("The gate policy. Without this key, chaos-gate.yaml is used.", ProjectSettings.policy)
+    routes: Line | None = optional_key(
+        "The notification routes. CI sends notifications only if this key is set.",
+        ProjectSettings.routes,
+        examples=["chaos-notify.yaml"],
+    )
+    branches: list[Line] | None = optional_key(
+        "The protected branches, as names or globs. This is the default of the policy's `branches`.",
+        as_list_field(ProjectSettings.branches),
+        examples=[["main", "release/*"]],
+    )
+    schedule: Line | None = optional_key(
+        "The cron schedule of the nightly run, in UTC. This is also the default of the policy's `nightly.cron`.",
+        ProjectSettings.schedule,
+    )
+    tags: list[Line] | None = optional_key(
+        "In CI, run only the scenarios with these tags, except in on-demand runs.", as_list_field(ProjectSettings.tags)
+    )
+    shards: Annotated[int, Field(ge=1, le=MAX_SHARDS)] | None = optional_key(
+        "The number of parallel CI jobs that share the scenarios of each environment.", ProjectSettings.shards
+    )
+    spread: DurationOrZero | None = optional_key(
+        "In CI, delay the first fault by up to this duration, unless the scenario has its own `spread`.", ProjectSettings.spread
+    )
+    control: bool | None = optional_key(
+        "In nightly runs, also run each scenario without its faults, as a control.", ProjectSettings.control
+    )
+    simulated: Line | None = optional_key(
+        "A simulated environment in which each pull request runs the default scenario file.", ProjectSettings.simulated
+    )
