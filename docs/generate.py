@@ -407,6 +407,7 @@ Any command can also exit with 4 or 5.
 | `pipelines approval-id` | exactly one approval was requested | 2 if there are none or several |
 | `init`, `new`, `pipelines init` | the files were written | 4 if a file is in the way or an input is invalid; none is written |
 | `test` | every test passed (with `--strict`, each key objective must also fail in some test) | 1 otherwise |
+| `ci …` | every step succeeded | the most urgent code of its steps, in the order 3, 5, 4, 1, 2 |
 | `gate check` | the gate is open | 1 if a failure blocks the build; 2 if evidence is missing; 4 without a policy |
 | `gate override` | the override was added to the file | 4 if it is invalid; nothing is written |
 | `gate self-test` | every injected failure closed the gate | 1 if one did not; 2 if no build can pass the policy |

@@ -14,7 +14,6 @@ from typing import Any, get_args, get_type_hints
 import click
 import pytest
 from documentation import DOCS, ROOT, Page, list_doc_pages, load_docs_generator
-from meshkit_chaos.pipelines.cluster_matrix_loader import load_matrix
 
 from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.errors import ChaosError
@@ -23,6 +22,8 @@ from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
 from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
+from meshkit_chaos.project.cluster_list import load_matrix
+from meshkit_chaos.project.loader import load_project
 from meshkit_chaos.promql.supported_subset import AGGREGATIONS, FUNCTIONS
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -182,7 +183,7 @@ def test_complete_yaml_examples_lint_clean() -> None:
         if "\njobs:" in block.text:  # a deliberately flawed pipeline only has to parse
             read_definition(block.text.encode(), path=name)
             continue
-        load = choose_loader(block.text)
+        load = load_project if block.file == "chaos-project.yaml" else choose_loader(block.text)
         assert load(block.text.encode(), path=f"{name}:{block.line}").problems == ()
 
 

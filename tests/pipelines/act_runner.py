@@ -58,7 +58,7 @@ class WorkflowResult:
 
 @dataclass
 class ActRepository:
-    """A repository with its artifacts and history remote, in a test's directory. ``fill`` writes its initial files."""
+    """A repository with its artifacts, in a test's directory. ``fill`` writes its initial files."""
 
     folder: Path
     events: int = 0
@@ -67,17 +67,12 @@ class ActRepository:
 
     def __post_init__(self) -> None:
         (self.fill or copy_project)(self.repository)
-        git(self.folder, "init", "--quiet", "--bare", str(self.remote))
         self.git("init", "--quiet", "--initial-branch=main")
         self.commit("as it is")
 
     @property
     def repository(self) -> Path:
         return self.folder / "repository"
-
-    @property
-    def remote(self) -> Path:
-        return self.folder / "history.git"
 
     @property
     def artifacts(self) -> Path:
@@ -98,7 +93,7 @@ class ActRepository:
         self.events += 1
         self.artifacts.mkdir()
         for path in self.repository.glob(".github/workflows/*.yml"):
-            path.write_text(re.sub(r"^ +queue: max.*\n", "", path.read_text(), flags=re.MULTILINE))
+            path.write_text(re.sub(r"^ +queue: max.*\n|, queue: max", "", path.read_text(), flags=re.MULTILINE))
         given = self.folder / f"event-{self.events}.json"
         given.write_text(json.dumps({"inputs": dict(inputs)}))
         environment = {
@@ -110,6 +105,8 @@ class ActRepository:
             "MESHKIT_CHAOS_STATE": str(self.folder / "state"),
             "MESHKIT_CHAOS_MACHINE": "ignored",  # matrix jobs run in parallel here
             "TMPDIR": str(self.temporary),
+            "GITHUB_RUN_ID": str(self.events),
+            "GITHUB_RUN_NUMBER": str(self.events),
             "TERM": "dumb",
             **self.environment,
         }
@@ -134,7 +131,6 @@ class ActRepository:
                     for pin in PINS.values()
                 ),
                 *(f"--env={name}={value}" for name, value in environment.items()),
-                f"--var=CHAOS_HISTORY=git:{self.remote}#chaos-history",
                 "--secret=GITHUB_TOKEN=stand-in",
                 *words,
             ],

@@ -10,6 +10,7 @@ from meshkit_chaos.ci.results_directory import finish_results, set_aside_earlier
 from meshkit_chaos.ci.run_job import Target
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.tested_binaries import build_and_keep
+from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.project.lookup import current_project
 
@@ -20,8 +21,8 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
     if steps.run("lint", *form):
         return
     project = current_project()
-    if not project.policy:  # the gate needs these files even if nothing lists them
-        steps.run("lint", project.policy_file, *filter(Path.exists, [project.overrides_file]), *form)
+    read_policy(project.policy_file, None)  # as the gate does, because `lint` guesses each file's type and skips unlisted files
+    read_overrides_at(None, None)
     if any(next(Path().glob(pattern), None) for platform in PLATFORMS.values() for pattern in platform.file_patterns):
         steps.run("pipelines", "check", *form, tolerate=2)  # 2: those files are for something else
     if any(map(Path.exists, project.test_files)):

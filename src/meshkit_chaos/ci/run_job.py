@@ -14,7 +14,7 @@ from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.job_context import JobContext, with_tested_commit
 from meshkit_chaos.ci.job_variables import GIT_TOKEN, changed_variables, secret_files
-from meshkit_chaos.ci.results_directory import find_unfinished, finish_results, set_aside_earlier_results, start_results
+from meshkit_chaos.ci.results_directory import find_unfinished, finish_results, start_results
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
@@ -83,7 +83,6 @@ def run_scenario_files(
     """Run the selected scenarios of every file on every target. A signal or a failed rollback ends the job."""
     job = with_tested_commit(job)
     request = replace(request, trigger=request.trigger or ("on-demand" if request.scenarios else job.trigger))
-    set_aside_earlier_results(steps, job, allow_commands=request.allow_commands)
     selections = _select_by_file(project, request)
     built: dict[str, Path | None] = {}
     for target in targets:

@@ -14,6 +14,7 @@ from meshkit_chaos.ci.bisect_jobs import bisect_new_failures
 from meshkit_chaos.ci.job_context import detect_job
 from meshkit_chaos.ci.job_variables import changed_variables, unset_inputs
 from meshkit_chaos.ci.pull_request_jobs import check_pull_request, compare_with_base
+from meshkit_chaos.ci.results_directory import set_aside_earlier_results
 from meshkit_chaos.ci.run_job import (
     RunRequest,
     recover_environments,
@@ -91,6 +92,8 @@ def run_command(
 ) -> None:
     """Build the system, run the project's scenarios, roll back, and publish the verdict. Results go to chaos-results."""
     job = detect_job(os.environ, trusted_branch)
+    with unprivileged(project_or_defaults()):  # first, because a job that fails early must not upload an earlier pass
+        set_aside_earlier_results(steps, job, allow_commands=allow)
     project = read_job_project(job, holds_secrets=holds_secrets)
     request = RunRequest(
         scenarios=tuple(scenarios.split()), shard=Shard.parse(shard) if shard else None, allow_commands=allow, **others

@@ -1,14 +1,18 @@
 name: stand-in for actions/checkout
-description: Clones the repository that the test made, at the commit under test or at the ref that is asked for.
+description: Fetches the commit under test, or the given ref, from the test's repository. Like the real action, it is shallow by default.
 inputs:
   ref: {description: as the real one, default: ""}
   fetch-depth: {description: as the real one, default: "1"}
-  persist-credentials: {description: as the real one, default: "true"}
+  persist-credentials: {description: the stand-in never keeps them, default: "true"}
 runs:
   using: composite
   steps:
     - shell: bash
-      env: {REF: "${{ inputs.ref }}"}
+      env: {REF: "${{ inputs.ref }}", DEPTH: "${{ inputs.fetch-depth }}", TOKEN: "${{ github.token }}"}
       run: |
-        git clone --quiet --no-local "$STANDIN_ORIGIN" .
-        git -c advice.detachedHead=false checkout --quiet "${REF:-$GITHUB_SHA}"
+        fetch() { git -c "http.extraheader=Authorization: Bearer $TOKEN" fetch --quiet "$@"; }
+        git init --quiet --initial-branch=unborn
+        git remote add origin "$STANDIN_ORIGIN"
+        if [ "$DEPTH" = 0 ]; then fetch --tags origin; DEPTH=; fi
+        fetch --no-tags ${DEPTH:+--depth="$DEPTH"} origin "${REF:-$GITHUB_SHA}"
+        git checkout --quiet --detach FETCH_HEAD

@@ -1,18 +1,29 @@
 name: stand-in for actions/download-artifact
-description: Copies every artifact whose name fits into a folder of its own. One that is named, or fits alone, comes without one.
+description: Copies each matching artifact into its own directory. A single artifact gets no directory of its own.
 inputs:
   name: {description: as the real one, default: ""}
   pattern: {description: as the real one, default: ""}
   path: {description: as the real one, default: "."}
+  merge-multiple: {description: as the real one, default: "false"}
+  run-id: {description: as the real one, default: ""}
+  github-token: {description: not used, default: ""}
 runs:
   using: composite
   steps:
     - shell: bash
-      env: {NAME: "${{ inputs.name }}", PATTERN: "${{ inputs.pattern }}", TO: "${{ inputs.path }}"}
+      env:
+        NAME: ${{ inputs.name }}
+        PATTERN: ${{ inputs.pattern }}
+        TO: ${{ inputs.path }}
+        MERGE: ${{ inputs.merge-multiple }}
+        RUN: ${{ inputs.run-id }}
       run: |
         mkdir -p "$TO"
-        if [ -n "$NAME" ]; then cp -r "$STANDIN_ARTIFACTS/$NAME/." "$TO"; exit; fi
+        store=$STANDIN_ARTIFACTS
+        if [ -n "$RUN" ]; then store=${store%-*}-$RUN; fi
+        if [ -n "$NAME" ]; then cp -r "$store/$NAME/." "$TO"; exit; fi
         shopt -s nullglob
-        found=("$STANDIN_ARTIFACTS"/$PATTERN)
-        if [ "${#found[@]}" = 1 ]; then cp -r "${found[0]}/." "$TO"; exit; fi
-        for one in "${found[@]}"; do cp -r "$one" "$TO/"; done
+        found=("$store"/$PATTERN)
+        for one in "${found[@]}"; do
+          if [ "${#found[@]}" = 1 ] || [ "$MERGE" = true ]; then cp -r "$one/." "$TO"; else cp -r "$one" "$TO/"; fi
+        done

@@ -1,0 +1,148 @@
+"""Tests of `ci report`, `ci gate` and `ci notify`, with the history in a branch of a real git repository."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+from act_runner import git
+from fake_approvals_api import serve_github_approvals
+from fake_slack import FakeSlack
+from git_http_server import serve_git
+from threaded_server import serve_in_thread
+
+from meshkit_chaos.ci.job_variables import git_variables
+
+pytestmark = pytest.mark.slow
+OVERRIDE = (
+    "--override-scenario=leader-killed",
+    "--override-objective=converge-one-leader converge-writes",
+    "--override-accept=9s",
+    "--override-reason=-known",
+    "--override-ticket=MESH-1",
+)
+
+
+def test_gate_opens_only_for_the_tested_commit_and_names_it(team):
+    """A closed gate also removes the outputs of an earlier decision. The job fetches no results into its checkout."""
+    tested = team.git("rev-parse", "HEAD")
+    assert team.night() == (0, 0)
+    team.git("push", "--quiet", "origin", "HEAD:refs/tags/v1")
+    team.push()
+    team.start_job()
+    assert team.ci("gate", "--subject=commit=v1") == 0
+    assert Path("chaos-gate/outputs.env").read_text() == f"CHAOS_GATE_OPEN=true\nCHAOS_GATE_COMMIT={tested}\n"
+    assert (team.ci("gate"), team.result["outputs"]) == (2, {})
+    assert not Path("chaos-gate/outputs.env").exists()
+    assert "chaos-history" not in git(Path(), "branch", "--all")
+    assert len(git(Path(), "worktree", "list").splitlines()) == 1
+
+
+def test_a_branch_cannot_choose_its_own_policy_or_history(team):
+    """Neither can a tag that is named like the trusted ref."""
+    team.slow_down()
+    team.edit("chaos-scenarios.yaml", "within: 5s", "within: 5900ms")
+    team.edit("chaos-project.yaml", "#chaos-history", "#elsewhere\nbranches: [feature]\nname: other")
+    team.push("feature")
+    team.start_job("feature")
+    team.git("push", "--quiet", "origin", "HEAD:refs/tags/origin/main")
+    assert team.ci("run") == 0
+    assert 0 not in (team.ci("report"), team.ci("gate"))
+    assert git(team.origin, "branch", "--format=%(refname:short)").split() == ["chaos-history", "feature", "main"]
+
+
+def test_a_passing_second_attempt_does_not_clear_a_failure(team):
+    """The results of all attempts are found, however the artifacts are nested."""
+    team.slow_down()
+    assert team.ci("run") == 1
+    Path("chaos-results").rename("attempt-1")
+    team.git("checkout", ".")
+    assert team.ci("run") == 0
+    Path("attempt-1").rename("chaos-results/attempt-1")
+    assert team.ci("report") == 1
+
+
+def test_report_without_results_fails_although_the_gate_is_open(team):
+    """A job that lost its artifact must not look like a green night."""
+    assert team.night() == (0, 0)
+    team.start_job()
+    assert team.ci("report") == 2
+
+
+def test_gate_stays_closed_if_its_decision_cannot_be_stored(team):
+    """Stored decisions count the renewals of overrides."""
+    assert team.night() == (0, 0)
+    (team.origin / "hooks/pre-receive").write_text("#!/bin/sh\nexit 1\n")
+    (team.origin / "hooks/pre-receive").chmod(0o755)
+    assert (team.ci("gate"), team.result["outputs"]) == (2, {})
+
+
+def test_failure_is_stored_and_notified_once_despite_an_invalid_policy(team, monkeypatch):
+    """A later job then notifies about the blocked release."""
+    slack = FakeSlack()
+    monkeypatch.setenv("SLACK_TOKEN", slack.token)
+    with serve_in_thread(slack) as address:
+        channel = f'{{id: chat, slack: {{channel: C0123456789, token: {{env: SLACK_TOKEN}}, api: "{address}/api"}}}}'
+        Path("routes.yaml").write_text(f"version: 1\nchannels: [{channel}]\nroutes: [{{id: all, to: [chat]}}]\n")
+        team.add_settings("name: MeshKit\nroutes: routes.yaml")
+        team.slow_down()
+        team.edit("chaos-gate.yaml", "match:", "macth:")
+        bad = team.push()
+        assert team.night() == (1, 4)
+        sent = len(slack.messages)
+        assert sent > 0
+        assert (team.ci("report"), len(slack.messages)) == (4, sent)
+        team.edit("chaos-gate.yaml", "macth:", "match:")
+        team.push()
+        team.start_job()
+        assert (team.ci("gate", f"--subject=commit={bad}"), team.ci("notify")) == (1, 0)
+    assert (len(slack.messages), slack.wrong) == (sent + 1, [])
+
+
+def test_an_override_needs_another_approver_and_lasts_one_run(team, monkeypatch):
+    """Neither the requester nor the person who reran the pipeline can approve."""
+    team.slow_down()
+    tip = team.push()
+    assert team.night() == (1, 1)
+    variables = {
+        "ACTIONS": "true",
+        "REPOSITORY": "a/b",
+        "RUN_ID": "7",
+        "ACTOR": "kim",
+        "TRIGGERING_ACTOR": "bo",
+        "TOKEN": "t" * 9,
+    }
+    for name, value in variables.items():
+        monkeypatch.setenv(f"GITHUB_{name}", value)
+    for approvers, code in (([], 2), (["kim"], 2), (["bo"], 2), (["lee"], 0)):
+        approvals = [
+            {"state": "approved", "environments": [{"name": "chaos-override"}], "user": {"login": one}} for one in approvers
+        ]
+        with serve_github_approvals(approvals, token=variables["TOKEN"]) as address:
+            monkeypatch.setenv("GITHUB_API_URL", address)
+            assert team.ci("gate", *OVERRIDE) == code, team.log
+    assert team.ci("gate") == 1
+    assert git(team.origin, "rev-parse", "main").strip() == tip
+
+
+@pytest.mark.parametrize("option", ["--history=chaos-history", "--digest=" + "a" * 64, OVERRIDE[0], OVERRIDE[3]])
+def test_gate_rejects_options_that_it_could_not_honour(team, option):
+    """A history inside the checkout is lost, `match: commit` checks no digest, and an override needs all its inputs."""
+    assert team.ci("gate", option) == 4
+
+
+def test_token_replaces_the_checkouts_and_goes_only_to_origin(team, monkeypatch):
+    """The server rejects a request with two headers. The token appears in no output and no file."""
+    team.start_job()
+    assert team.ci("run") == 0
+    with serve_git(team.folder, token="write-token") as address:
+        git(Path(), "remote", "set-url", "origin", f"{address}/origin.git")
+        git(Path(), "config", f"http.{address}/.extraheader", "Authorization: Bearer expired")
+        assert team.ci("report") == 2
+        monkeypatch.setenv("CHAOS_GIT_TOKEN", "write-token")
+        assert team.ci("report", "--verbose") == 0, team.log
+    assert "write-token" not in team.log + Path(".git/config").read_text()
+    query = ["git", "config", "--get-urlmatch", "http.extraheader", "https://elsewhere.example/origin.git"]
+    assert subprocess.run(query, env=os.environ | git_variables(), capture_output=True, check=False).stdout == b""
