@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-for directory in ("pipelines", "notify", "history"):
+for directory in ("pipelines", "notify", "history", "run"):
     sys.path.insert(0, str(Path(__file__).parents[1] / directory))
 
 

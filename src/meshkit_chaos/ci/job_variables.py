@@ -44,7 +44,7 @@ def unset_inputs() -> dict[str, None]:
     return {
         name: None
         for name, value in os.environ.items()
-        if name.startswith(("CHAOS_", "MESHKIT_CHAOS_", "AWS_", "PG")) and not name.startswith(_FILE_PREFIX)
+        if name.startswith(("CHAOS_", "PGPASSWORD")) and not name.startswith(_FILE_PREFIX)
         if not value.strip() or (value.startswith("$(") and value.endswith(")"))
     }
 

@@ -15,7 +15,6 @@ from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.settings import PROJECT_FILE
-from meshkit_chaos.slo import Duration
 
 
 def report_results(job: TrustedJob, folders: Sequence[Path], *, gate: bool, for_bisect: bool) -> None:
@@ -59,9 +58,9 @@ def watch_schedule(job: TrustedJob) -> None:
         job.push()
 
 
-def export_dashboard(job: TrustedJob, period: Duration) -> None:
-    """Export the dashboard into ``chaos-dashboard``, with at least the results of the last ``period``."""
-    if job.pull(at_least=period):
+def export_dashboard(job: TrustedJob) -> None:
+    """Export the dashboard into ``chaos-dashboard``. It needs all results, because its rates count passes too."""
+    if not job.remote or job.steps.run("history", "pull", job.remote) == 0:
         gate = options(policy=job.project.policy_file, policy_ref=job.ref, overrides_ref=job.ref)
         shown = options(project=detect_project().name or job.context.repository_name, compare_url=job.context.compare_url)
         job.steps.run("dashboard", "export", job.workspace / "chaos-dashboard", *gate, *shown)

@@ -21,7 +21,6 @@ from meshkit_chaos.history.bare_git_repository import resolve_remote
 from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, ProjectSettings, is_remote, require_shared_storage
-from meshkit_chaos.slo import Duration
 
 _ARTIFACTS_VARIABLE: Final = "MESHKIT_CHAOS_ARTIFACTS"
 
@@ -42,16 +41,15 @@ class TrustedJob:
     artifacts: str | None
     remote: str
 
-    def pull(self, *, commit: str = "", at_least: Duration | None = None) -> bool:
-        """Download the results that the policy needs and those of the last ``at_least``. Return whether that succeeded."""
+    def pull(self, *, commit: str = "") -> bool:
+        """Download the results that the gate and the notifications need. Return whether that succeeded."""
         if not self.remote:
             return True
         try:
             window = pass_window(read_policy(self.project.policy_file, self.ref))
         except ChaosError:  # the step that needs the policy reports the error
             window = None
-        window = window and max(window, at_least or window)
-        limits = options(passes_since=window, commit=window and commit, no_logs=at_least is None)
+        limits = options(passes_since=window, commit=window and commit, no_logs=True)
         return self.steps.run("history", "pull", self.remote, *limits) == 0
 
     def push(self) -> bool:

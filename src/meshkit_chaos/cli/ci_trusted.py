@@ -17,7 +17,7 @@ from meshkit_chaos.ci.results_directory import RESULTS
 from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_job import TrustedJob, open_trusted_job
 from meshkit_chaos.cli.ci_options import FOLDERS, TRUSTED_BRANCH, job_command, job_input
-from meshkit_chaos.cli.options import parse_duration_option, parse_key_values
+from meshkit_chaos.cli.options import parse_key_values
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE
 
@@ -121,22 +121,14 @@ def watch_command(steps: Steps, trusted_branch: str, history: str | None) -> Non
         watch_schedule(job)
 
 
-@click.command("dashboard", epilog="Example: meshkit-chaos ci dashboard --trusted-branch main --last 180d")
+@click.command("dashboard", epilog="Example: meshkit-chaos ci dashboard --trusted-branch main")
 @TRUSTED_BRANCH
 @_HISTORY
-@click.option(
-    "--last",
-    metavar="DURATION",
-    default="90d",
-    show_default=True,
-    help="With a history in git or S3, download the passes of this period. Failures are downloaded at any age.",
-)
 @job_command
-def dashboard_command(steps: Steps, trusted_branch: str, history: str | None, last: str) -> None:
+def dashboard_command(steps: Steps, trusted_branch: str, history: str | None) -> None:
     """Export the dashboard into chaos-dashboard."""
-    period = parse_duration_option(last, option="--last")
     with _open(steps, trusted_branch, history) as job:
-        export_dashboard(job, period)
+        export_dashboard(job)
 
 
 @click.command("comment", epilog="Example: meshkit-chaos ci comment --trusted-branch main")
