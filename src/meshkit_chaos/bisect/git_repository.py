@@ -117,7 +117,7 @@ class SourceRepository:
         download = _wants_lfs_downloads()
         variables = {**variables, "GIT_LFS_SKIP_SMUDGE": "1"}
         self._git_output("worktree", "add", "--quiet", "--detach", str(folder), commit.id, variables=variables)
-        trees = [folder, *self._check_out_submodules(folder, variables)]
+        trees = [folder, *_check_out_submodules(self.root, folder, variables)]
         if missing := [file for tree in trees for file in _fill_lfs_files(tree, variables, download=download)]:
             logger.warning(
                 f"warning: {commit.short} lacks the content of {format_count(len(missing), 'Git LFS file')}, such as "
@@ -137,62 +137,6 @@ class SourceRepository:
             raise UsageError(f"{first.short} and {second.short} have no common ancestor in {self.root}", hint=_FETCH_HINT)
         return process.stdout.decode().strip()
 
-    def _check_out_submodules(self, folder: Path, variables: Mapping[str, str]) -> list[Path]:
-        """Populate a worktree's submodules from the user's checkout, or else from their remotes, and return their paths.
-
-        Using the checkout needs neither network access nor credentials.
-        """
-        if not (folder / ".gitmodules").is_file():
-            return []
-        trees: list[Path] = []
-        for row in SourceRepository(folder)._git_output("ls-files", "--stage", "-z").split("\0"):
-            if link := _SUBMODULE.fullmatch(row):
-                commit, path = link.groups()
-                tree, candidates = folder / path, self._submodule_repositories(folder, path)
-                source = next((one for one in candidates if one._try_local_clone(commit, tree, variables)), None)
-                if source is None:
-                    _fetch_submodule(folder, path, commit, variables)
-                    source = candidates[0] if candidates else SourceRepository(tree)
-                if (tree / ".git").exists():  # git skips a submodule with `update = none`
-                    trees += [tree, *source._check_out_submodules(tree, variables)]
-        return trees
-
-    def _submodule_repositories(self, folder: Path, path: str) -> list[SourceRepository]:
-        """Return this checkout's repositories for the submodule at ``path`` in the worktree ``folder``.
-
-        Git stores a submodule's repository under its name, and keeps it when the submodule is moved or removed.
-        """
-        listed = _run_git(folder, ("config", "--file", ".gitmodules", "--null", "--get-regexp", r"^submodule\..*\.path$"))
-        entries = (entry.partition("\n") for entry in os.fsdecode(listed.stdout).split("\0"))
-        names = [key.removeprefix("submodule.").removesuffix(".path") for key, _, value in entries if value == path]
-        modules = (self._git_directory() / "modules").resolve()
-        stored = ((modules / name).resolve() for name in names)
-        found = [self.root / path] if (self.root / path / ".git").exists() else []
-        found += [one for one in stored if one.is_relative_to(modules) and (one / "HEAD").is_file()]
-        return [SourceRepository(one) for one in found]
-
-    def _git_directory(self) -> Path:
-        """Return the git directory. For a submodule without a working tree, that is ``root``."""
-        if not (self.root / ".git").exists():
-            return self.root
-        return Path(self._git_output("rev-parse", "--absolute-git-dir").removesuffix("\n"))
-
-    def _try_local_clone(self, commit: str, folder: Path, variables: Mapping[str, str]) -> bool:
-        """Clone this repository into ``folder`` at a commit, and return whether that succeeded."""
-        folder.mkdir(parents=True, exist_ok=True)
-        # Large files and nested submodules are fetched from the origin.
-        config = _run_git(self.root, ("--work-tree=.", "config", "remote.origin.url"))  # its own working tree may be gone
-        origin = os.fsdecode(config.stdout).strip() or str(self.root)
-        steps = (
-            ("clone", "--quiet", "--shared", "--no-checkout", "--origin=origin", str(self.root), "."),
-            ("config", "remote.origin.url", origin),
-            ("checkout", "--quiet", "--detach", commit),
-        )
-        if any(_run_git(folder, step, variables).returncode for step in steps):
-            shutil.rmtree(folder, ignore_errors=True)
-            return False
-        return True
-
     def _read_log(self, *arguments: str, paths: Sequence[Path] = ()) -> list[Commit]:
         """Run ``git log`` with the arguments, optionally limited to paths, and parse the commits."""
         format_options = ("-z", "--no-show-signature", "--encoding=UTF-8", "--format=%H%n%P%n%aN%n%s%n%b")
@@ -203,13 +147,77 @@ class SourceRepository:
 
     def _git_output(self, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
         """Run git in the repository and return its standard output. Raise CannotRun if git fails."""
-        process = _run_git(self.root, arguments, variables)
-        if process.returncode:
-            raise CannotRun(
-                f"git failed in {self.root}: {_error_message(process)}",
-                hint=f"to see the error, run this in that directory: git {' '.join(arguments)}",
-            )
-        return process.stdout.decode(errors="replace")
+        return _checked_output(self.root, arguments, variables)
+
+
+def _checked_output(folder: Path, arguments: Sequence[str], variables: Mapping[str, str] | None = None) -> str:
+    """Run git in a directory and return its standard output. Raise CannotRun if git fails."""
+    process = _run_git(folder, arguments, variables)
+    if process.returncode:
+        raise CannotRun(
+            f"git failed in {folder}: {_error_message(process)}",
+            hint=f"to see the error, run this in that directory: git {' '.join(arguments)}",
+        )
+    return process.stdout.decode(errors="replace")
+
+
+def _check_out_submodules(root: Path, folder: Path, variables: Mapping[str, str]) -> list[Path]:
+    """Populate a worktree's submodules from the repository ``root``, or else from their remotes, and return their paths.
+
+    A local repository needs neither network access nor credentials.
+    """
+    if not (folder / ".gitmodules").is_file():
+        return []
+    trees: list[Path] = []
+    for row in _checked_output(folder, ("ls-files", "--stage", "-z")).split("\0"):
+        if link := _SUBMODULE.fullmatch(row):
+            commit, path = link.groups()
+            tree, candidates = folder / path, _submodule_repositories(root, folder, path)
+            source = next((one for one in candidates if _try_local_clone(one, commit, tree, variables)), None)
+            if source is None:
+                _fetch_submodule(folder, path, commit, variables)
+                source = candidates[0] if candidates else tree
+            if (tree / ".git").exists():  # git skips a submodule with `update = none`
+                trees += [tree, *_check_out_submodules(source, tree, variables)]
+    return trees
+
+
+def _submodule_repositories(root: Path, folder: Path, path: str) -> list[Path]:
+    """Return the repositories that ``root`` has for the submodule at ``path`` in the worktree ``folder``.
+
+    Git stores a submodule's repository under its name, and keeps it when the submodule is moved or removed.
+    """
+    listed = _run_git(folder, ("config", "--file", ".gitmodules", "--null", "--get-regexp", r"^submodule\..*\.path$"))
+    entries = (entry.partition("\n") for entry in os.fsdecode(listed.stdout).split("\0"))
+    names = [key.removeprefix("submodule.").removesuffix(".path") for key, _, value in entries if value == path]
+    modules = (_git_directory(root) / "modules").resolve()
+    stored = ((modules / name).resolve() for name in names)
+    found = [root / path] if (root / path / ".git").exists() else []
+    return found + [one for one in stored if one.is_relative_to(modules) and (one / "HEAD").is_file()]
+
+
+def _git_directory(root: Path) -> Path:
+    """Return the git directory. For a submodule without a working tree, that is ``root``."""
+    if not (root / ".git").exists():
+        return root
+    return Path(_checked_output(root, ("rev-parse", "--absolute-git-dir")).removesuffix("\n"))
+
+
+def _try_local_clone(root: Path, commit: str, folder: Path, variables: Mapping[str, str]) -> bool:
+    """Clone the repository ``root`` into ``folder`` at a commit, and return whether that succeeded."""
+    folder.mkdir(parents=True, exist_ok=True)
+    # Large files and nested submodules are fetched from the origin.
+    config = _run_git(root, ("--work-tree=.", "config", "remote.origin.url"))  # its own working tree may be gone
+    origin = os.fsdecode(config.stdout).strip() or str(root)
+    steps = (
+        ("clone", "--quiet", "--shared", "--no-checkout", "--origin=origin", str(root), "."),
+        ("config", "remote.origin.url", origin),
+        ("checkout", "--quiet", "--detach", commit),
+    )
+    if any(_run_git(folder, step, variables).returncode for step in steps):
+        shutil.rmtree(folder, ignore_errors=True)
+        return False
+    return True
 
 
 def _fetch_submodule(folder: Path, path: str, commit: str, variables: Mapping[str, str]) -> None:
