@@ -17,11 +17,8 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.project.settings import PROJECT_FILE
 
 
-def report_results(job: TrustedJob, folders: Sequence[Path], *, gate: bool, for_bisect: bool) -> None:
-    """Store the results, check the gate, and send notifications.
-
-    The results are stored first, so that no later error can lose a failure. A closed gate does not stop the notifications.
-    """
+def store_results(job: TrustedJob, folders: Sequence[Path]) -> list[Path]:
+    """Add the results below these directories to the shared history, and return them. The job fails if there are none."""
     results = find_results(job.workspace / folder for folder in folders)
     if results:
         job.steps.run("history", "import", *results)
@@ -29,6 +26,15 @@ def report_results(job: TrustedJob, folders: Sequence[Path], *, gate: bool, for_
     else:
         logger.error(f"error: there are no results in {', '.join(map(str, folders))}; see the job that runs the scenarios")
         job.steps.record(CannotRun.exit_code)
+    return results
+
+
+def report_results(job: TrustedJob, folders: Sequence[Path], *, gate: bool, for_bisect: bool) -> None:
+    """Store the results, check the gate, and send notifications.
+
+    The results are stored first, so that no later error can lose a failure. A closed gate does not stop the notifications.
+    """
+    results = store_results(job, folders)
     if not job.pull(commit=job.context.commit):
         return
     decided = gate and _decide_for_tested_build(job)

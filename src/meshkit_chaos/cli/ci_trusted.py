@@ -12,7 +12,7 @@ import click
 from meshkit_chaos.ci.bisect_jobs import comment_on_tickets
 from meshkit_chaos.ci.gate_job import GATE, TESTED, GateRequest, OverrideRequest, gate_release, remove_earlier_decision
 from meshkit_chaos.ci.job_context import detect_job
-from meshkit_chaos.ci.reporting_jobs import export_dashboard, notify_about_artifacts, report_results, watch_schedule
+from meshkit_chaos.ci.reporting_jobs import export_dashboard, notify_about_artifacts, report_results, store_results, watch_schedule
 from meshkit_chaos.ci.results_directory import RESULTS
 from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_job import TrustedJob, open_trusted_job
@@ -42,9 +42,16 @@ def _open(steps: Steps, trusted_branch: str, history: str | None) -> AbstractCon
 @_HISTORY
 @click.option("--no-gate", is_flag=True, help="Do not check the gate, because only some scenarios were run.")
 @click.option("--for-bisect", is_flag=True, help="After a failure, copy recent results into chaos-gate for `ci bisect`.")
+@click.option("--store-only", is_flag=True, help="Neither check the gate nor notify, because a later job does both.")
 @job_command
 def report_command(
-    steps: Steps, folders: tuple[Path, ...], trusted_branch: str, history: str | None, no_gate: bool, for_bisect: bool
+    steps: Steps,
+    folders: tuple[Path, ...],
+    trusted_branch: str,
+    history: str | None,
+    no_gate: bool,
+    for_bisect: bool,
+    store_only: bool,
 ) -> None:
     """Store the results below DIR (default: chaos-results) in the history, check the gate, and send notifications. The decision
     goes to chaos-gate.
@@ -54,7 +61,10 @@ def report_command(
     """
     remove_earlier_decision()
     with _open(steps, trusted_branch, history) as job:
-        report_results(job, folders or (RESULTS,), gate=not no_gate, for_bisect=for_bisect)
+        if store_only:
+            store_results(job, folders or (RESULTS,))
+        else:
+            report_results(job, folders or (RESULTS,), gate=not no_gate, for_bisect=for_bisect)
 
 
 @click.command("gate", epilog="Example: meshkit-chaos ci gate --trusted-branch main --digest out/meshd")
