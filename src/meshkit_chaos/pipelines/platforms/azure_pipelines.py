@@ -19,6 +19,7 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     scalar_text,
 )
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform, Level
+from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.project.settings import Cluster
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
@@ -83,6 +84,10 @@ class Azure(CiPlatform):
             yield f"{cluster.id}: give the variable group {group} the secret variables {', '.join(cluster.secrets)}"
         for name in cluster.secret_files:
             yield f"{cluster.id}: upload the secure file {group}.{name}"
+
+    def setup_notes(self, settings: PipelineSettings) -> tuple[str, ...]:
+        """Return no instructions, because the generated files define the schedules and pass the secrets."""
+        return ()
 
     def repository_notes(self, repository: Path) -> tuple[str, ...]:
         """Return no warnings, because nothing in a repository is known to keep the generated Azure pipelines from running."""

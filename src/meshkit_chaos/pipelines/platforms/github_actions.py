@@ -23,6 +23,7 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
 )
 from meshkit_chaos.pipelines.platforms.github_workflow_lint import github_problems, release_condition
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform, Level
+from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.project.settings import Cluster
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
@@ -105,6 +106,10 @@ class GitHub(CiPlatform):
         """Yield instructions for storing a cluster's secrets in a GitHub deployment environment."""
         if names := (*cluster.secret_files, *cluster.secrets):
             yield f"{cluster.id}: give the GitHub environment chaos-cluster-{cluster.id} the secrets {', '.join(names)}"
+
+    def setup_notes(self, settings: PipelineSettings) -> tuple[str, ...]:
+        """Return no instructions, because the generated files define the schedules and pass the secrets."""
+        return ()
 
     def repository_notes(self, repository: Path) -> Iterator[str]:
         """Yield what submodules and a GitHub Enterprise Server need, if the repository may use them."""

@@ -11,6 +11,7 @@ from typing import Literal
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep
+from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.project.settings import Cluster
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
@@ -108,6 +109,10 @@ class CiPlatform(ABC):
     @abstractmethod
     def cluster_secret_notes(self, cluster: Cluster) -> Iterable[str]:
         """Return instructions on where to create the CI secrets that one cluster's job needs."""
+
+    @abstractmethod
+    def setup_notes(self, settings: PipelineSettings) -> Iterable[str]:
+        """Return instructions for what the generated files cannot define on this platform, such as schedules."""
 
     @abstractmethod
     def repository_notes(self, repository: Path) -> Iterable[str]:

@@ -39,6 +39,7 @@ def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]
                 "pipelines again"
             )
     yield from _secret_notes(platform, settings)
+    yield from PLATFORMS[platform].setup_notes(settings)
     yield from _policy_notes(settings)
     if project.routes:
         yield f"{PLATFORMS[platform].schedule_warning}; also run `ci watch` from another scheduler"
