@@ -121,7 +121,7 @@ class CountingLoader:
 
 def measure_parsing(text: str) -> tuple[CountingLoader, int, list[tuple[int, int]]]:
     """Parse ``text`` and return the loader, the number of nodes built, and the positions of the problems."""
-    loader, composer = CountingLoader(text), strict_node_parser._TreeBuilder(path="x.yaml")
+    loader, composer = CountingLoader(text), strict_node_parser.TreeBuilder(path="x.yaml")
     with contextlib.suppress(yaml.YAMLError, strict_node_parser._ParseAbortedError):
         composer.build_tree(loader)
     return loader, composer.node_count, [(problem.line, problem.column) for problem in composer.problems]
@@ -229,7 +229,7 @@ def test_any_bytes_give_a_value_or_a_positioned_problem(data: bytes) -> None:
 def test_the_parser_written_in_python_reads_the_same(text: str) -> None:
     """The pure Python parser, used when the C parser is missing, gives the same values."""
     fast = parse_yaml(text.encode(), path="x")
-    slow = strict_node_parser._TreeBuilder(path="x")
+    slow = strict_node_parser.TreeBuilder(path="x")
     try:
         root = slow.build_tree(yaml.SafeLoader(text))
     except (yaml.YAMLError, strict_node_parser._ParseAbortedError):

@@ -69,18 +69,18 @@ class ParsedYaml(Struct, frozen=True):
     problems: tuple[Problem, ...]
 
 
-def parse_yaml(data: bytes, *, path: str) -> ParsedYaml:
+def parse_yaml(data: bytes, *, path: str, dialect: type[TreeBuilder] | None = None) -> ParsedYaml:
     """Parse one YAML file into nodes with positions, in linear time and with limits on depth, nodes and size."""
-    return _parse_yaml_cached(data, path)  # cached, because detecting a file's kind also parses it
+    return _parse_yaml_cached(data, path, dialect or TreeBuilder)  # cached, because detecting a file's kind also parses it
 
 
 @lru_cache(maxsize=2)
-def _parse_yaml_cached(data: bytes, path: str) -> ParsedYaml:
+def _parse_yaml_cached(data: bytes, path: str, dialect: type[TreeBuilder]) -> ParsedYaml:
     """Decode and parse a YAML file, and turn syntax errors into problems."""
     text = decode_yaml_text(data, path=path)
     if isinstance(text, Problem):
         return ParsedYaml(None, (text,))
-    builder = _TreeBuilder(path=path, comments=AccidentalComments(text))
+    builder = dialect(path=path, comments=AccidentalComments(text))
     try:
         root = builder.build_tree(Loader(text))
     except yaml.YAMLError as error:
@@ -114,7 +114,7 @@ class _OpenCollection(Struct, gc=False):
 
 
 @dataclass(slots=True)
-class _TreeBuilder:
+class TreeBuilder:
     """A builder that turns YAML parser events into a tree of nodes with positions, and collects problems on the way."""
 
     path: str
