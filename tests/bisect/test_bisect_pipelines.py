@@ -44,10 +44,10 @@ def load_jobs(file: Path) -> dict[str, Any]:
     return jobs if isinstance(jobs, dict) else {job.get("job"): job for job in jobs}
 
 
-def run_pipeline_step(file: Path, name: str, variables: dict[str, str], *, code: int = 0) -> str:
+def run_pipeline_step(file: Path, command: str, variables: dict[str, str], *, code: int = 0) -> str:
     """Run a step's script in the current directory and return its output."""
     steps = (one for job in load_jobs(file).values() for one in job.get("steps", ()))
-    found = next(one for one in steps if name in (one.get("name"), one.get("displayName")))
+    found = next(one for one in steps if command in (one.get("run") or one.get("bash", "")))
     given = {**os.environ, "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}", **variables}
     log_file = Path("said.txt").absolute()
     log_file.unlink(missing_ok=True)
@@ -84,46 +84,42 @@ def test_external_linters_accept_bisect_pipelines(written: MadeUpRepository, che
 
 
 def run_nightly_and_notify(repository: MadeUpRepository, variables: dict[str, str], *, code: int) -> None:
-    """Build, run and notify. The run is repeated if the machine was too busy for a verdict."""
-    repository.tool("native", "build", "--env", "mesh.yaml")
+    """Build, run and report. The run is repeated if the machine was too busy for a verdict."""
     for _ in range(20):
-        shutil.rmtree("night", ignore_errors=True)
-        with repository.start("run", "--out=night", f"--subject=commit={repository.head}", "--subject=branch=main") as process:
+        shutil.rmtree("chaos-results", ignore_errors=True)
+        with repository.start("ci", "run", "--native", "--trusted-branch=main") as process:
             process.communicate()
         if process.returncode == code:
             break
     else:
         pytest.fail("twenty runs had no verdict")
-    repository.tool("notify", "send", "night", **variables)
+    run_pipeline_step(GITHUB / "chaos-nightly.yml", "ci report", variables, code=code)
 
 
 @pytest.mark.slow
 def test_failed_night_gets_one_bisect_comment_on_its_ticket(written: MadeUpRepository) -> None:
-    """The range and injection offset come from the history. The Azure scripts then reuse the search and post no duplicate."""
-    github = FakeGitHub(token=TOKEN)
+    """The range and injection offset come from the report job's artifact. A second comment job posts no duplicate."""
+    github, nightly = FakeGitHub(token=TOKEN), GITHUB / "chaos-nightly.yml"
+    written.git("remote", "add", "origin", str(written.folder))
+    written.git("add", "chaos-notify.yaml", "chaos-project.yaml")
+    written.commit("Add a gate", {"chaos-gate.yaml": '{version: 1, match: commit, requirements: [{id: a, scenarios: ["*"]}]}'})
     with serve_in_thread(github) as url:
-        variables = {"GITHUB_API_URL": url, "GITHUB_REPOSITORY": "acme/mesh", "GITHUB_TOKEN": TOKEN, "LINK": f"{url}/runs/1"}
-        variables |= {"ENVIRONMENT": "mesh.yaml", "GITHUB_REF_NAME": "main", "BUILD_SOURCEBRANCH": "refs/heads/main"}
+        variables = {"GITHUB_API_URL": url, "GITHUB_REPOSITORY": "acme/mesh", "GITHUB_TOKEN": TOKEN}
         run_nightly_and_notify(written, variables, code=0)
-        assert "nothing to search" in run_pipeline_step(AZURE / "chaos-nightly.yml", "Bisect new failures", variables)
+        assert "nothing to bisect" in run_pipeline_step(nightly, "ci bisect", {})
         written.harmless(1)
         culprit = written.commit("Wait longer", election_timeout_header(1400))
         run_nightly_and_notify(written, variables, code=1)
-        for folder, did in ((GITHUB, "commented"), (AZURE, "already posted")):
-            assert f"The failure was introduced by {culprit[:10]}" in run_pipeline_step(
-                folder / "chaos-nightly.yml", "Bisect new failures", variables
-            )
-            shutil.copytree("chaos-bisect", "searched/chaos-bisect-1-1", dirs_exist_ok=True)
-            assert did in run_pipeline_step(
-                folder / "chaos-nightly.yml", "Comment on the ticket", {**variables, "SEARCHED": "searched"}
-            )
+        assert f"The failure was introduced by {culprit[:10]}" in run_pipeline_step(nightly, "ci bisect", {})
+        for did in ("commented", "already posted"):
+            assert did in run_pipeline_step(nightly, "ci comment", variables)
         github.close_by_hand(1)
-        assert "has no open ticket" in written.tool("comment", "chaos-bisect/bisect.json", **variables)[1]
+        assert "has no open ticket" in run_pipeline_step(nightly, "ci comment", variables)
     (comment,) = github.issues[1].comments
-    seed = json.loads(Path("night/verdict.json").read_text())["runs"][0]["seed"]
+    seed = json.loads(next(Path("chaos-results").glob("*/verdict.json")).read_text())["runs"][0]["seed"]
     for part in (culprit[:10], "李明", " certain", f"leader-killed --seed {seed} "):
         assert part in comment.body
-        assert part in Path("chaos-bisect/bisect.html").read_text()
+        assert part in Path("chaos-bisect/1/bisect.html").read_text()
     assert not github.wrong
 
 
@@ -131,13 +127,12 @@ def test_failed_night_gets_one_bisect_comment_on_its_ticket(written: MadeUpRepos
 def test_regressing_pull_request_fails_and_gets_a_comment(written: MadeUpRepository) -> None:
     """Two real builds are compared, and the failure appears in the check summary and in a comment."""
     github = FakePullRequests({7: written.commit("Wait longer", election_timeout_header(1400))})
-    run_pipeline_step(GITHUB / "chaos-compare.yml", "Compare with the base", {}, code=1)
-    run_pipeline_step(GITHUB / "chaos-compare.yml", "Show the result", {"GITHUB_STEP_SUMMARY": "summary.md"})
+    run_pipeline_step(
+        GITHUB / "chaos-compare.yml", "ci compare", {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": "summary.md"}, code=1
+    )
     Path("chaos-compare").rename("compared")
     with serve_in_thread(github) as url:
         variables = {"GITHUB_API_URL": url, "GITHUB_REPOSITORY": "acme/mesh", "GITHUB_TOKEN": TOKEN, "RUNNER_TEMP": "."}
-        run_pipeline_step(
-            GITHUB / "chaos-compare-comment.yml", "Post or update the comment", {**variables, "HEAD_COMMIT": written.head}
-        )
+        run_pipeline_step(GITHUB / "chaos-compare-comment.yml", " comment ", {**variables, "HEAD_COMMIT": written.head})
     assert "| ✗ | leader-killed, converge-one-leader | " in Path("summary.md").read_text()
     assert github.comments[0]["body"].endswith(Path("summary.md").read_text())

@@ -38,4 +38,4 @@ def test_generated_pipeline_runs_unedited(tmp_path: Path, engine: PrivateEngine,
     forge = ActRepository(tmp_path, environment=dict(engine.variables), fill=fill)
     ended = forge.act(event, workflow, "--job=chaos")
     assert (ended.code, ended.jobs["chaos"]) == (0, "success"), ended.said
-    assert [read_results(out).verdict.verdict for out in forge.artifacts.glob("chaos-results*")] == ["pass"]
+    assert [read_results(out).verdict.verdict for out in forge.artifacts.glob("chaos-results*/*")] == ["pass"]

@@ -117,13 +117,12 @@ class Team:
 
         Also assert that the nodes ran exactly the binary that was built.
         """
-        ended = self.act("schedule", "chaos-nightly", "--job=tell")
-        (result,) = [read_results(folder) for folder in self.forge.artifacts.glob("chaos-results-*")]
+        ended = self.act("schedule", "chaos-nightly", "--job=report")
+        (result,) = [read_results(folder) for folder in self.forge.artifacts.glob("chaos-results-*/*")]
         (found,) = result.verdict.runs
         assert found.environment == "clean", ended.said
         (node,) = {digest for name, digest in found.binaries.items() if name.startswith("node-")}
-        built = ended.said.partition("Build the native binaries")[2].partition("Run the scenarios")[0]
-        assert f"SHA-256 {node}" in built
+        assert node in (self.forge.artifacts / "chaos-binaries-1/meshkit/SHA256SUMS").read_text()
         return ended, found
 
 
@@ -154,7 +153,7 @@ def test_failure_blocks_releases_until_it_is_fixed(team: Team) -> None:
     team.edit(SOURCE, '"MESH_FAULTS", ""', '"MESH_FAULTS", "drain-ignored"')
     team.forge.commit("a leader that ends keeps its lease")
     ended, found = team.night()
-    assert (found.verdict, ended.jobs["gate"], ended.jobs["tell"]) == ("fail", "failure", "success"), ended.said
+    assert (found.verdict, ended.jobs["report"]) == ("fail", "failure"), ended.said
     assert "over the limit of 2 s" in " ".join(ended.said.split())
     (ticket,) = team.github.issues.values()
     assert "leader-stopped" in ticket.title

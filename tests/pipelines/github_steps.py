@@ -16,41 +16,26 @@ from typing import Any
 
 from shipped_pipelines import parse_pipeline_yaml
 
-from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
 
 INTERRUPTED_S, TERMINATED_S = 7.5, 2.5
-SHELL = ("bash", "--noprofile", "--norc", "-eo", "pipefail")
+SHELL = ("bash", "-e")
 
 
-def find_step(workflow: str, job: str, name: str) -> dict[str, Any]:
-    """Return the step with this name from a workflow's job."""
+def find_step(workflow: str, job: str, command: str) -> dict[str, Any]:
+    """Return the step of a workflow's job that runs this command."""
     steps: list[dict[str, Any]] = parse_pipeline_yaml(workflow)["jobs"][job]["steps"]
-    return next(step for step in steps if step.get("name") == name)
+    return next(step for step in steps if command in step.get("run", ""))
 
 
 def start_step(step: Mapping[str, Any], *, folder: Path, variables: Mapping[str, str], output: Path) -> subprocess.Popen[bytes]:
-    """Start a step's script in the shell that ``shell: bash`` selects."""
-    assert step["shell"] == "bash"
+    """Start a step's script in GitHub's default shell."""
     script = folder / "step.sh"
     script.write_text(step["run"])
     with output.open("wb") as stream:
         return subprocess.Popen(
             [*SHELL, str(script)], cwd=folder, env=dict(variables), stdin=subprocess.DEVNULL, stdout=stream, stderr=stream
         )
-
-
-def run_step_in_process(step: Mapping[str, Any], *, folder: Path, variables: Mapping[str, str]) -> int:
-    """Let the step's shell build the meshkit-chaos command line, run that in this process, and return its exit code."""
-    program = folder / "meshkit-chaos"
-    program.write_text("#!/bin/sh\nprintf '%s\\0' \"$@\"\n")
-    program.chmod(0o700)
-    words, path = folder / "words", f"{folder}{os.pathsep}{os.defpath}"
-    assert start_step(step, folder=folder, variables={**variables, "PATH": path}, output=words).wait(120) == 0, (
-        words.read_text()
-    )
-    with contextlib.chdir(folder):
-        return run(words.read_text().split("\0")[:-1])
 
 
 def cancel_step(process: subprocess.Popen[bytes]) -> list[str]:

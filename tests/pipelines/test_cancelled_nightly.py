@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -32,6 +33,9 @@ def write_slower_demo(workspace: Path) -> None:
     for file in (ROOT / demo).glob("*.yaml"):
         text = file.read_text().replace("every: 200ms", "every: 500ms").replace("within: 500ms", "within: 1s")
         (workspace / demo / file.name).write_text(text)
+    shutil.copy(workspace / demo / "chaos-scenarios.yaml", workspace / demo / "second.yaml")
+    files = f"[{demo}/chaos-scenarios.yaml, {demo}/second.yaml]"
+    (workspace / "chaos-project.yaml").write_text(f"version: 1\nscenarios: {files}\ntags: [smoke]\n")
 
 
 @pytest.fixture
@@ -41,8 +45,8 @@ def corner(tmp_path: Path, etcd: None) -> Iterator[Sandbox]:
     write_slower_demo(tmp_path)
     place.extra = {
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-        "ENVIRONMENT": "src/meshkit_chaos/demo/etcd-lab.yaml",
-        "SHARD": "1/2",
+        "CHAOS_SHARD": "1/2",
+        "GITHUB_ACTIONS": "true",
         "GITHUB_SHA": "4f1c9e2",
         "GITHUB_REF_NAME": "main",
         "GITHUB_RUN_NUMBER": "1",
@@ -68,11 +72,11 @@ def run_always_step(corner: Sandbox, name: str) -> int:
 
 def start_and_wait_for_fault(corner: Sandbox) -> subprocess.Popen[bytes]:
     """Start the step that runs the scenarios, and return once its fault is injected."""
-    process = start_nightly_step(corner, "Run the scenarios")
-    journals = corner.folder / "chaos-results" / "runs"
+    process = start_nightly_step(corner, "ci run")
+    journals = corner.folder / "chaos-results"
 
     def injected() -> bool:
-        entries = [entry for path in journals.glob("*/*/journal.jsonl") for entry in parse_lines(path.read_bytes())[0]]
+        entries = [entry for path in journals.glob("*/runs/*/*/journal.jsonl") for entry in parse_lines(path.read_bytes())[0]]
         assert process.poll() is None, (corner.folder / "said.txt").read_text()
         return any(isinstance(entry.event, ev.FaultInjected) for entry in entries)
 
@@ -87,14 +91,14 @@ def assert_nothing_left(corner: Sandbox) -> None:
 
 @pytest.mark.slow
 def test_a_cancelled_run_rolls_back_at_the_first_signal(corner: Sandbox) -> None:
-    """SIGINT is enough, because meshkit-chaos is the step's entry process. The rollback and publish steps then work."""
+    """SIGINT is enough, because meshkit-chaos is the step's entry process. The second scenario file does not start."""
     process = start_and_wait_for_fault(corner)
     assert cancel_step(process) == ["SIGINT"]
     assert process.returncode == 2
-    assert run_always_step(corner, "Roll back any remaining faults") == 0
+    assert run_always_step(corner, "ci recover") == 0
     assert_nothing_left(corner)
-    assert run_always_step(corner, "Publish the verdict") == 2
-    results = read_results(corner.folder / "chaos-results")
+    (out,) = (corner.folder / "chaos-results").iterdir()
+    results = read_results(out)
     assert [run.outcome for run in results.verdict.runs] == ["aborted"]
     assert "Inconclusive" in (corner.folder / "summary-page.md").read_text()
 
@@ -105,10 +109,10 @@ def test_hung_run_is_killed_and_rolled_back_by_next_step(corner: Sandbox) -> Non
     process = start_and_wait_for_fault(corner)
     stop_command(process.pid)
     assert cancel_step(process) == ["SIGINT", "SIGTERM", "SIGKILL"]
-    assert run_always_step(corner, "Roll back any remaining faults") == 0
+    assert run_always_step(corner, "ci recover") == 2
     assert_nothing_left(corner)
-    assert run_always_step(corner, "Publish the verdict") == 2
-    results = read_results(corner.folder / "chaos-results")
+    (out,) = (corner.folder / "chaos-results").iterdir()
+    results = read_results(out)
     assert results.verdict.verdict != "pass"
-    assert (corner.folder / "chaos-results" / "junit.xml").is_file()
+    assert (out / "junit.xml").is_file()
     assert "::error" in (corner.folder / "said.txt").read_text()

@@ -17,7 +17,6 @@ pytestmark = pytest.mark.slow
 POLICY = """\
 version: 1
 match: commit
-nightly: {cron: "17 2 * * *", subject: {trigger: nightly}}
 requirements: [{id: all, scenarios: [leader-killed]}]
 """
 ROUTES = """\
@@ -30,9 +29,9 @@ nightly: {trigger: nightly}
 
 
 def read_guide_script() -> str:
-    """Return the `notify watch` script from the CI guide."""
+    """Return the `ci watch` script from the CI guide."""
     page = (ROOT / "docs/ci.md").read_text(encoding="utf-8")
-    (script,) = [text for text in re.findall(r"```shell\n(.*?)```", page, re.DOTALL) if "notify watch" in text]
+    (script,) = [text for text in re.findall(r"```shell\n(.*?)```", page, re.DOTALL) if "ci watch" in text]
     return str(script)
 
 
@@ -40,10 +39,10 @@ def test_missing_nightly_run_is_notified_once_across_machines(tmp_path: Path) ->
     """Sent notifications are stored in the history, so a second machine sends nothing."""
     origin = tmp_path / "origin"
     origin.mkdir()
-    git(tmp_path, "init", "--quiet", "--bare", "history.git")
     git(origin, "init", "--quiet", "--initial-branch=main")
     slack = FakeSlack()
     with serve_in_thread(slack) as address:
+        (origin / "chaos-project.yaml").write_text("version: 1\nschedule: 17 2 * * *\n")
         (origin / "chaos-gate.yaml").write_text(POLICY)
         (origin / "chaos-notify.yaml").write_text(ROUTES.replace("ADDRESS", address))
         git(origin, "add", "--all")
@@ -56,7 +55,6 @@ def test_missing_nightly_run_is_notified_once_across_machines(tmp_path: Path) ->
                 **os.environ,
                 **{f"GIT_{who}_{what}": "chaos@example.org" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")},
                 "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-                "REMOTE": f"git:{tmp_path / 'history.git'}#chaos-history",
                 "SLACK_TOKEN": slack.token,
             }
             done = subprocess.run(

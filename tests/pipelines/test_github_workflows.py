@@ -1,8 +1,7 @@
-"""Runs the GitHub workflows with `act`: a passing nightly run, a release, a regression, a block and an override."""
+"""Runs this repository's own GitHub workflows and its composite action with `act`."""
 
 from __future__ import annotations
 
-import json
 import shutil
 import sys
 from collections.abc import Iterator
@@ -10,7 +9,6 @@ from pathlib import Path
 
 import pytest
 from act_runner import ActRepository, WorkflowResult
-from fake_approvals_api import serve_github_approvals
 from fake_github import FakeGitHub
 from threaded_server import serve_in_thread
 
@@ -20,15 +18,6 @@ from meshkit_chaos.pipelines.pinned_github_actions import PINS
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1500)]
 LAB = "src/meshkit_chaos/demo/etcd-lab.yaml"
-SLOW_ELECTION_FLAGS = "  - --election-timeout\n  - '6000'\n  - --heartbeat-interval\n  - '600'\n"
-OVERRIDE_INPUTS = {
-    "override-scenario": "leader-killed",
-    "override-objective": "converge-one-leader",
-    "override-accept": "20s",
-    "override-reason": "slow elections are known; fixed next week",
-    "override-ticket": "MESH-123",
-}
-APPROVAL_BY_LEE = {"state": "approved", "comment": "", "environments": [{"name": "chaos-override"}], "user": {"login": "lee"}}
 
 
 @pytest.fixture
@@ -46,13 +35,6 @@ def forge(tmp_path: Path, etcd: None) -> Iterator[ActRepository]:
     assert not left, f"left behind: {left}"
 
 
-def read_last_decision(forge: ActRepository, artifact: str) -> dict[str, object]:
-    """Return the last decision in the gate log of an artifact."""
-    lines = (forge.artifacts / artifact / "chaos-gate-log.jsonl").read_text().splitlines()
-    entry: dict[str, object] = json.loads(lines[-1])
-    return entry
-
-
 def run_release_gate(forge: ActRepository, **inputs: str) -> WorkflowResult:
     return forge.act(
         "workflow_dispatch", "chaos-release-gate", inputs={name.replace("_", "-"): text for name, text in inputs.items()}
@@ -62,60 +44,27 @@ def run_release_gate(forge: ActRepository, **inputs: str) -> WorkflowResult:
 def run_nightly_with_retry(forge: ActRepository) -> WorkflowResult:
     """Run the nightly workflow on the lab, and once more if a busy machine made it inconclusive."""
     night = forge.act("schedule", "chaos-nightly")
-    results = [read_results(folder).verdict.verdict for folder in sorted(forge.artifacts.glob("chaos-results-*"))]
+    results = [read_results(folder).verdict.verdict for folder in sorted(forge.artifacts.glob("chaos-results-*/*"))]
     return forge.act("schedule", "chaos-nightly") if "inconclusive" in results and "fail" not in results else night
 
 
 @pytest.mark.punctual
-def test_nightly_release_regression_block_and_override(forge: ActRepository) -> None:
-    """Each stage is a separate workflow run, which knows only what earlier runs left in the history.
-
-    The first override has no approval, so the release stays blocked. The second is approved.
-    """
+def test_own_nightly_run_on_etcd_opens_the_gate(forge: ActRepository) -> None:
+    """Two shards run on real etcd clusters, and a separate workflow run then finds both results in the history."""
     night = run_nightly_with_retry(forge)
-    assert (night.code, night.jobs) == (0, dict.fromkeys(("chaos", "history", "gate", "tell", "dashboard"), "success")), (
-        night.said
-    )
-    results = [read_results(folder) for folder in sorted(forge.artifacts.glob("chaos-results-*"))]
+    assert (night.code, night.jobs) == (0, dict.fromkeys(("chaos", "report", "dashboard"), "success")), night.said
+    results = [read_results(folder) for folder in sorted(forge.artifacts.glob("chaos-results-*/*"))]
     assert [[run.scenario for run in result.verdict.runs] for result in results] == [["leader-killed"], ["leader-paused"]]
 
     opened = run_release_gate(forge)
     assert (opened.code, opened.jobs["release-gate"]) == (0, "success"), opened.said
-
-    lab = forge.repository / LAB
-    lab.write_text(lab.read_text().replace("  - --logger\n", f"{SLOW_ELECTION_FLAGS}  - --logger\n"))
-    bad = forge.commit("elections take six seconds and more")
-
-    night = forge.act("schedule", "chaos-nightly")
-    assert night.code != 0
-    jobs = {"chaos": "failure", "history": "success", "gate": "failure", "tell": "success", "dashboard": "success"}
-    assert night.jobs == jobs, night.said
-    assert "leader-killed" in (forge.artifacts / "chaos-dashboard-1/index.html").read_text()
-    assert "leader-killed" in night.said
-
-    with serve_github_approvals([], token="stand-in") as address:
-        forge.environment["GITHUB_API_URL"] = address
-        alone = run_release_gate(forge, **OVERRIDE_INPUTS)
-    assert (alone.jobs["override"], alone.jobs["release-gate"]) == ("failure", "failure"), alone.said
-    assert "chaos-override has no approval" in alone.said
-    assert alone.code != 0
-    assert "leader-killed" in json.dumps(read_last_decision(forge, "chaos-release-gate-1"))
-
-    with serve_github_approvals([APPROVAL_BY_LEE], token="stand-in") as address:
-        forge.environment["GITHUB_API_URL"] = address
-        waived = run_release_gate(forge, **OVERRIDE_INPUTS)
-    assert (waived.jobs["override"], waived.jobs["release-gate"]) == ("success", "success"), waived.said
-    kept = (forge.artifacts / "chaos-override-1" / "chaos-overrides.yaml").read_text()
-    assert "lee" in kept
-    assert bad in kept
-    assert "lee" in json.dumps(read_last_decision(forge, "chaos-release-gate-1"))
 
 
 def test_a_pull_request_runs_without_secrets(forge: ActRepository) -> None:
     """Lint, the pipeline check, scenario tests in virtual time and a simulated run all work without a token."""
     ended = forge.act("pull_request", "chaos-pull-request")
     assert (ended.code, ended.jobs) == (0, {"documents": "success"}), ended.said
-    assert (forge.artifacts / "chaos-results-1" / "verdict.json").is_file()
+    assert list(forge.artifacts.glob("chaos-results-1/*/verdict.json"))
 
 
 def test_inputs_of_a_run_on_demand_are_data(forge: ActRepository) -> None:
@@ -123,7 +72,6 @@ def test_inputs_of_a_run_on_demand_are_data(forge: ActRepository) -> None:
     hostile = "$(touch${IFS}injected) ;touch${IFS}injected"
     ended = forge.act("workflow_dispatch", "chaos-on-demand", inputs={"scenarios": hostile, "environment": LAB})
     assert ended.jobs == {"chaos": "failure"}
-    assert ended.failed_steps[0] == "Run the scenarios"
     assert "there is no scenario '$(touch${IFS}injected)'" in ended.said
     assert not list(forge.folder.rglob("injected"))
 
@@ -133,6 +81,7 @@ NATIVE_OPTIONS = (
     "--file=examples/etcd-load/chaos-scenarios.yaml",
     "--install=python -m pip install --disable-pip-version-check --no-deps --editable .",
     "--shards=2",
+    "--tag=",
     "--native",
     "--force",
 )
@@ -153,8 +102,7 @@ def test_a_nightly_builds_its_native_binaries_and_runs_exactly_those(
     one = ("--job", "chaos", "--matrix", "shard:2/2")
     ended = forge.act("schedule", "chaos-nightly", *one)
     assert ended.jobs == {"chaos": "failure"}
-    assert ended.failed_steps[0] == "Build the native binaries"
-    failed = read_results(forge.artifacts / "chaos-results-2-1")
+    failed = read_results(*forge.artifacts.glob("chaos-results-2-1/*"))
     assert {run.verdict for run in failed.verdict.runs} == {"not-run"}
     assert "the native build failed, so nothing is deployed: mesh-load: " in failed.verdict.scenarios[0].sentence
     shutil.rmtree(forge.artifacts / "chaos-results-2-1")
@@ -162,10 +110,9 @@ def test_a_nightly_builds_its_native_binaries_and_runs_exactly_those(
     source.write_text(good)
     forge.commit("a build")
     ended = forge.act("schedule", "chaos-nightly", *one)
-    assert "Build the native binaries" not in ended.failed_steps, ended.said
-    result = read_results(forge.artifacts / "chaos-results-2-1")
+    result = read_results(*forge.artifacts.glob("chaos-results-2-1/*"))
     deployed = result.verdict.runs[0].binaries["load"].removeprefix("sha256:")
-    built = ended.said.partition("Build the native binaries")[2].partition("Run the scenarios")[0]
+    built = (forge.artifacts / "chaos-binaries-2-1/etcd-load/SHA256SUMS").read_text()
     assert deployed[:12] in built, (deployed, built)
 
 

@@ -8,6 +8,7 @@ validate every request.
 from __future__ import annotations
 
 import json
+import re
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -33,6 +34,7 @@ INIT_OPTIONS = (
     "--tests=src/meshkit_chaos/demo/chaos-scenarios.test.yaml",
     "--env=src/meshkit_chaos/starter/simulated-mesh.yaml",
     "--tag=smoke",
+    "--shards=1",
     "--install=python -m pip install --disable-pip-version-check --no-deps --editable .",
     "--routes=chaos-notify.yaml",
     "--pages",
@@ -80,15 +82,12 @@ class NotifyingRepository:
 
     def night(self) -> WorkflowResult:
         ended = self.act("chaos-nightly")
-        assert ended.jobs["tell"] == "success", ended.said
+        assert re.search(r"messages? delivered$", ended.said, re.MULTILINE), ended.said
         return ended
 
     def lose_the_pages(self) -> None:
-        """Make the dashboard export fail from now on, by pointing it at a directory that it rejects."""
-        path = self.forge.repository / ".github/workflows/chaos-nightly.yml"
-        text = path.read_text()
-        assert "dashboard export chaos-dashboard " in text
-        path.write_text(text.replace("dashboard export chaos-dashboard ", "dashboard export . "))
+        """Make the dashboard export fail from now on, by committing a file in place of its directory."""
+        (self.forge.repository / "chaos-dashboard").write_text("taken")
         self.forge.commit("pages into a folder that holds something else")
 
     def jobs(self, workflow: str) -> dict[str, Any]:
@@ -135,7 +134,7 @@ def nights(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Notifyin
 def assert_dashboard_published(forge: ActRepository, verdict: str) -> None:
     """Assert that the artifact and GitHub Pages show the run with its findings, and that the gate's decision is included."""
     kept, deployed = forge.artifacts / "chaos-dashboard-1", forge.artifacts / "deployed"
-    (result,) = [read_results(folder) for folder in forge.artifacts.glob("chaos-results-*")]
+    (result,) = [read_results(folder) for folder in forge.artifacts.glob("chaos-results-*/*")]
     assert verdict in {one.verdict for one in result.verdict.runs}
     for site in (kept, deployed):
         assert "leader-killed" in (site / "index.html").read_text()
@@ -180,7 +179,7 @@ def test_missing_night_is_notified_once_after_failed_delivery(nights: NotifyingR
     nights.forge.commit("when a night is expected")
     nights.slack.refuse += ["internal_error"] * 50
     ended = nights.act("chaos-watch")
-    assert (ended.jobs, ended.failed_steps) == ({"watch": "failure"}, ("Check for a missing nightly run",)), ended.said
+    assert ended.jobs == {"watch": "failure"}, ended.said
     assert nights.slack.messages == []
     (ticket,) = nights.github.issues.values()
 

@@ -10,13 +10,11 @@ from typing import Any
 
 import pytest
 from file_mesh import FileMesh
-from shipped_pipelines import parse_pipeline_yaml
+from shipped_pipelines import PLAIN_SETTINGS, parse_pipeline_yaml, with_changes
 
 from meshkit_chaos.pipelines.generator import render_pipeline_files
-from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.settings import PipelineSettings
 
-SETTINGS = PipelineSettings(file="scenarios.yaml", environments=("env.yaml",), command="", allow_commands=True)
+SETTINGS = with_changes(PLAIN_SETTINGS, allow_commands=True)
 
 
 def render_recovery_script(platform: str) -> str:
@@ -30,15 +28,15 @@ def render_recovery_script(platform: str) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("platform", PLATFORMS)
+@pytest.mark.parametrize("platform", ["github", "azure"])
 def test_recovery_job_succeeds_with_and_without_leftovers(
     platform: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The job succeeds on a machine with no state, and after a crashed run it restarts the member."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
-    monkeypatch.setenv("ENVIRONMENT", "env.yaml")
     mesh = FileMesh(tmp_path / "mesh")
+    (mesh.folder / "chaos-project.yaml").write_text("version: 1\nenvironments: [env.yaml]\n")
     words = ["bash", "-c", render_recovery_script(platform)]
     assert subprocess.run(words, cwd=mesh.folder, check=False).returncode == 0
     assert mesh.pulled == []

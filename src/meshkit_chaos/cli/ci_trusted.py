@@ -12,7 +12,13 @@ import click
 from meshkit_chaos.ci.bisect_jobs import comment_on_tickets
 from meshkit_chaos.ci.gate_job import GATE, TESTED, GateRequest, OverrideRequest, gate_release, remove_earlier_decision
 from meshkit_chaos.ci.job_context import detect_job
-from meshkit_chaos.ci.reporting_jobs import export_dashboard, notify_about_artifacts, report_results, store_results, watch_schedule
+from meshkit_chaos.ci.reporting_jobs import (
+    export_dashboard,
+    notify_about_artifacts,
+    report_results,
+    store_results,
+    watch_schedule,
+)
 from meshkit_chaos.ci.results_directory import RESULTS
 from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_job import TrustedJob, open_trusted_job

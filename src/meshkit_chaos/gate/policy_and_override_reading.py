@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.project_identity_and_namespaces import Project, area_of
 from meshkit_chaos.input_files import OVERRIDES, build_document_error, read_document
-from meshkit_chaos.project.lookup import find_project
+from meshkit_chaos.project.lookup import find_project_of_policy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -51,7 +51,7 @@ def read_policy(file: Path, ref: str | None) -> Policy:
         raise UsageError(
             f"{file} does not exist at {ref}", hint="commit the policy to that branch; without a policy, the gate stays closed"
         )
-    loaded = load_policy(data, path=str(file), project=find_project(file.parent, commit or None))
+    loaded = load_policy(data, path=str(file), project=find_project_of_policy(file, commit or None))
     if loaded.value is None:
         raise build_document_error(loaded.problems, {str(file): data})
     policy = loaded.value.with_location(folder=str(file.parent), own_branch=find_policy_branch(ref, file.parent))

@@ -54,6 +54,12 @@ def find_project(start: Path, ref: str | None = None) -> ProjectSettings:
     return ProjectSettings() if separate else project
 
 
+def find_project_of_policy(policy: Path, ref: str | None) -> ProjectSettings:
+    """Return the working directory's project if this is its policy, and otherwise the project of the policy's directory."""
+    own = find_project(Path(), ref)
+    return own if policy == own.policy_file or policy.parent == Path() else find_project(policy.parent, ref)
+
+
 def find_project_file(start: Path, ref: str | None = None) -> tuple[Path, bytes] | None:
     """Return the path and content of the nearest project file in ``start`` or above it, within its git repository."""
     try:

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import SCENARIOS, build_document_error, read_document
+from meshkit_chaos.input_files import POLICY, SCENARIOS, build_document_error, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform
 from meshkit_chaos.pipelines.settings import require_plain_paths
@@ -64,7 +64,7 @@ def _read_project_text(folder: Path, *, adopt: bool) -> str:
         parse_project(path, read_document(path))
         return plain_utf8(read_document(path)).decode()
     nested = list(folder.glob(f"*/{PROJECT_FILE}"))
-    if not adopt or len(nested) != 1 or (folder / SCENARIOS).exists():
+    if not adopt or len(nested) != 1 or (folder / SCENARIOS).exists() or (folder / POLICY).exists():
         return EMPTY_PROJECT
     text, project = _read_project_text(nested[0].parent, adopt=False), parse_project(nested[0], read_document(nested[0]))
     logger.warning(
