@@ -52,7 +52,7 @@ project=$2
 while [ "$1" != -o ]; do shift; done
 mkdir -p "$2" && exec gcc -O2 -DSTAND_IN="\\"$PWD/chaos/meshkit_stand_in.py\\"" -o "$2/MeshKit.Host" "$project/host.c"
 """
-EXTRA_INIT_OPTIONS = (f"--install=python -m pip install --disable-pip-version-check --no-deps --editable {ROOT}", "--tag=first")
+EXTRA_INIT_OPTIONS = (f"--install=python -m pip install --no-build-isolation --no-deps --editable {ROOT}", "--tag=first")
 
 
 def write_host(repository: Path) -> None:

@@ -101,7 +101,8 @@ class ActRepository:
             "STANDIN_ORIGIN": str(self.repository),
             "STANDIN_PYTHON": sys.executable,
             "STANDIN_ARTIFACTS": str(self.artifacts),
-            "PIP_NO_BUILD_ISOLATION": "0",  # pip's way to turn isolation off: all build dependencies are installed
+            # 0 turns isolation off, for this repository's own install commands: all build dependencies are installed.
+            "PIP_NO_BUILD_ISOLATION": "1" if (self.repository / "chaos-constraints.txt").exists() else "0",
             "MESHKIT_CHAOS_STATE": str(self.folder / "state"),
             "MESHKIT_CHAOS_MACHINE": "ignored",  # matrix jobs run in parallel here
             "TMPDIR": str(self.temporary),

@@ -79,7 +79,7 @@ def test_inputs_of_a_run_on_demand_are_data(forge: ActRepository) -> None:
 NATIVE_OPTIONS = (
     "--env=examples/etcd-load/etcd-load.yaml",
     "--file=examples/etcd-load/chaos-scenarios.yaml",
-    "--install=python -m pip install --disable-pip-version-check --no-deps --editable .",
+    "--install=python -m pip install --no-build-isolation --no-deps --editable .",
     "--shards=2",
     "--tag=",
     "--native",

@@ -35,7 +35,7 @@ INIT_OPTIONS = (
     "--env=src/meshkit_chaos/starter/simulated-mesh.yaml",
     "--tag=smoke",
     "--shards=1",
-    "--install=python -m pip install --disable-pip-version-check --no-deps --editable .",
+    "--install=python -m pip install --no-build-isolation --no-deps --editable .",
     "--routes=chaos-notify.yaml",
     "--pages",
     "--force",

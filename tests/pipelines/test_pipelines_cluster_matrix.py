@@ -26,7 +26,8 @@ simulated: accepted
 requirements: [{id: all, scenarios: [leader-killed], clusters: [eu-1, us-1]}]
 """
 SECRET_LOGGING_WRAPPER = """#!/bin/sh
-echo "$2 of ${{CHAOS_CLUSTER:-$CLUSTER}} has [$CHAOS_FILE_KUBECONFIG$(cat "${{KUBECONFIG:-/dev/null}}")] [$MESH_TOKEN]" >> {seen}
+file=$CHAOS_FILE_KUBECONFIG$(cat "${{KUBECONFIG:-/dev/null}}")
+echo "$2 of ${{CHAOS_CLUSTER:-$CLUSTER}} has [$file] [$MESH_TOKEN]" >> {seen}
 exec {python} -m meshkit_chaos "$@"
 """
 """A script that is installed as meshkit-chaos and logs which secrets each command could read."""

@@ -60,7 +60,9 @@ def _install_lines(settings: PipelineSettings) -> tuple[str, ...]:
     if not settings.pins_dependencies:
         return settings.install
     tools = ("PIP", "UV") if any(re.search(r"\buv\b", line) for line in settings.install) else ("PIP",)
-    pinning = [f'export {tool}_CONSTRAINT="$PWD/{CONSTRAINTS}" {tool}_BUILD_CONSTRAINT="$PWD/{CONSTRAINTS}"' for tool in tools]
+    isolated = not any("--no-build-isolation" in line for line in settings.install)  # otherwise pip rejects build constraints
+    kinds = ("CONSTRAINT", "BUILD_CONSTRAINT") if isolated else ("CONSTRAINT",)
+    pinning = ["export " + " ".join(f'{tool}_{kind}="$PWD/{CONSTRAINTS}"' for kind in kinds) for tool in tools]
     needed = {"s3": settings.uses_s3, "postgres": is_database(settings.project.history)}
     drivers = [
         package
