@@ -17,6 +17,7 @@ from meshkit_chaos.text_files import plain_utf8
 from meshkit_chaos.text_formatting import format_list
 
 _HEADER: Final = re.compile(r"^# .*?\bmeshkit-chaos pipelines init (\w+.*)$", re.MULTILINE)
+_SECRET: Final = re.compile(r"\$\{\{\s*secrets\.(\w+)")
 _MERGED_JOBS: Final = frozenset(("history", "gate", "tell", "keep-decision", "cluster"))
 """The jobs of earlier versions whose work the ``ci`` commands now do."""
 
@@ -43,7 +44,7 @@ def format_difference(folder: Path, texts: Mapping[str, str]) -> str:
 
 
 def describe_losses(folder: Path, platform: CiPlatform, texts: Mapping[str, str]) -> Iterator[str]:
-    """Yield a sentence for each file that loses jobs, and for each file that is no longer generated."""
+    """Yield a sentence for each file that loses jobs or secrets, and for each file that is no longer generated."""
     for name, text in texts.items():
         before = _read_text(folder / name)
         kept = _job_ids(name, text)
@@ -54,6 +55,8 @@ def describe_losses(folder: Path, platform: CiPlatform, texts: Mapping[str, str]
         for job in lost:
             if job not in merged:
                 yield f"{name}: the new file has no job `{job}`; if you still need it, move it to a file of your own"
+        if unused := sorted(set(_SECRET.findall(before)).difference(_SECRET.findall(text))):
+            yield f"{name}: the new file does not use the secrets {format_list(unused)}"
     for name in (*platform.notification_templates.values(), *platform.comparison_templates.values()):
         if name not in texts and (folder / name).exists():
             needs = "--compare" if name in platform.comparison_templates.values() else "--routes, so nothing is notified"

@@ -16,7 +16,7 @@ from meshkit_chaos.pipelines.settings import require_plain_paths
 from meshkit_chaos.project.cluster_list import load_matrix
 from meshkit_chaos.project.file_editor import EMPTY_PROJECT, read_keys, set_keys
 from meshkit_chaos.project.lookup import parse_project
-from meshkit_chaos.project.settings import PROJECT_FILE, is_file_name, is_remote
+from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, is_file_name, is_remote
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 from meshkit_chaos.text_files import plain_utf8
 
@@ -52,6 +52,9 @@ def updated_project_text(folder: Path, platform: CiPlatform, given: Mapping[str,
         values = dict.fromkeys(places) | values
         if "scenarios" not in values and places.isdisjoint(present):
             values |= _narrow_scenario_files(folder, text)
+    old, new = (keys.get("history") or DEFAULT_REMOTE for keys in (present, present | values))
+    if earlier and old != new:
+        logger.warning(f"warning: the results in {old} are not moved; copy them with `history pull` and `history push`")
     if is_remote(values.get("history") or ""):
         values.setdefault("artifacts", "")
     return set_keys(text, values)

@@ -27,12 +27,15 @@ def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]
     for file in dict.fromkeys((*project.listed_files, project.policy_file)):
         if not file.exists():
             yield f"{file.relative_to(folder)} does not exist yet; jobs that need it will fail until you add it"
+    own_steps = (folder / name for name in PLATFORMS[platform].user_templates.values())
+    own_lines = (line for file in own_steps if file.is_file() for line in file.read_text(errors="replace").splitlines())
+    prepared = structs.replace(settings, install=(*settings.install, *(line.partition("#")[0] for line in own_lines)))
     for name in nightly_environments(project):
         path = folder / name
         # May be an environment id.
         environment = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
         if environment is not None:
-            yield from describe_unmet_needs(environment, name, _with_cluster_runners(settings, name))
+            yield from describe_unmet_needs(environment, name, _with_cluster_runners(prepared, name))
         elif path.is_file():
             yield (
                 f"{name} has errors, so no nightly run can use it; fix them (`meshkit-chaos lint {name}`), and generate the "

@@ -62,13 +62,13 @@ def _unmet_by_runner(environment: EnvironmentDescription, settings: PipelineSett
         return
     yield from load_driver(environment).describe_ci_requirements(environment)
     if environment.network is not None and not any("userns" in line for line in settings.install):
-        yield f"hosted runners do not allow creating a network unless --install also runs '{_ENABLE_NAMESPACES}'"
+        yield f"hosted runners do not allow creating a network unless chaos-prepare runs '{_ENABLE_NAMESPACES}'"
     if environment.clock and not any("faketime" in line for line in settings.install):
-        yield "clock faults do not work on hosted runners unless --install also runs 'sudo apt-get install --yes faketime'"
+        yield "clock faults do not work on hosted runners unless chaos-prepare runs 'sudo apt-get install --yes faketime'"
     names = sorted({Path(program).name for program in programs - {"etcd"}})
     if missing := [_format_with_package(program) for program in names if not _is_installed(program, settings)]:
         yield (
-            f"its members run {', '.join(missing)}; install that with --install too, or use --runs-on to choose a runner that "
+            f"its members run {', '.join(missing)}; install that in chaos-prepare, or use --runs-on to choose a runner that "
             "has it"
         )
 
