@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.errors import DocumentError
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos
+from meshkit_chaos.pipelines.ungated_release_check import find_ungated_releases
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from thoroughness import examples
 
@@ -40,12 +41,20 @@ KEYS = st.sampled_from(
         "continue-on-error",
         "${{ if x }}",
         "shell",
+        "stage",
+        "template",
+        "outputs",
+        "open",
+        "permissions",
     ]
 )
 TEXTS = st.sampled_from(
     [
         "meshkit-chaos run | tee",
         "meshkit-chaos gate check || true",
+        "meshkit-chaos ci gate --trusted-branch $X",
+        "meshkit-chaos ci report",
+        "npm publish",
         "always()",
         "a@b",
         "${{ inputs.x }}",
@@ -73,5 +82,6 @@ def test_any_structure_is_checked_or_rejected(shape: dict[str, object]) -> None:
     with contextlib.suppress(DocumentError):
         definition = read_definition(text.encode("utf-8", "replace"), path="x.yml")
         uses_meshkit_chaos(definition)
+        list(find_ungated_releases([definition]))
         lines = text.count("\n") + 1
         assert all(0 < problem.line <= lines and problem.column > 0 for problem in find_pipeline_problems(definition))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import textwrap
 from pathlib import Path
 from typing import Any
 
@@ -18,13 +17,13 @@ from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
 GATE = ".github/workflows/chaos-release-gate.yml"
 NOTIFY = ".github/workflows/chaos-tell.yml"
-OPEN_OUTPUT_COMMAND = "echo open=true"
+GATE_COMMAND = "ci gate"
 
 
 def extract_header_example(text: str) -> str:
-    """Return the example jobs from the header comment of the gate workflow."""
-    head = text.partition("\nname: ")[0]
-    return textwrap.dedent("\n".join(re.findall(r"^#  ( .*)$", head, re.MULTILINE)))
+    """Return a release workflow with the condition from the header comment of the gate workflow."""
+    (condition,) = re.findall(r"^# +(if: .*)$", text, re.MULTILINE)
+    return f"jobs:\n  chaos-gate:\n    uses: ./{GATE}\n  release:\n    needs: chaos-gate\n    {condition}\n"
 
 
 def extract_guide_examples() -> list[str]:
@@ -43,7 +42,7 @@ CALLERS = [
 def make_simulator(*, opens: bool, approved: bool = True, released: bool = True) -> WorkflowSimulator:
     """Return a simulator for the shipped gate workflow, whose jobs have the given outcomes."""
     decides = parse_pipeline_yaml(render_user_pipelines()[GATE])["jobs"]["release-gate"]["steps"]
-    (step,) = [step for step in decides if OPEN_OUTPUT_COMMAND in step.get("run", "")]
+    (step,) = [step for step in decides if GATE_COMMAND in step.get("run", "")]
 
     def works(job: str) -> StepOutputs | None:
         fine = {"release-gate": opens, "override": approved, "release": released}.get(job, True)
@@ -148,7 +147,7 @@ def test_rule_applies_to_gate_in_same_file() -> None:
     """The gate can open although a shard failed, so the release job after it needs an explicit condition."""
     text = (
         "on: push\njobs:\n  chaos:\n    steps: [{run: make}]\n  gate:\n    needs: chaos\n    if: always()\n"
-        "    steps: [{run: meshkit-chaos gate check}]\n  release:\n    needs: gate\n    steps: [{run: ls}]\n"
+        "    steps: [{run: meshkit-chaos ci gate}]\n  release:\n    needs: gate\n    steps: [{run: ls}]\n"
     )
     (problem,) = find_pipeline_problems(read_definition(text.encode(), path="x.yml"))
     assert problem.hint == "if: ${{ !cancelled() && needs.gate.result == 'success' }}"
@@ -156,7 +155,7 @@ def test_rule_applies_to_gate_in_same_file() -> None:
 
 def test_gate_without_open_output_is_reported() -> None:
     """A gate workflow without the `open` output, as the first version generated it, is reported."""
-    text = re.sub(r"    outputs:\n      open:\n        description:.*\n        value:.*\n", "", render_user_pipelines()[GATE])
+    text = re.sub(r"      open: \{value:.*\n", "", render_user_pipelines()[GATE])
     (problem,) = find_pipeline_problems(read_definition(text.encode(), path=GATE))
     assert "MP110" in problem.rule
     assert "jobs.release-gate.outputs.open" in str(problem.hint)

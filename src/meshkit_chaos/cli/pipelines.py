@@ -39,22 +39,23 @@ pipelines_command.add_command(init_command)
     help="The output format.",
 )
 def check_command(paths: tuple[Path, ...], form: str) -> int:
-    """Check pipeline definitions for steps that can hide a failure or make it look green. By default, the command checks the
-    current repository.
+    """Check pipeline definitions for steps that can hide a failure, releases that bypass the gate, and settings that do not fit
+    the policy or the project file. By default, the command checks the current repository.
 
-    Exits with code 0 if nothing was found, 1 if there are findings, 2 if no file calls meshkit-chaos, and 4 if a file cannot be
-    read.
+    Exits with code 0 if there are at most warnings, 1 if there are errors, 2 if no file calls meshkit-chaos, and 4 if a file
+    cannot be read.
     """
-    from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.false_green_checks import uses_meshkit_chaos  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.job_classification import link_definitions  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.parsed_workflow_model import PipelineDefinition  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.repository_checks import check_pipelines  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.workflow_file_parser import read_definition  # noqa: PLC0415  # start-up time
     from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
 
     read: list[PipelineDefinition] = []
     problems: list[Problem] = []
     sources: dict[str, bytes] = {}
-    unreadable = used = 0
+    unreadable = 0
     for path in _find_pipeline_files(paths):
         sources[str(path)] = _read_file(path)
         try:
@@ -64,23 +65,23 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
             unreadable += 1
             continue
         read.append(definition)
-    for definition in link_definitions(read):
-        used += uses_meshkit_chaos(definition)
-        problems += find_pipeline_problems(definition)
+    used = sum(map(uses_meshkit_chaos, link_definitions(read)))
+    problems += check_pipelines(read)
     match form:
         case "json":
             click.echo(format_json([dataclasses.asdict(problem) for problem in problems]))
         case "github":
             print_ci_commands(github_annotations(problems))
         case _:
-            click.echo(render_problems(problems, sources), nl=False)
+            others = {one.path: _read_file(Path(one.path)) for one in problems if one.path not in sources}
+            click.echo(render_problems(problems, sources | others), nl=False)
     logger.info(
         f"{format_count(len(sources), 'file')} read, {used} calling meshkit-chaos; {format_count(len(problems), 'problem')} "
         "found"
     )
     if unreadable:
         return USAGE
-    if problems:
+    if any(problem.severity == "error" for problem in problems):
         return FOUND
     if not used:
         logger.warning("nothing was checked, because no file calls meshkit-chaos")

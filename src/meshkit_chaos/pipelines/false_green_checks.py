@@ -12,20 +12,28 @@ from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.artifact_name_reuse_check import reused_artifact_names
+from meshkit_chaos.pipelines.gate_integrity_checks import find_ineffective_gates
 from meshkit_chaos.pipelines.job_classification import (
     ALWAYS,
-    DASHBOARD_EXPORT,
+    DASHBOARD_COMMANDS,
     DEPLOY_PAGES,
     EVEN_AFTER_FAILURE,
+    GATE_COMMANDS,
+    NOTIFY_COMMANDS,
+    RUN_COMMANDS,
     always_runs,
+    as_warning,
+    calls_of,
     has_critical_call,
     is_gate,
+    looks_like_release,
     node_position,
     only_exports_dashboard,
     only_notifies,
     only_stores_history,
     position_in_script,
     problem_at,
+    reports_with_gate,
     runs_command,
     sends_notifications,
     tool_calls,
@@ -53,7 +61,9 @@ def find_pipeline_problems(definition: PipelineDefinition) -> tuple[Problem, ...
         *_find_tolerated_missing_results(definition),
         *_find_skippable_gates(definition),
         *_find_ignored_gates(definition),
+        *find_ineffective_gates(definition),
         *_find_skipped_cleanup(definition),
+        *_find_skipped_reports(definition),
         *_find_skipped_notifications(definition),
         *_find_skipped_dashboards(definition),
         *reused_artifact_names(definition),
@@ -121,7 +131,7 @@ def _find_tolerated_missing_results(definition: PipelineDefinition) -> Iterator[
                 node_position(step.child("with", "if-no-files-found") or step.node),
                 "missing-results-tolerated",
                 "the upload only warns if there are no result files",
-                "with: if-no-files-found: error",
+                "set `if-no-files-found: error` under `with`",
             )
         if task.startswith("PublishTestResults@"):
             for name in ("failTaskOnMissingResultsFile", "failTaskOnFailedTests"):
@@ -131,7 +141,7 @@ def _find_tolerated_missing_results(definition: PipelineDefinition) -> Iterator[
                         node_position(step.child("inputs", name) or step.node),
                         "missing-results-tolerated",
                         f"without `{name}: true`, publishing test results does not fail the job",
-                        f"inputs: {name}: true",
+                        f"set `{name}: true` under `inputs`",
                     )
 
 
@@ -155,8 +165,8 @@ def _find_skippable_gates(definition: PipelineDefinition) -> Iterator[Problem]:
             condition = step.child(key)
             if (
                 condition is not None
-                and any(call.is_command("gate check") for call in tool_calls(step))
-                and not ALWAYS.search(scalar_text(condition))
+                and any(call.is_command(*GATE_COMMANDS) for call in tool_calls(step))
+                and not always_runs(condition)
             ):
                 yield problem_at(
                     definition, node_position(condition), "gate-skipped", f"`{key}` can skip the gate's step", "remove it"
@@ -165,8 +175,9 @@ def _find_skippable_gates(definition: PipelineDefinition) -> Iterator[Problem]:
 
 def _find_ignored_gates(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find CI jobs that depend on the release gate's job, but can run even if the gate did not allow the release."""
-    gates = {job.id: job for job in definition.jobs if is_gate(job)}
     for job in definition.jobs:
+        releases = looks_like_release(job)
+        gates = {one.id: one for one in definition.jobs if is_gate(one) or (releases and reports_with_gate(one))}
         needed_gates = gates.keys() & set(job.needs)
         if (
             not needed_gates
@@ -175,16 +186,19 @@ def _find_ignored_gates(definition: PipelineDefinition) -> Iterator[Problem]:
             or only_notifies(job)
             or only_exports_dashboard(job)
             or only_stores_history(job)
+            or _deployed_dashboard(definition, job)
         ):
             continue
         text = scalar_text(job.condition)
         if not EVEN_AFTER_FAILURE.search(text) and "failure()" not in text:
             continue
         platform = PLATFORMS[definition.platform]
-        hint = platform.release_condition(job, gates)
+        hint = _split_hint(definition, job) or platform.release_condition(job, gates)
         if not all(re.search(rf"\b(?:needs|dependencies)\.{re.escape(gate)}\.result\b", text) for gate in needed_gates):
             message = f"{job.id} runs regardless of the result of {', '.join(sorted(needed_gates))}"
-            yield problem_at(definition, node_position(job.condition), "gate-ignored", message, hint)
+            problem = problem_at(definition, node_position(job.condition), "gate-ignored", message, hint)
+            # Existing Azure pipelines may clean up after the gate's template, and must keep passing the check.
+            yield as_warning(problem, unless=releases or any(gates[one].node.child("template") is None for one in needed_gates))
         elif not all(
             f"needs.{gate}.outputs.open" in text for gate in needed_gates if platform.can_succeed_undecided(gates[gate])
         ):
@@ -196,23 +210,27 @@ def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find jobs that run scenarios but do not always roll back faults and upload results afterwards."""
     key, always = PLATFORMS[definition.platform].condition_key, PLATFORMS[definition.platform].always
     for job in definition.jobs:
-        running = [step for step in job.steps if any(call.is_command("run") for call in tool_calls(step))]
+        running = [step for step in job.steps if any(call.is_command(*RUN_COMMANDS) for call in tool_calls(step))]
+        if not running and runs_command(job, "ci recover"):  # `ci check` runs scenarios only in a simulated environment
+            running = [step for step, _ in calls_of(job, "ci check")]
         if not running:
             continue
         later = job.steps[job.steps.index(running[0]) + 1 :]
-        if not any(call.is_command("recover") for step in later for call in tool_calls(step)):
+        recover = "ci recover" if runs_command(job, "ci run") else "recover OUT"
+        recoveries = [call for step in later for call in tool_calls(step) if call.is_command("recover", "ci recover")]
+        if all("--persistent" in call.arguments for call in recoveries):
             yield problem_at(
                 definition,
                 node_position(running[0].node),
                 "not-always",
                 "no later step rolls back the faults of a run that was killed",
-                f"a step with `{always}` that runs `meshkit-chaos recover OUT`",
+                f"a step with `{always}` that runs `meshkit-chaos {recover}`",
             )
         for step in later:
             if _is_cleanup_step(step) and not ALWAYS.search(step.text(key)):
                 what = (
                     "undoing"
-                    if any(call.is_command("recover") for call in tool_calls(step))
+                    if any(call.is_command("recover", "ci recover") for call in tool_calls(step))
                     else "storing or publishing results"
                 )
                 yield problem_at(
@@ -222,6 +240,38 @@ def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
                     f"{what} is skipped after a failure or a cancellation",
                     always,
                 )
+
+
+def _split_hint(definition: PipelineDefinition, job: Job) -> str:
+    """Return the hint for a job after the gate that both releases and reports, because no condition suits both. Else ""."""
+    after_gate = any(is_gate(other) and other.id in job.needs for other in definition.jobs)
+    calls = calls_of(job, *NOTIFY_COMMANDS, *DASHBOARD_COMMANDS, "ci report")
+    if not after_gate or not calls or only_notifies(job) or only_exports_dashboard(job):
+        return ""
+    platform = PLATFORMS[definition.platform]
+    command = " ".join(calls[0][1].words.split()[:2])
+    condition = platform.release_condition(job, {one.id: one for one in definition.jobs if is_gate(one)})
+    return f"move `{command}` to a separate job with `{platform.always}`, and give {job.id} `{condition}`"
+
+
+def _find_skipped_reports(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find ``ci report`` jobs that are skipped after a failure, so that only passes reach the history."""
+    platform = PLATFORMS[definition.platform]
+    for job in definition.jobs:
+        if not runs_command(job, "ci report"):
+            continue
+        text = scalar_text(job.condition)
+        if job.needs and (not EVEN_AFTER_FAILURE.search(text) or _requires_success(definition, text)):
+            position = job.position if job.condition is None else node_position(job.condition)
+            message = f"the results are neither stored nor reported when {', '.join(job.needs)} fails"
+            yield problem_at(definition, position, "not-always", message, _split_hint(definition, job) or platform.always)
+        yield from _find_skipped_notify_steps(definition, job, platform.condition_key)
+
+
+def _requires_success(definition: PipelineDefinition, condition: str) -> bool:
+    """Return whether a condition holds only if a job that runs scenarios succeeded."""
+    names = re.findall(r"\.([\w-]+)\.result\s*(?:==\s*'success'|!=\s*'failure')", condition)
+    return "||" not in condition and any(job.id in names and runs_command(job, *RUN_COMMANDS) for job in definition.jobs)
 
 
 def _find_skipped_notifications(definition: PipelineDefinition) -> Iterator[Problem]:
@@ -234,7 +284,7 @@ def _find_skipped_notifications(definition: PipelineDefinition) -> Iterator[Prob
     for job in definition.jobs:
         if not sends_notifications(job) or scalar_text(job.node.child("template")):
             continue  # Azure's template has its own condition
-        hint = always
+        hint = _split_hint(definition, job) or always
         if job.condition is None and job.needs:
             message = f"no notification is sent when {', '.join(job.needs)} fails"
             yield problem_at(definition, job.position, "not-told", message, hint)
@@ -251,7 +301,7 @@ def _find_skipped_notify_steps(definition: PipelineDefinition, job: Job, conditi
         step_calls = tool_calls(step)
         if (
             can_have_failed
-            and any(call.is_command("notify send") for call in step_calls)
+            and any(call.is_command(*NOTIFY_COMMANDS, "ci report") for call in step_calls)
             and not ALWAYS.search(step.text(condition_key))
         ):
             message = "no notification is sent when an earlier step fails"
@@ -263,23 +313,30 @@ def _find_skipped_notify_steps(definition: PipelineDefinition, job: Job, conditi
                 PLATFORMS[definition.platform].always,
             )
         can_have_failed = can_have_failed or any(
-            call.is_command("run", "gate check", "history import", "pipelines publish") for call in step_calls
+            call.is_command(*RUN_COMMANDS, *GATE_COMMANDS, "ci report", "history import", "pipelines publish")
+            for call in step_calls
         )
 
 
 def _find_skipped_dashboards(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find jobs that export or deploy the dashboard, but are skipped when a job that they depend on fails."""
     always = PLATFORMS[definition.platform].always
-    exporting = {job.id for job in definition.jobs if runs_command(job, DASHBOARD_EXPORT)}
     for job in definition.jobs:
-        deploys = any(step.text("uses").startswith(DEPLOY_PAGES) for step in job.steps) and exporting & set(job.needs)
-        if not job.needs or not (job.id in exporting or deploys):
+        deploys = _deployed_dashboard(definition, job)
+        if not job.needs or not (runs_command(job, *DASHBOARD_COMMANDS) or deploys):
             continue
         position = job.position if job.condition is None else node_position(job.condition)
         if job.condition is None or not EVEN_AFTER_FAILURE.search(scalar_text(job.condition)):
             message = f"the dashboard is not updated when {', '.join(job.needs)} fails"
-            also = " && needs." + job.needs[0] + ".result == 'success'" if deploys else ""
-            yield problem_at(definition, position, "not-shown", message, always + also)
+            also = f" && needs.{deploys}.result == 'success'" if deploys else ""
+            yield problem_at(definition, position, "not-shown", message, _split_hint(definition, job) or always + also)
+
+
+def _deployed_dashboard(definition: PipelineDefinition, job: Job) -> str:
+    """Return the id of the job whose dashboard this job deploys to GitHub Pages, or an empty string."""
+    if not any(step.text("uses").startswith(DEPLOY_PAGES) for step in job.steps):
+        return ""
+    return next((one.id for one in definition.jobs if one.id in job.needs and runs_command(one, *DASHBOARD_COMMANDS)), "")
 
 
 def _is_cleanup_step(step: PipelineStep) -> bool:
@@ -288,5 +345,5 @@ def _is_cleanup_step(step: PipelineStep) -> bool:
     return (
         named.startswith(_UPLOAD_STEPS)
         or step.child("publish") is not None
-        or any(call.is_command("recover", "pipelines publish") for call in tool_calls(step))
+        or any(call.is_command("recover", "ci recover", "pipelines publish") for call in tool_calls(step))
     )

@@ -7,25 +7,41 @@ command inside a Makefile is not detected.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.lint_rule_catalogue import RULES
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep, scalar_text
-from meshkit_chaos.pipelines.swallowed_exit_codes import ToolCall, find_tool_calls
+from meshkit_chaos.pipelines.swallowed_exit_codes import ToolCall, find_tool_calls, logical_lines
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 ALWAYS: Final = re.compile(r"\balways\(\)")
 EVEN_AFTER_FAILURE: Final = re.compile(r"\balways\(\)|!\s*cancelled\(\)|\bsucceededOrFailed\(\)")
-_GATE_FILE: Final = re.compile(r"chaos-release-gate\.ya?ml")
+GATE_FILE: Final = re.compile(r"chaos-release-gate\.ya?ml")
 _NOTIFY_FILE: Final = re.compile(r"chaos-tell\.ya?ml")
 _INSTALL: Final = re.compile(r"\binstall\b")
 _ENTERPRISE_ARTIFACT_ACTION: Final = re.compile(r"actions/(?:up|down)load-artifact@.*\bv3\b")
 """github.com rejects this version, and an Enterprise Server supports no newer one."""
 DEPLOY_PAGES: Final = "actions/deploy-pages@"
-DASHBOARD_EXPORT: Final = "dashboard export"
+DASHBOARD_COMMANDS: Final = ("dashboard export", "ci dashboard")
+GATE_COMMANDS: Final = ("gate check", "ci gate")
+RUN_COMMANDS: Final = ("run", "ci run")
+NOTIFY_COMMANDS: Final = ("notify send", "ci notify", "ci watch")
+HISTORY_JOB_COMMANDS: Final = ("ci report", "ci gate", "ci notify", "ci watch", "ci dashboard", "ci comment")
+USER_CODE_COMMANDS: Final = ("ci run", "ci check", "ci compare", "ci bisect", "ci recover")
+_RELEASE_WORDS: Final = frozenset({"release", "publish", "deploy", "ship", "promote"})
+_OTHER_PURPOSE: Final = re.compile(
+    r"docs?|documentation|pages|site|dashboard|notes|changelog|draft(?:er)?|please|preview|staging|dev|snapshot|tests?|coverage"
+    r"|results|report|notify|tell|gate|check|lint|prepare|build"
+)
+_RELEASE_STEP: Final = re.compile(
+    r"\b(?:(?:npm|pnpm|yarn|cargo|poetry|uv) publish|twine upload|(?:nuget|gem|helm) push|gh release (?:create|upload)"
+    r"|goreleaser release|mvn deploy|(?:make|just) (?:release|publish|deploy)(?!\S))"
+    r"|(?:^|[;&|])\s*(?:(?:exec|bash|sh|python3?)\s+)?[\w./-]*\b(?:release|publish|deploy)(?:\.\w+)?(?!\S)"
+    r"|(?:action-gh-release|gh-action-pypi-publish|create-release|GitHubRelease)@"
+)
 
 
 def tool_calls(step: PipelineStep) -> tuple[ToolCall, ...]:
@@ -43,9 +59,47 @@ def runs_command(job: Job, *commands: str) -> bool:
     return any(call.is_command(*commands) for step in job.steps for call in tool_calls(step))
 
 
+def calls_of(job: Job, *commands: str) -> list[tuple[PipelineStep, ToolCall]]:
+    """Return the job's calls of these subcommands, each with its step."""
+    return [(step, call) for step in job.steps for call in tool_calls(step) if call.is_command(*commands)]
+
+
+def nested_entries(node: YamlNode | None, key: str = "") -> Iterator[tuple[str, YamlNode]]:
+    """Yield a YAML node and all nodes below it, each with its key. A list item has the key of its list."""
+    if node is not None:
+        yield key, node
+        children = node.children or []
+        for name, child in children.items() if isinstance(children, dict) else ((key, item) for item in children):
+            yield from nested_entries(child, name)
+
+
+def mentions(definition: PipelineDefinition, job: Job, name: str) -> bool:
+    """Return whether a name occurs in a job or in the variables that the job inherits. Comments do not count."""
+    entries = (*nested_entries(job.node), *nested_entries(definition.root.child("env")))
+    return any(re.search(rf"\b{re.escape(name)}\b", f"{key} {scalar_text(node)}") for key, node in entries)
+
+
+def transitive_needs(definition: PipelineDefinition, job: Job) -> tuple[str, ...]:
+    """Return the ids of all jobs that a job depends on directly or indirectly, the nearest first."""
+    needs = {other.id: other.needs for other in definition.jobs}
+    found: dict[str, None] = {}
+    pending = list(job.needs)
+    while pending:
+        name = pending.pop(0)
+        if name not in found:
+            found[name] = None
+            pending += needs.get(name, ())
+    return tuple(found)
+
+
 def is_gate(job: Job) -> bool:
-    """Return whether a CI job checks the release gate: it runs ``gate check``, or calls a pipeline file that does."""
-    return job.calls_gate or runs_command(job, "gate check") or _GATE_FILE.search(called_file(job)) is not None
+    """Return whether a CI job checks the release gate: it runs a gate command, or calls a pipeline file that does."""
+    return job.calls_gate or runs_command(job, *GATE_COMMANDS) or GATE_FILE.search(called_file(job)) is not None
+
+
+def reports_with_gate(job: Job) -> bool:
+    """Return whether a job runs ``ci report`` in the form that fails if the gate is closed."""
+    return any(not re.search("--no-gate|--store-only", call.arguments) for _, call in calls_of(job, "ci report"))
 
 
 def link_definitions(definitions: Sequence[PipelineDefinition]) -> tuple[PipelineDefinition, ...]:
@@ -56,23 +110,31 @@ def link_definitions(definitions: Sequence[PipelineDefinition]) -> tuple[Pipelin
     """
     enterprise = any(targets_enterprise_server(definition) for definition in definitions)
     definitions = [replace(definition, enterprise=enterprise) for definition in definitions]
-    gates: set[str] = set()
+    gates: dict[str, str] = {}
     while True:
         definitions = [
             replace(
                 definition,
-                jobs=tuple(replace(job, calls_gate=_file_name(called_file(job)) in gates) for job in definition.jobs),
+                jobs=tuple(_link_job(job, gates) for job in definition.jobs),
             )
             for definition in definitions
         ]
         found = {
-            _file_name(definition.path)
+            file_name(definition.path): job.id
             for definition in definitions
-            if definition.reusable and any(is_gate(job) for job in definition.jobs)
+            for job in definition.jobs
+            if definition.reusable and is_gate(job)
         }
-        if found <= gates:
+        if found.keys() <= gates.keys():
             return tuple(definitions)
         gates |= found
+
+
+def _link_job(job: Job, gates: dict[str, str]) -> Job:
+    """Mark a job that calls a gate. An Azure template takes the id of its gate job, because ``dependsOn`` uses that id."""
+    name = file_name(called_file(job)).partition("@")[0]
+    inner = gates.get(name, "chaos_release_gate" if GATE_FILE.search(name) else "")
+    return replace(job, calls_gate=name in gates, id=inner if inner and job.node.child("template") is not None else job.id)
 
 
 def targets_enterprise_server(definition: PipelineDefinition) -> bool:
@@ -83,7 +145,7 @@ def targets_enterprise_server(definition: PipelineDefinition) -> bool:
     return definition.enterprise or any(_ENTERPRISE_ARTIFACT_ACTION.search(line) for line in definition.lines)
 
 
-def _file_name(path: str) -> str:
+def file_name(path: str) -> str:
     """Return the last component of a path that is separated by slashes."""
     return path.rpartition("/")[2]
 
@@ -98,6 +160,11 @@ def problem_at(definition: PipelineDefinition, position: tuple[int, int], rule: 
     line, column = position
     entry = RULES[rule]
     return Problem(path=definition.path, line=line, column=column, rule=f"{entry.id} {entry.name}", message=message, hint=hint)
+
+
+def as_warning(problem: Problem, *, unless: bool = False) -> Problem:
+    """Lower a problem to a warning, because the setup can be legitimate."""
+    return problem if unless else replace(problem, severity="warning")
 
 
 def node_position(node: YamlNode) -> tuple[int, int]:
@@ -124,19 +191,19 @@ def always_runs(condition: YamlNode) -> bool:
 
 
 def only_notifies(job: Job) -> bool:
-    """Return whether a CI job only sends notifications, and has no other script that could publish a release."""
-    return sends_notifications(job) and _has_only_tool_scripts(job)
+    """Return whether a CI job only sends notifications, and has no other script that appears to publish a release."""
+    return (sends_notifications(job) or runs_command(job, "ci report", "ci comment")) and _releases_nothing(job)
 
 
 def only_exports_dashboard(job: Job) -> bool:
     """Return whether a CI job only exports the dashboard.
 
-    Such a job runs no scenarios or checks, and has no other script that could publish a release.
+    Such a job runs no scenarios or checks, and has no other script that appears to publish a release.
     """
     critical = [
         call for step in job.steps for call in tool_calls(step) if call.is_critical and not call.is_command("history pull")
     ]
-    return runs_command(job, DASHBOARD_EXPORT) and _has_only_tool_scripts(job) and not critical
+    return runs_command(job, *DASHBOARD_COMMANDS) and _releases_nothing(job) and not critical
 
 
 def only_stores_history(job: Job) -> bool:
@@ -145,19 +212,44 @@ def only_stores_history(job: Job) -> bool:
     return (
         bool(calls)
         and all(call.is_command("history import") or call.is_command("history push") for call in calls)
-        and _has_only_tool_scripts(job)
+        and _releases_nothing(job)
     )
 
 
-def _has_only_tool_scripts(job: Job) -> bool:
-    """Return whether every script of the job either calls ``meshkit-chaos`` or installs something."""
+def _releases_nothing(job: Job) -> bool:
+    """Return whether the job's own scripts, if it has any besides installation, do not appear to publish a release."""
     scripts = [step for step in job.steps if step.script is not None]
-    return all(tool_calls(step) or _is_install_step(step) for step in scripts)
+    return all(tool_calls(step) or _is_install_step(step) for step in scripts) or not looks_like_release(job)
+
+
+def looks_like_release(job: Job) -> bool:
+    """Guess from a job's name and steps whether it publishes a release."""
+    return is_release_name(job.id) or any(map(is_release_step, job.steps))
+
+
+def is_release_name(name: str) -> bool:
+    """Return whether a name suggests a release, as ``publish-npm`` does and ``publish-docs`` does not."""
+    return not _RELEASE_WORDS.isdisjoint(_name_words(name)) and not names_other_purpose(name)
+
+
+def names_other_purpose(name: str) -> bool:
+    """Return whether a name suggests work that needs no gate, such as documentation or a staging deployment."""
+    return any(map(_OTHER_PURPOSE.fullmatch, _name_words(name)))
+
+
+def _name_words(name: str) -> list[str]:
+    return [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+", name)]
+
+
+def is_release_step(step: PipelineStep) -> bool:
+    """Return whether a step uses a well-known command or action for publishing."""
+    lines = (step.text("uses"), step.text("task"), *(line.text for line in logical_lines(scalar_text(step.script))))
+    return any(_RELEASE_STEP.search(line) and not re.search(r"--dry-run|^\s*echo\b[^;&|]*$", line) for line in lines)
 
 
 def sends_notifications(job: Job) -> bool:
-    """Return whether a job runs ``notify send`` or calls the generated notification pipeline."""
-    return runs_command(job, "notify send") or _NOTIFY_FILE.search(called_file(job)) is not None
+    """Return whether a job runs a notification command or calls the generated notification pipeline."""
+    return runs_command(job, *NOTIFY_COMMANDS) or _NOTIFY_FILE.search(called_file(job)) is not None
 
 
 def _is_install_step(step: PipelineStep) -> bool:

@@ -94,6 +94,46 @@ _TABLE: Final = (
         "The action uses a Node.js version that GitHub has deprecated. Every job shows a warning, which will later become an "
         "error.",
     ),
+    PipelineRule(
+        "MP120",
+        "gate-missing",
+        "The gate job can succeed, or report an open gate, without checking the gate.",
+    ),
+    PipelineRule(
+        "MP121",
+        "untrusted-policy",
+        "The commit under test chooses the policy, so it can weaken its own requirements.",
+    ),
+    PipelineRule(
+        "MP122",
+        "release-ungated",
+        "A job appears to publish a release, but does not depend on the gate.",
+    ),
+    PipelineRule(
+        "MP123",
+        "privileged-run",
+        "The code under test can change the history or read the secret of a notification channel.",
+    ),
+    PipelineRule(
+        "MP130",
+        "schedule-mismatch",
+        "The policy expects the nightly run at another time, so it reports the run as missing.",
+    ),
+    PipelineRule(
+        "MP131",
+        "policy-mismatch",
+        "The policy and the pipelines disagree about labels, clusters or digests.",
+    ),
+    PipelineRule(
+        "MP132",
+        "outdated-pipeline",
+        "The project's settings changed after the pipelines were generated.",
+    ),
+    PipelineRule(
+        "MP133",
+        "scenario-not-run",
+        "The gate requires a scenario that no nightly job runs.",
+    ),
 )
 RULES: Final = MappingProxyType({rule.name: rule for rule in _TABLE})
 """The rules by name."""

@@ -14,8 +14,16 @@ from typing import Final
 _CALL: Final = re.compile(r"(?:\bmeshkit-chaos|\bpython3? (?:-\w+ )*-m meshkit_chaos)\s+(?!@)(?P<words>[^|&;<>)\"'$]*)")
 _CRITICAL_COMMANDS: Final = re.compile(
     r"(?:run|compare|judge|report|test|lint|plan|recover|gate (?:check|self-test)|native (?:build|verify)"
-    r"|pipelines (?:publish|check)|history (?:import|push|pull|verify)|notify (?:send|flush|watch|test|lint))\b"
+    r"|pipelines (?:publish|check)|history (?:import|push|pull|verify)|notify (?:send|flush|watch|test|lint)"
+    r"|ci (?:run|check|compare|recover|report|gate|notify|watch))\b"
 )
+_PRINTS: Final = re.compile(r"(?:^|[;&|{]|\b(?:then|do|else)\b)\s*(?:exec\s+)?(?:echo|printf|true|:)\s[^;&|`]*$")
+_PIPE_TO_SHELL: Final = re.compile(r"\|\s*(?:ba|s)?sh\b")
+_HELP: Final = re.compile(r"\s(?:--help|-h)(?!\S)")
+_BLOCK_START: Final = re.compile(r"(?:^|;|\b(?:then|do|else)\b)\s*(?:if|case)\s", re.MULTILINE)
+_BLOCK_END: Final = re.compile(r"(?:^|;)\s*(?:fi|esac)\b", re.MULTILINE)
+_EARLY_SUCCESS: Final = re.compile(r"\bexit(?:\s+0\b|[ \t]*$)", re.MULTILINE)
+_SHORT_CIRCUIT: Final = re.compile(r"(?:\|\||(?:\]|\bfalse|\btest\s[^;&|]*)\s*&&)\s*(?:exec\s+)?\Z")
 _ERREXIT: Final = re.compile(r"\bset\s+(?:-\w*e\w*|-o\s+errexit)|\bset\s+-\w+\s+-o\s+errexit")
 _NO_ERREXIT: Final = re.compile(r"\bset\s+(?:\+\w*e\w*|\+o\s+errexit)")
 _PIPEFAIL: Final = re.compile(r"\bset\s+(?:-\w+\s+)*-\w*o\s+pipefail")
@@ -50,6 +58,17 @@ class ToolCall:
         """Whether this is a subcommand whose failure must fail the job, such as ``run`` or ``gate check``."""
         return _CRITICAL_COMMANDS.match(self.words) is not None
 
+    @property
+    def arguments(self) -> str:
+        """The whole command up to the next shell operator. Unlike ``words``, it includes quoted text and variables."""
+        text = self.line.text[self.start :]
+        return text[: len(re.split(r"[|&;]", _mask_quoted(text))[0])]
+
+    def option_values(self, option: str) -> list[str]:
+        """Return each value of an option, without quotes. Variables and CI expressions are not expanded."""
+        value = r"""(?:"[^"]*"|'[^']*'|\$\{\{.*?\}\}|\$\([^)]*\)|[^\s"'])+"""
+        return [re.sub("[\"']", "", found) for found in re.findall(rf"{re.escape(option)}(?:=|\s+)({value})", self.arguments)]
+
     def is_command(self, *commands: str) -> bool:
         """Return whether this call runs one of the given subcommands."""
         return any(re.match(rf"{re.escape(command)}\b", self.words) for command in commands)
@@ -82,10 +101,28 @@ def logical_lines(script: str) -> tuple[ScriptLine, ...]:
 
 
 def find_tool_calls(script: str) -> Iterator[ToolCall]:
-    """Yield every call of ``meshkit-chaos`` in a shell script."""
+    """Yield every call of ``meshkit-chaos`` in a shell script, unless the call is only printed or requests help."""
     for line in logical_lines(script):
         for match in _CALL.finditer(line.text):
-            yield ToolCall(line, match["words"].strip(), match.start(), match.end())
+            call = ToolCall(line, match["words"].strip(), match.start(), match.end())
+            if not _is_printed(call) and not _HELP.search(_mask_quoted(call.arguments)):
+                yield call
+
+
+def _is_printed(call: ToolCall) -> bool:
+    """Return whether the call is only an argument of a command such as ``echo``."""
+    before = call.line.text[: call.start]
+    executed = _prefix_to_open_substitution(before) is not None or _PIPE_TO_SHELL.search(call.line.text[call.end :])
+    return not executed and _PRINTS.search(_mask_quoted(before)) is not None
+
+
+def can_be_bypassed(call: ToolCall, script: str) -> bool:
+    """Return whether a script can avoid a call, through a branch, an early ``exit 0``, ``||`` or a test with ``&&``."""
+    lines = [line.text for line in logical_lines(script) if line.number < call.line.number]
+    lines.append("" if _is_condition(call) else call.line.text[: call.start])
+    before = "\n".join(map(_mask_quoted, lines))
+    in_branch = len(_BLOCK_START.findall(before)) > len(_BLOCK_END.findall(before))
+    return in_branch or bool(_EARLY_SUCCESS.search(before) or _SHORT_CIRCUIT.search(before))
 
 
 def find_swallowed_failures(script: str, *, errexit: bool, pipefail: bool) -> Iterator[SwallowedFailure]:

@@ -9,7 +9,11 @@ from typing import Final
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.job_classification import (
     DEPLOY_PAGES,
+    NOTIFY_COMMANDS,
+    RUN_COMMANDS,
+    USER_CODE_COMMANDS,
     always_runs,
+    as_warning,
     called_file,
     is_gate,
     node_position,
@@ -18,6 +22,7 @@ from meshkit_chaos.pipelines.job_classification import (
     problem_at,
     runs_command,
     targets_enterprise_server,
+    transitive_needs,
 )
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, node_at, scalar_text
 from meshkit_chaos.pipelines.pinned_github_actions import DEPRECATED_COMMITS, PINS
@@ -32,6 +37,7 @@ def github_problems(definition: PipelineDefinition) -> Iterator[Problem]:
     yield from _find_skipped_releases(definition)
     yield from _find_gates_without_output(definition)
     yield from _find_unpinned_actions(definition)
+    yield from _find_write_permissions(definition)
     if not targets_enterprise_server(definition):
         yield from _find_dropped_runs(definition)
 
@@ -64,7 +70,7 @@ def _find_skipped_releases(definition: PipelineDefinition) -> Iterator[Problem]:
         if is_gate(job) or only_notifies(job) or is_dashboard or _STATUS_FUNCTION.search(scalar_text(job.condition)):
             continue
         earlier_gates = [
-            name for name in _transitive_needs(definition, job) if name in gates and _can_open_after_skip(gates[name])
+            name for name in transitive_needs(definition, job) if name in gates and _can_open_after_skip(gates[name])
         ]
         if earlier_gates:
             position = job.position if job.condition is None else node_position(job.condition)
@@ -77,19 +83,6 @@ def _can_open_after_skip(gate: Job) -> bool:
     return bool(called_file(gate)) or (bool(gate.needs) and gate.condition is not None and always_runs(gate.condition))
 
 
-def _transitive_needs(definition: PipelineDefinition, job: Job) -> tuple[str, ...]:
-    """Return the ids of all jobs that a job depends on directly or indirectly, the nearest first."""
-    needs = {other.id: other.needs for other in definition.jobs}
-    found: dict[str, None] = {}
-    pending = list(job.needs)
-    while pending:
-        name = pending.pop(0)
-        if name not in found:
-            found[name] = None
-            pending += needs.get(name, ())
-    return tuple(found)
-
-
 def _find_gates_without_output(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find a reusable gate workflow that lacks the output ``open``, which a release job needs to check."""
     entry = node_at(definition.root, "on", "workflow_call")
@@ -98,16 +91,17 @@ def _find_gates_without_output(definition: PipelineDefinition) -> Iterator[Probl
         return
     workflow_hint = f'below `workflow_call:` write `outputs: {{open: {{value: "${{{{ jobs.{gate.id}.outputs.open }}}}"}}}}`'
     job_hint = (
-        f', add `outputs: {{open: "${{{{ steps.decision.outputs.open }}}}"}}` to {gate.id}, `id: decision` to its step, and '
-        '`echo open=true >> "$GITHUB_OUTPUT"` after `gate check`'
+        f', add `outputs: {{open: "${{{{ steps.decision.outputs.open }}}}"}}` to {gate.id}, and `id: decision` to its step'
     )
+    if not runs_command(gate, "ci gate"):
+        job_hint += ', with `echo open=true >> "$GITHUB_OUTPUT"` after `gate check`'
     message = "the gate has no output that shows that it opened, so a release job cannot check it"
     yield problem_at(
         definition,
         node_position(entry),
         "release-skipped",
         message,
-        workflow_hint if called_file(gate) else workflow_hint + job_hint,
+        workflow_hint if called_file(gate) or node_at(gate.node, "outputs", "open") is not None else workflow_hint + job_hint,
     )
 
 
@@ -115,11 +109,27 @@ def _find_dropped_runs(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find GitHub jobs that run scenarios or notify, and that their concurrency group can cancel while they wait."""
     for job in definition.jobs:
         group = job.node.child("concurrency")
-        if group is None or not runs_command(job, "run", "notify send", "notify watch"):
+        if group is None or not runs_command(job, *RUN_COMMANDS, *NOTIFY_COMMANDS, "notify watch", "ci report"):
             continue
         if scalar_text(group.child("cancel-in-progress")) != "true" and scalar_text(group.child("queue")) != "max":
             message = f"if two {job.id} jobs are waiting for a third, the first of them is cancelled"
-            yield problem_at(definition, node_position(group), "waiting-run-dropped", message, "concurrency: queue: max")
+            yield problem_at(
+                definition, node_position(group), "waiting-run-dropped", message, "set `queue: max` under `concurrency`"
+            )
+
+
+def _find_write_permissions(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find jobs that run the code under test with write access. ``id-token`` only logs in to a cloud, so it is allowed."""
+    for job in definition.jobs:
+        node = job.node.child("permissions") or definition.root.child("permissions")
+        if node is None or not runs_command(job, *USER_CODE_COMMANDS):
+            continue
+        granted = {"contents": "write"} if node.data == "write-all" else node.data if isinstance(node.data, dict) else {}
+        if scopes := [scope for scope, level in granted.items() if level == "write" and scope != "id-token"]:
+            message = f"{job.id} runs the code under test with write access to {', '.join(scopes)}"
+            hint = f"give {job.id} `permissions: {{contents: read}}`, and move any step that writes to a separate job"
+            problem = problem_at(definition, node_position(node), "privileged-run", message, hint)
+            yield as_warning(problem, unless="contents" in scopes)
 
 
 _COMMIT: Final = re.compile(r"[0-9a-f]{40}|sha256:[0-9a-f]{64}")

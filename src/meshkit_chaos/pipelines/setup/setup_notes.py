@@ -9,13 +9,14 @@ from collections.abc import Iterator
 
 from msgspec import structs
 
-from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.pipelines.generator import render_pipeline_files
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, read_project_policy, unrequired_clusters
 from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.pipelines.setup.repository_settings import nightly_environments
 from meshkit_chaos.pipelines.setup.unmet_environment_requirements import describe_unmet_needs
+from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment
-from meshkit_chaos.text_formatting import format_list
 
 
 def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]:
@@ -43,7 +44,7 @@ def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]
             )
     yield from _secret_notes(platform, settings)
     yield from PLATFORMS[platform].setup_notes(settings)
-    yield from _policy_notes(settings)
+    yield from _policy_notes(platform, settings)
     if project.routes:
         yield f"{PLATFORMS[platform].schedule_warning}; also run `ci watch` from another scheduler"
     elif project.routes_file.exists():
@@ -74,12 +75,15 @@ def _secret_notes(platform: str, settings: PipelineSettings) -> Iterator[str]:
         yield "set the CI variable AWS_REGION; for another S3 server, also AWS_ENDPOINT, and without TLS, AWS_ALLOW_HTTP=true"
 
 
-def _policy_notes(settings: PipelineSettings) -> Iterator[str]:
+def _policy_notes(platform: str, settings: PipelineSettings) -> Iterator[str]:
     """Yield a sentence for each way in which the gate policy does not fit the pipelines."""
-    project, file = settings.project, settings.project.policy_file
-    policy = load_policy(file.read_bytes(), path=str(file), project=project).value if file.is_file() else None
-    required = {name for one in policy.requirements for name in one.clusters} if policy else set[str]()
-    if others := [one.id for one in project.clusters if one.id not in required]:
-        yield f"the gate opens without a result from {format_list(others)}: add them to a requirement's `clusters:`"
-    if policy is not None and policy.match == "digest":
+    project = settings.project
+    policy = read_project_policy(project)
+    if policy is None:
+        yield from (f"{message}: {hint}" for message, hint in unrequired_clusters([one.id for one in project.clusters], ()))
+        return
+    texts = render_pipeline_files(platform, settings)
+    definitions = [read_definition(text.encode(), path=path) for path, text in texts.items() if path.endswith(".yml")]
+    yield from (f"{problem.message}: {problem.hint}" for problem in find_policy_mismatches(definitions, project, policy))
+    if policy.match == "digest":
         yield "the policy has `match: digest`, so your release pipeline must pass the input `digest` to the gate"

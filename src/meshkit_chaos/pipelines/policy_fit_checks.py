@@ -1,0 +1,204 @@
+"""Compare the gate policy with the pipelines. Results can also come from elsewhere, so every finding is a warning."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.errors import Problem
+from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
+from meshkit_chaos.gate.policy_data_model import Nightly, Policy
+from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
+from meshkit_chaos.gate.scenario_selection import select_scenarios
+from meshkit_chaos.git import git_output
+from meshkit_chaos.input_files import read_document
+from meshkit_chaos.pipelines.job_classification import (
+    GATE_COMMANDS,
+    as_warning,
+    called_file,
+    calls_of,
+    file_name,
+    mentions,
+    node_position,
+    problem_at,
+    runs_command,
+)
+from meshkit_chaos.pipelines.lint_rule_catalogue import RULES
+from meshkit_chaos.pipelines.nightly_pipeline_facts import Schedule, find_nightly_pipelines, read_schedules
+from meshkit_chaos.pipelines.parsed_workflow_model import (
+    PipelineDefinition,
+    node_at,
+    scalar_text,
+)
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
+from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.text_formatting import format_list
+from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
+
+_SAMPLE_START: Final = datetime(2028, 1, 1, tzinfo=UTC)
+"""Schedules are compared over one fixed leap year, so that the result does not depend on the season."""
+
+
+def read_project_policy(project: ProjectSettings) -> Policy | None:
+    """Return the project's policy, or None if it is missing or invalid. ``lint`` reports those cases."""
+    file = project.policy_file
+    return load_policy(read_document(file), path=str(file), project=project).value if file.is_file() else None
+
+
+def warning_at_key(path: Path, keys: Sequence[str | int], rule: str, message: str, hint: str) -> Problem:
+    """Build a warning at a key of a YAML file, or at the nearest parent of that key."""
+    node, position = parse_yaml(read_document(path), path=str(path)).root, (1, 1)
+    for key in keys:
+        if node is None or (child := node.child(key)) is None:
+            break
+        node, position = child, (node.keys or {}).get(str(key), node_position(child))
+    line, column = position
+    return Problem(
+        path=str(path),
+        line=line,
+        column=column,
+        rule=f"{RULES[rule].id} {rule}",
+        message=message,
+        hint=hint,
+        severity="warning",
+    )
+
+
+def find_policy_mismatches(
+    definitions: Sequence[PipelineDefinition], project: ProjectSettings, policy: Policy
+) -> Iterator[Problem]:
+    """Find what the policy expects and the pipelines do not provide."""
+    yield from _find_digest_mismatches(definitions, policy)
+    pipelines = find_nightly_pipelines(definitions)
+    if not pipelines.files:
+        return
+    clusters = pipelines.values("cluster") or {one.id for one in project.clusters if pipelines.follows_project}
+    if policy.nightly is not None:
+        starts = pipelines.schedules or ([Schedule(project.schedule)] if pipelines.follows_project else [])
+        watches = [
+            schedule
+            for one in definitions
+            if any(runs_command(job, "ci watch", "notify watch") for job in one.jobs)
+            for schedule in read_schedules(one)
+        ]
+        for message, hint in _schedule_mismatches(policy.nightly, starts, watches):
+            yield warning_at_key(project.policy_file, ("nightly", "cron"), "schedule-mismatch", message, hint)
+        labels = pipelines.labels() | ({"cluster": clusters} if clusters else {})
+        for key, value in policy.nightly.subject.items():
+            if not any("$" in name for name in labels) and not any(one == value or "$" in one for one in labels.get(key, ())):
+                message = f"no nightly job labels its results with {key}={value}, so every nightly run counts as missing"
+                hint = f"remove `{key}` from `nightly.subject`"
+                yield warning_at_key(project.policy_file, ("nightly", "subject", key), "policy-mismatch", message, hint)
+    yield from _find_cluster_mismatches(policy, clusters)
+    if pipelines.follows_project:
+        yield from _find_unrun_scenarios(project, policy)
+
+
+def _starts_between(schedules: Sequence[Schedule], earliest: datetime, end: datetime) -> bool:
+    return any((start := one.next_start(earliest)) is not None and start < end for one in schedules)
+
+
+def _schedule_mismatches(
+    nightly: Nightly, starts: Sequence[Schedule], watches: Sequence[Schedule]
+) -> Iterator[tuple[str, str]]:
+    """Yield a message and a hint if a run starts outside its grace period, or the watch job runs only within that period."""
+    expected, grace = Schedule(nightly.cron, nightly.timezone), timedelta(seconds=float(nightly.grace.seconds))
+    samples = (_SAMPLE_START + timedelta(hours=hour) for hour in range(0, 366 * 24, 23))  # every day, at varying hours
+    due = sorted(set(filter(None, map(expected.next_start, samples))))
+    tolerance = timedelta(seconds=float(CLOCK_TOLERANCE.seconds))
+    missed = [one for one in due if not _starts_between(starts, one - tolerance, one + grace)]
+    if starts and missed:
+        when = "every night" if missed == due else f"on some days, such as a {missed[0]:%A in %B}"
+        message = (
+            f"the policy expects a run within {nightly.grace} after {expected}, but the pipeline's cron is "
+            f"{format_list(list(dict.fromkeys(map(str, starts))))}, so the run can count as missing {when}"
+        )
+        yield (
+            message,
+            f'set `cron: "{starts[0].cron}"` and `timezone: {starts[0].timezone}` under `nightly` in the policy',
+        )
+    elif watches and grace < timedelta(days=1):
+        early = [one for one in due if _starts_between(watches, one, one + grace)]
+        if deadlines := [one + grace for one in early if not _starts_between(watches, one + grace, one + timedelta(days=1))]:
+            latest = max(one.time() for one in deadlines)
+            yield (
+                f"the watch job runs at {watches[0]}, before the grace period ends, so it reports a missing run late",
+                f"run `pipelines init` again with `--watch-cron '{latest.minute} {(latest.hour + 1) % 24} * * *'`",
+            )
+
+
+def unrequired_clusters(clusters: Sequence[str], required: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Yield a message and a hint if the gate does not wait for some of the clusters."""
+    if others := [name for name in clusters if name not in required]:
+        yield f"the gate opens without a result from {format_list(others)}", "add them to a requirement's `clusters:`"
+
+
+def _find_cluster_mismatches(policy: Policy, clusters: set[str]) -> Iterator[Problem]:
+    """Find clusters that only the policy has, or only the pipelines."""
+    lists: dict[tuple[str | int, ...], tuple[str, ...]] = {
+        ("requirements", number): one.clusters for number, one in enumerate(policy.requirements)
+    }
+    for message, hint in unrequired_clusters(sorted(clusters), set[str]().union(*lists.values())):
+        yield warning_at_key(Path(policy.path), ("requirements",), "policy-mismatch", message, hint)
+    lists["nightly",] = policy.nightly.clusters if policy.nightly else ()
+    for keys, names in lists.items():
+        if missing := [name for name in names if name not in clusters]:
+            message = f"the policy expects results from {format_list(missing)}, but no nightly job runs there"
+            hint = f"list the same clusters in the policy and in {PROJECT_FILE}, and run `pipelines init` again"
+            yield warning_at_key(Path(policy.path), (*keys, "clusters"), "policy-mismatch", message, hint)
+
+
+def _find_digest_mismatches(definitions: Sequence[PipelineDefinition], policy: Policy) -> Iterator[Problem]:
+    """Find gate jobs that pass no digest although the policy matches by digest, and the reverse."""
+    with_input = {
+        (one.platform, file_name(one.path))
+        for one in definitions
+        if any(runs_command(job, "ci gate") and mentions(one, job, "CHAOS_DIGEST") for job in one.jobs)
+    }
+    for definition, job in ((one, job) for one in definitions for job in one.jobs):
+        calls = [call for _, call in calls_of(job, *GATE_COMMANDS)]
+        if any(Path(name).name != Path(policy.path).name for call in calls for name in call.option_values("--policy")):
+            continue
+        if (definition.platform, file_name(called_file(job))) in with_input:
+            key = "with" if job.node.child("uses") is not None else "parameters"
+            given, addition = bool(scalar_text(node_at(job.node, key, "digest")).strip()), f"`{key}: {{digest: tested}}`"
+        elif calls and not mentions(definition, job, "CHAOS_DIGEST") and definition.platform != "gitlab":  # a CI variable
+            given, addition = any("--digest" in call.arguments for call in calls), "`--digest FILE`"
+        else:
+            continue
+        if given != (policy.match == "digest"):
+            message = f"the policy has `match: {policy.match}`, but {job.id} passes {'a' if given else 'no'} digest to the gate"
+            hint = "remove the digest, or set `match: digest`" if given else f"add {addition}, or set `match: commit`"
+            yield as_warning(problem_at(definition, job.position, "policy-mismatch", message, f"{hint} in the policy"))
+
+
+def _find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[Problem]:
+    """Find required scenarios that ``ci run`` leaves out, because of the project's ``scenarios`` or ``tags``."""
+    found = git_output(project.folder, "grep", "--untracked", "-lzw", "objectives", "--", "*.yaml", "*.yml", "*.json").split(
+        "\0"
+    )
+    counted = [name for name in found if any(fnmatchcase(name, one.removeprefix("./")) for one in policy.files or ("*",))]
+    for name in dict.fromkeys((*project.scenarios, *counted)):
+        path = project.folder / name
+        file = load_scenarios(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        if file is None or (policy.files and name not in counted):
+            continue
+        listed = name in project.scenarios
+        left_out = {
+            one.id: DefinedScenario(scenario=one, file=name, commit="").labels
+            for one in file.scenarios
+            if not listed or (project.tags and not have_common_name(project.tags, one.tags))
+        }
+        for number, requirement in enumerate(policy.requirements):
+            missing = [one for one in select_scenarios(requirement, left_out.values()) if one in left_out]
+            if missing and requirement.mode == "blocking":
+                message = f"{requirement.id} requires {format_list(missing)} from {name}, which no nightly job runs"
+                hint = (
+                    f"extend or remove `tags` in {PROJECT_FILE}" if listed else f"add {name} to `scenarios` in {PROJECT_FILE}"
+                )
+                yield warning_at_key(project.policy_file, ("requirements", number), "scenario-not-run", message, hint)

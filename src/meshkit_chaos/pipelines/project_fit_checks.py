@@ -1,0 +1,127 @@
+"""Compare the project file with the pipelines: schedule, jobs and secrets. Every finding is a warning."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from meshkit_chaos.errors import ChaosError, Problem
+from meshkit_chaos.pipelines.job_classification import (
+    HISTORY_JOB_COMMANDS,
+    USER_CODE_COMMANDS,
+    as_warning,
+    mentions,
+    problem_at,
+    runs_command,
+)
+from meshkit_chaos.pipelines.nightly_pipeline_facts import NightlyPipelines, Schedule, find_nightly_pipelines
+from meshkit_chaos.pipelines.parsed_workflow_model import (
+    PipelineDefinition,
+    node_at,
+    scalar_text,
+)
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.pipelines.policy_fit_checks import warning_at_key
+from meshkit_chaos.pipelines.settings import PipelineSettings
+from meshkit_chaos.pipelines.setup.repository_settings import nightly_environments
+from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets, load_route_secrets
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
+from meshkit_chaos.text_formatting import format_list
+
+_EXPLICIT_SECRETS: Final = ("github", "azure")
+"""The platforms on which a job gets only the secrets that its file names."""
+
+
+def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: ProjectSettings) -> Iterator[Problem]:
+    """Find project settings that the pipelines lack, and secrets that reach the code under test."""
+    for platform in dict.fromkeys(one.platform for one in definitions):
+        files = [one for one in definitions if one.platform == platform]
+        channels, environments = _read_secrets(project, platform)
+        yield from _find_exposed_secrets(files, channels)
+        if not project.found:
+            continue
+        nightly = find_nightly_pipelines(files)
+        differences = list(_nightly_differences(nightly, project)) if nightly.follows_project else []
+        if platform in _EXPLICIT_SECRETS:
+            differences += _missing_access(files, project, channels=channels, environments=environments)
+        hint = f"run `meshkit-chaos pipelines init {platform} --force`"
+        for key, message in differences:
+            yield warning_at_key(project.folder / PROJECT_FILE, (key,), "outdated-pipeline", message, hint)
+
+
+def _read_secrets(project: ProjectSettings, platform: str) -> tuple[list[str], list[str]]:
+    """Return the secrets of the channels and of the environments, or none if a file is invalid. ``lint`` reports that."""
+    try:
+        channels = load_route_secrets(project, platform) if project.routes else ()
+        environments = load_environment_secrets(
+            tuple(project.folder / name for name in nightly_environments(project)), platform
+        )
+    except ChaosError:
+        return [], []
+    of_clusters = [name for one in project.clusters for name in (*one.secrets, *one.secret_files)]
+    return [name for name in channels if name != PLATFORMS[platform].job_token], sorted({*environments, *of_clusters})
+
+
+def _find_exposed_secrets(definitions: Sequence[PipelineDefinition], channels: Sequence[str]) -> Iterator[Problem]:
+    """Find jobs that run the code under test and have a channel's secret or access to the history."""
+    for definition, job in ((one, job) for one in definitions for job in one.jobs if runs_command(job, *USER_CODE_COMMANDS)):
+        if trusted := [command for command in HISTORY_JOB_COMMANDS if runs_command(job, command)]:
+            message = f"the code under test can read the credentials of `{trusted[0]}`, which runs in the same job"
+            hint = f"move `{trusted[0]}` to a separate job with `{PLATFORMS[definition.platform].always}`"
+        elif names := [name for name in (*channels, "System.AccessToken") if mentions(definition, job, name)]:
+            message, hint = f"the code under test can read {format_list(names)}", f"remove {format_list(names)} from the job"
+        else:
+            continue
+        yield as_warning(problem_at(definition, job.position, "privileged-run", message, hint))
+
+
+def _nightly_differences(nightly: NightlyPipelines, project: ProjectSettings) -> Iterator[tuple[str, str]]:
+    """Yield a project key and a message for each difference from the nightly pipeline."""
+    path = nightly.files[0].path
+    if nightly.schedules and Schedule(" ".join(project.schedule.split())) not in nightly.schedules:
+        yield "schedule", f"the project's schedule is {Schedule(project.schedule)}, but {path} has {nightly.schedules[0]}"
+    expected = {
+        "environment": set() if project.clusters else set(project.environments),
+        "cluster": {one.id for one in project.clusters},
+        "shard": {f"{number}/{project.shards}" for number in range(1, project.shards + 1)} - {"1/1"},
+    }
+    for name, wanted in expected.items():
+        actual = nightly.values(name) - {"1/1"}
+        if name == "environment" and not actual:
+            continue  # `ci run` then uses all of them
+        if missing := sorted(wanted - actual):
+            yield f"{name}s", f"{path} has no job for the {name} {format_list(missing)}"
+        elif extra := sorted(actual - wanted):
+            yield f"{name}s", f"{path} has a job for the {name} {format_list(extra)}, which the project does not have"
+
+
+def _missing_access(
+    definitions: Sequence[PipelineDefinition], project: ProjectSettings, *, channels: Sequence[str], environments: Sequence[str]
+) -> Iterator[tuple[str, str]]:
+    """Yield a project key and a message for secrets and permissions that jobs need and do not get."""
+    settings = PipelineSettings(project=project, command="")
+    jobs = [(one, job) for one in definitions for job in one.jobs]
+    notifying = ("ci report", "ci notify", "ci watch")
+    for key, names, commands in (("history", settings.history_secrets, HISTORY_JOB_COMMANDS), ("routes", channels, notifying)):
+        lacking = [
+            (one.path, name)
+            for one, job in jobs
+            if runs_command(job, *commands)
+            for name in names
+            if not mentions(one, job, name)
+        ]
+        if lacking:
+            yield key, f"{lacking[0][0]} does not pass {format_list(sorted({name for _, name in lacking}))} to its jobs"
+    if find_nightly_pipelines(definitions).follows_project and (
+        missing := [name for name in environments if not any(mentions(one, job, name) for one, job in jobs)]
+    ):
+        yield "clusters" if project.clusters else "environments", f"no job gets the secret {format_list(missing)}"
+    read_only = [
+        one.path
+        for one, job in jobs
+        if runs_command(job, *notifying, "ci gate")
+        and scalar_text(node_at(job.node, "permissions", "contents")) == "read"
+        and not mentions(one, job, "CHAOS_GIT_TOKEN")
+    ]
+    if settings.history_in_git and read_only:
+        yield "history", f"the history is in git, but {read_only[0]} lacks the permission `contents: write`"

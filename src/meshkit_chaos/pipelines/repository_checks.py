@@ -1,0 +1,48 @@
+"""Run all pipeline checks on a set of files, and drop the warnings that a comment silences."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.errors import ChaosError, Problem
+from meshkit_chaos.logs import logger
+from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
+from meshkit_chaos.pipelines.job_classification import (
+    link_definitions,
+)
+from meshkit_chaos.pipelines.parsed_workflow_model import (
+    PipelineDefinition,
+)
+from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, read_project_policy
+from meshkit_chaos.pipelines.project_fit_checks import find_project_mismatches
+from meshkit_chaos.pipelines.ungated_release_check import find_ungated_releases
+from meshkit_chaos.project.lookup import find_project
+
+_IGNORE: Final = re.compile(r"#\s*meshkit-chaos:\s*ignore\[([^\]]*)\]")
+
+
+def check_pipelines(definitions: Sequence[PipelineDefinition]) -> list[Problem]:
+    """Return the problems within each file, between the files, and with the project of the working directory."""
+    linked = link_definitions(definitions)
+    problems = [problem for definition in linked for problem in find_pipeline_problems(definition)]
+    problems += find_ungated_releases(linked)
+    try:
+        project = find_project(Path())
+        own = [one for one in linked if Path(one.path).resolve().is_relative_to(project.folder.resolve())]
+        problems += find_project_mismatches(own, project)
+        if policy := read_project_policy(project):
+            problems += find_policy_mismatches(own, project, policy)
+    except (ChaosError, OSError):
+        logger.warning("the pipelines were not compared with the project, whose files have errors; run `meshkit-chaos lint`")
+    return [problem for problem in dict.fromkeys(problems) if problem.severity == "error" or not _is_silenced(problem)]
+
+
+def _is_silenced(problem: Problem) -> bool:
+    """Return whether the problem's line, or a comment line directly above it, silences the rule by id or name."""
+    lines = ["", *Path(problem.path).read_text(encoding="utf-8", errors="replace").split("\n")]
+    above = [line for line in lines[problem.line - 1 : problem.line] if line.lstrip().startswith("#")]
+    lists = _IGNORE.findall(" ".join(above + lines[problem.line : problem.line + 1]))
+    return any(name.strip() in problem.rule.split() for names in lists for name in names.split(","))

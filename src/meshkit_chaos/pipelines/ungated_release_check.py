@@ -1,0 +1,162 @@
+"""Find jobs that appear to publish a release without waiting for the gate. Names are a guess, so these are warnings."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.errors import Problem
+from meshkit_chaos.pipelines.job_classification import (
+    DEPLOY_PAGES,
+    EVEN_AFTER_FAILURE,
+    GATE_COMMANDS,
+    GATE_FILE,
+    as_warning,
+    calls_of,
+    file_name,
+    is_gate,
+    is_release_name,
+    is_release_step,
+    names_other_purpose,
+    nested_entries,
+    problem_at,
+    reports_with_gate,
+    runs_command,
+    transitive_needs,
+)
+from meshkit_chaos.pipelines.parsed_workflow_model import (
+    Job,
+    PipelineDefinition,
+    node_at,
+    scalar_or_list,
+    scalar_text,
+)
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
+
+_NEEDS_KEYS: Final = {"github": "needs", "azure": "dependsOn"}
+"""The platforms whose order of jobs this check understands."""
+_ADD_GATE: Final = {
+    "github": "`chaos-gate: {{uses: ./.github/workflows/{name}, permissions: {{contents: write, actions: read}}}}`",
+    "azure": "`- template: {path}`",
+}
+
+
+def find_ungated_releases(definitions: Sequence[PipelineDefinition]) -> Iterator[Problem]:
+    """Find release jobs that do not depend on a gate, although the repository has one."""
+    called = {
+        file_name(scalar_text(node))
+        for one in definitions
+        for key, node in nested_entries(one.root)
+        if key in ("uses", "template")
+    }
+    for definition in definitions:
+        gate_files = [
+            one for one in definitions if one.platform == definition.platform and one.reusable and any(map(is_gate, one.jobs))
+        ]
+        has_gate = any(map(is_gate, definition.jobs))
+        if definition.platform not in _NEEDS_KEYS or not (has_gate or gate_files):
+            continue
+        indirect = definition.root.child("runs") or node_at(definition.root, "on", "workflow_run")
+        if not has_gate and (
+            indirect or file_name(definition.path) in called or names_other_purpose(Path(definition.path).stem)
+        ):
+            continue
+        for job in definition.jobs:
+            if _is_release(definition, job) and not _waits_for_gate(definition, job):
+                message = f"{job.id or 'this pipeline'} appears to publish a release, but does not wait for the gate"
+                hint = f"{_fix(definition, job, gate_files)}; if the job needs no gate, add `# meshkit-chaos: ignore[MP122]`"
+                yield as_warning(problem_at(definition, job.position, "release-ungated", message, hint))
+
+
+def _is_release(definition: PipelineDefinition, job: Job) -> bool:
+    """Guess whether a job publishes a release. The last job of a file such as release.yml counts too."""
+    if any(step.text("uses").startswith(DEPLOY_PAGES) for step in job.steps):
+        return False
+    if any(map(is_release_step, job.steps)):
+        return not names_other_purpose(re.sub("(?i)build", "", job.id))
+    if is_gate(job) or runs_command(job, "ci", "notify", "history", "run") or names_other_purpose(job.id):
+        return False
+    only_candidate = job is definition.jobs[-1] and not any(is_release_name(one.id) for one in definition.jobs)
+    return is_release_name(job.id) or (only_candidate and is_release_name(Path(definition.path).stem))
+
+
+def _waits_for_gate(definition: PipelineDefinition, job: Job) -> bool:
+    """Return whether a gate precedes a job's release steps: in the job, in a job that it needs, or in an earlier stage."""
+    gates = [one for one in definition.jobs if is_gate(one) or reports_with_gate(one)]
+    if job in gates:
+        own = calls_of(job, *GATE_COMMANDS, "ci report")
+        return not own or not any(map(is_release_step, job.steps[: job.steps.index(own[0][0])]))
+    earlier = _earlier_stages(definition, job)
+    if EVEN_AFTER_FAILURE.search(scalar_text(job.condition)) and any(one.id in job.needs for one in gates):
+        return True  # the rule gate-ignored checks this condition
+    blocking = {
+        one.id: replace(one, needs=()) if _ignores_failure(definition, scalar_text(one.condition)) else one
+        for one in definition.jobs
+    }
+    needed = transitive_needs(replace(definition, jobs=tuple(blocking.values())), blocking[job.id])
+    return any(one.id in needed or _stage_of(definition, one) in earlier for one in gates)
+
+
+def _ignores_failure(definition: PipelineDefinition, condition: str) -> bool:
+    """Return whether a condition can hold after a dependency failed. On Azure, any condition replaces ``succeeded()``."""
+    if not condition or re.search(r"\bneeds\.|ependencies\.|\bsucceeded\(|!\s*failure\(|\bnot\(failed\(", condition):
+        return False
+    return definition.platform == "azure" or EVEN_AFTER_FAILURE.search(condition) is not None
+
+
+def _stages(definition: PipelineDefinition) -> dict[str, YamlNode]:
+    """Return the stages of an Azure pipeline by name, in order."""
+    return {
+        name: node for _, node in nested_entries(definition.root.child("stages")) if (name := scalar_text(node.child("stage")))
+    }
+
+
+def _stage_of(definition: PipelineDefinition, job: Job) -> str:
+    return next(
+        (name for name, stage in _stages(definition).items() if any(node is job.node for _, node in nested_entries(stage))), ""
+    )
+
+
+def _earlier_stages(definition: PipelineDefinition, job: Job) -> set[str]:
+    """Return the Azure stages that must succeed before a job. Without ``dependsOn``, a stage follows the previous one."""
+    stages = _stages(definition)
+    previous = {second: (first,) for first, second in pairwise(stages)}
+    found: set[str] = set()
+    pending = [_stage_of(definition, job)]
+    while pending:
+        name = pending.pop()
+        condition, named = scalar_text(node_at(stages.get(name), "condition")), node_at(stages.get(name), "dependsOn")
+        if not _ignores_failure(definition, condition):
+            needed = set(previous.get(name, ()) if named is None else scalar_or_list(named)) - found
+            found |= needed
+            pending += needed
+    return found
+
+
+def _fix(definition: PipelineDefinition, job: Job, gate_files: Sequence[PipelineDefinition]) -> str:
+    """Return how to make a job wait for the gate."""
+    gate, first = next(filter(is_gate, definition.jobs), None), ""
+    if gate is None:
+        file = min(gate_files, key=lambda one: GATE_FILE.search(one.path) is None)
+        path = os.path.relpath(file.path, Path(definition.path).parent)
+        first = f"add the job {_ADD_GATE[definition.platform].format(name=file_name(path), path=path)}, and "
+        name = "chaos-gate" if definition.platform == "github" else next(filter(is_gate, file.jobs)).id
+        gate = Job(id=name, node=YamlNode({"uses": path}, 0, 0, {"uses": YamlNode(path, 0, 0)}), position=(0, 0), steps=())
+    elif is_gate(job) or job.id in transitive_needs(definition, gate):
+        return "move the release steps after the gate"
+    elif (stage := _stage_of(definition, gate)) != _stage_of(definition, job):
+        return f"add {stage} to the `dependsOn` of the job's stage, and give that stage `condition: succeeded()`"
+    fixed = replace(job, needs=tuple(dict.fromkeys((*job.needs, gate.id))))
+    hint = f"{first}give {job.id or 'the release job'} `{_NEEDS_KEYS[definition.platform]}: [{', '.join(fixed.needs)}]`"
+    platform = PLATFORMS[definition.platform]
+    if definition.platform == "github" or EVEN_AFTER_FAILURE.search(scalar_text(job.condition)):
+        hint += f" and `{platform.release_condition(fixed, {gate.id: gate})}`"
+    elif _ignores_failure(definition, scalar_text(job.condition)):
+        hint += f" and `condition: and(succeeded(), {scalar_text(job.condition)})`"
+    return hint

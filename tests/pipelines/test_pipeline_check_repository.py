@@ -1,0 +1,379 @@
+"""Tests `pipelines check` on whole repositories: the gate, the policy, the project file, and the effect of each hint."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+from earlier_pipelines import RELEASES, render_earlier_pipelines
+from shipped_pipelines import INSTALL, render_pipelines
+
+from meshkit_chaos.cli.app import run
+
+GATE, NIGHTLY, RELEASE = (f".github/workflows/{name}.yml" for name in ("chaos-release-gate", "chaos-nightly", "release"))
+AZURE_GATE, AZURE_NIGHTLY, AZURE_STEPS, AZURE_RELEASE = (
+    f"azure-pipelines/{name}.yml" for name in ("chaos-release-gate", "chaos-nightly", "chaos-run-steps", "release")
+)
+POLICY, PROJECT = "chaos-gate.yaml", "chaos-project.yaml"
+ALL = 'version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: ["*"]}\n'
+ROUTES = (
+    "version: 1\nproject: x\nchannels: [{id: a, webhook: {url: {env: HOOK}, secret: {env: KEY}}}]\nroutes: [{id: b, to: [a]}]\n"
+)
+CALLERS = {
+    RELEASE: f"""on: push
+jobs:
+  chaos-gate:
+    uses: ./{GATE}
+  release:
+    needs: chaos-gate
+    if: always() && needs.chaos-gate.result == 'success' && needs.chaos-gate.outputs.open == 'true'
+    steps:
+      - run: ./release.sh
+""",
+    AZURE_RELEASE: """jobs:
+  - template: chaos-release-gate.yml
+  - job: release
+    dependsOn: chaos_release_gate
+    steps:
+      - bash: ./release.sh
+""",
+}
+
+
+def write(files):
+    for name, text in files.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(text)
+
+
+def write_pipelines(release="current"):
+    current = release == "current"
+    write((render_pipelines("github") | render_pipelines("azure") if current else render_earlier_pipelines(release)) | CALLERS)
+
+
+def edit(name, pattern, replacement):
+    text, count = re.subn(pattern, replacement, Path(name).read_text(), count=1)
+    assert count
+    Path(name).write_text(text)
+
+
+def summary(problems):
+    return sorted({f"{one['severity']} {one['rule'][:5]}" for one in problems})
+
+
+def quoted(problem):
+    """Return the code in a hint."""
+    return re.findall("`(.*?)`", problem["hint"]) or [problem["hint"]]
+
+
+@pytest.fixture
+def check(own_state, capsys):
+    def problems():
+        capsys.readouterr()
+        code = run(["pipelines", "check", "--format", "json"])
+        found = json.loads(capsys.readouterr().out)
+        assert code == any(one["severity"] == "error" for one in found)
+        return found
+
+    return problems
+
+
+@pytest.fixture(params=["github", "azure"])
+def platform(request, check):
+    """Generate a new project's pipelines, which must be clean."""
+    subprocess.run(["git", "init", "-q"], check=True)
+    assert run(["init", "--simulated"]) == 0
+    write({"chaos-notify.yaml": ROUTES})
+    assert run(["pipelines", "init", request.param, "--install", INSTALL, "--routes", "chaos-notify.yaml"]) == 0
+    assert check() == []
+    return request.param
+
+
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("clusters", [False, True])
+def test_earlier_pipelines_are_clean(check, release, clusters):
+    """Unedited files of earlier releases have no finding, with a policy that fits them."""
+    policy = ALL.replace("]}", "], clusters: [eu-1, us-1, lab]}") if clusters else ALL
+    policy += 'nightly: {cron: "17 2 * * *", subject: {trigger: nightly, branch: main}}\n'
+    write(render_earlier_pipelines(release, clusters=clusters) | CALLERS | {POLICY: policy})
+    assert check() == []
+
+
+@pytest.mark.parametrize("release", ["current", *RELEASES])
+@pytest.mark.parametrize("file", [GATE, AZURE_GATE])
+def test_gutted_gate_is_an_error(check, release, file):
+    """A gate command that is removed, only printed or avoidable is found."""
+    text = (
+        render_pipelines("github") | render_pipelines("azure") if release == "current" else render_earlier_pipelines(release)
+    )[file]
+    for gutted in (
+        "echo open=true",
+        "ls # {}",
+        "echo {}",
+        "echo '{}'",
+        "{} --help",
+        "true || {}",
+        "exit 0; {}",
+        "test -f x && {}",
+        "if test -f x; then {}; fi",
+    ):
+        write({file: text, "action.yml": "runs: {steps: [{run: meshkit-chaos lint}]}"})
+        command = gutted.format(r"meshkit-chaos \1 --policy-ref origin/main")
+        edit(file, r"(?:exec )?meshkit-chaos (ci gate|gate check)(?:.*\\\n)*.*", command)
+        assert "error MP120" in summary(check()), gutted
+
+
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("file", [NIGHTLY, AZURE_GATE])
+def test_gate_without_trusted_policy_is_an_error(check, release, file):
+    """The policy must come from a protected branch, and the hint's option fixes the command."""
+    for option in ("", '--policy-ref "$GITHUB_SHA"', "--policy-ref=HEAD", "--policy-ref $(git rev-parse HEAD)"):
+        write({file: render_earlier_pipelines(release)[file]})
+        edit(file, "--policy-ref origin/main", f"{option} --log x")
+        found = check()
+        assert summary(found) == ["error MP121"]
+        edit(file, re.escape(f"{option} --log x"), quoted(found[0])[0])
+        assert check() == []
+
+
+@pytest.mark.parametrize("release", ["current", *RELEASES])
+def test_own_step_in_notify_job_is_no_finding(check, release):
+    """A team may add steps to the jobs that report, notify and export the dashboard."""
+    write_pipelines(release)
+    for script in ('echo AWS_REGION=eu-west-1 >> "$GITHUB_ENV"', "./vpn-up.sh", "./publish-metrics.sh", "ls target/release"):
+        for job in ("(?:tell|report)", "dashboard"):
+            edit(NIGHTLY, rf"(?s)\n  {job}:.*?    steps:\n", rf"\g<0>      - run: {script}\n")
+    assert check() == []
+
+
+ALWAYS = r"(?:if|condition): always\(\)"
+HINTED_EDITS = [
+    # The file, the text before the edit, the replaced text, its replacement, the finding, and the fix from the hint's code.
+    *((file, "ci run", "(?=\n)", " || true", "error MP101", "") for file in (NIGHTLY, AZURE_STEPS)),
+    *((file, "ci report", "(?=\n)", " &", "error MP101", "") for file in (NIGHTLY, AZURE_NIGHTLY)),
+    (GATE, "id: decision", "", "\n        continue-on-error: true", "error MP101", ""),
+    (GATE, "id: decision", "", "\n        if: always() && false", "error MP103", ""),
+    *((file, "jobs:", ALWAYS, "", "error MP103", "{0}") for file in (GATE, AZURE_GATE)),
+    (RELEASE, "", "if: .*", "if: always()", "error MP104", "{0}"),
+    (AZURE_RELEASE, "", "(?=steps)", "condition: always()\n    ", "error MP104", "{0}\n    "),
+    *((file, "ci recover", ALWAYS, "", "error MP105", "{0}") for file in (NIGHTLY, AZURE_STEPS)),
+    *((file, "", "meshkit-chaos ci recover", "ls", "error MP105", "{1}") for file in (NIGHTLY, AZURE_STEPS)),
+    *((file, " report", ALWAYS, "", "error MP105", "{0}") for file in (NIGHTLY, AZURE_NIGHTLY)),
+    (NIGHTLY, " report", ALWAYS, "if: always() && needs.chaos.result == 'success'", "error MP105", "{0}"),
+    ("azure-pipelines/chaos-tell.yml", "", ALWAYS, "", "error MP108", "{0}"),
+    *((file, " dashboard", ALWAYS, "", "error MP109", "{0}") for file in (NIGHTLY, AZURE_NIGHTLY)),
+    (NIGHTLY, "\n  pages:", "if: .*", "", "error MP109", "{0}"),
+    (RELEASE, "", "if: .*", "", "error MP110", "{0}"),
+    (GATE, "workflow_call:", r"outputs:(\n      .*)+", "", "error MP110", "{1}"),
+    (GATE, "open: {value: ", '".*"', "true", "error MP120", "{0}"),
+    (GATE, "\njobs:", r"\$.*outputs.open }}", "true", "error MP120", "{0}"),
+    (GATE, "\njobs:", r"\$.*outputs.open }}", "${{ steps.decision.outputs.open || 'true' }}", "error MP120", "{0}"),
+    (GATE, "", "--trusted-branch main", '--trusted-branch "$GITHUB_REF_NAME"', "error MP121", "{0}"),
+    (AZURE_GATE, "", "--trusted-branch main", "--trusted-branch=$BUILD_SOURCEBRANCHNAME", "error MP121", "{0}"),
+    (RELEASE, "", "needs: .*\n.*", "", "warning MP122", "{0}\n    {1}"),
+    (RELEASE, "", "chaos-gate:(.*\n){5}", "release:\n", "warning MP122", "{0}\n  release:\n    {1}\n    {2}\n"),
+    (RELEASE, "", "chaos-gate:(.*\n){5}", "release:\n", "warning MP122", "release: {3}\n"),
+    (AZURE_RELEASE, "", "(?=steps)", "condition: eq(variables.a, 'b')\n    ", "warning MP122", "{1}\n    "),
+    (AZURE_RELEASE, "", "dependsOn: .*", "", "warning MP122", "{0}"),
+    (AZURE_RELEASE, "", "- template(.*\n){3}", "- job: a\n", "warning MP122", "{0}\n  - job: a\n    {1}\n"),
+    (NIGHTLY, "", "permissions: {contents: read}", "permissions: write-all", "error MP123", "{0}"),
+    (NIGHTLY, "", "permissions: {contents: read}", "permissions: {checks: write}", "warning MP123", "{0}"),
+    (AZURE_STEPS, "env:", "", "\n      T: $(System.AccessToken)", "warning MP123", ""),
+    (NIGHTLY, "", "if-no-files-found: error", "if-no-files-found: warn", "error MP102", "{0}"),
+    (AZURE_STEPS, "", "failTaskOnFailedTests: true", "", "error MP102", "{0}"),
+    (NIGHTLY, " report", "queue: max", "", "error MP112", "{0}"),
+    (
+        NIGHTLY,
+        "",
+        "uses: actions/upload-artifact.*",
+        "uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02",
+        "error MP114",
+        "{0}",
+    ),
+]
+
+
+@pytest.mark.parametrize("case", HINTED_EDITS, ids=lambda case: case[4][-5:])
+def test_following_a_hint_gives_a_clean_check(check, case):
+    """Each edit has one finding, and pasting the hint's code leaves none."""
+    file, anchor, old, new, finding, fix = case
+    write_pipelines()
+    text = Path(file).read_text()
+    start, end = re.compile(old).search(text, text.index(anchor) + len(anchor)).span()
+    write({file: text[:start] + new + text[end:]})
+    (problem,) = check()
+    assert summary([problem]) == [finding]
+    assert fix or problem["hint"].startswith("remove")
+    write({file: text[:start] + fix.format(*quoted(problem)) + text[end:]})
+    assert check() == []
+
+
+def test_job_that_notifies_and_releases_is_split(check):
+    """No condition suits both tasks, so the hint separates them."""
+    write_pipelines()
+    edit(RELEASE, "if: .*", "if: always()")
+    edit(RELEASE, r"\Z", "      - run: meshkit-chaos ci notify\n")
+    command, always, condition = quoted(*check())
+    edit(RELEASE, "if: .*", condition)
+    edit(RELEASE, f".*{command}", rf"  tell:\n    needs: chaos-gate\n    {always}\n    steps:\n\g<0>")
+    assert check() == []
+
+
+def test_release_after_a_job_that_always_runs(check):
+    """The notification job succeeds although the gate blocks, so depending on that job is not enough."""
+    write_pipelines()
+    edit(RELEASE, "needs: .*\n.*", "needs: tell\n    if: always() && needs.tell.result == 'success'")
+    edit(RELEASE, r"\Z", "  tell: {needs: chaos-gate, if: always(), uses: ./.github/workflows/chaos-tell.yml}\n")
+    edit(RELEASE, "needs: .*\n.*", "\n    ".join(quoted(*check())[:2]))
+    assert check() == []
+
+
+@pytest.mark.parametrize(
+    ("file", "key", "expression"), [(NIGHTLY, "name", "${{ inputs.a }}"), (AZURE_NIGHTLY, "artifact", "${{ parameters.a }}")]
+)
+def test_hints_about_artifacts_and_expressions(check, file, key, expression):
+    """The suggested artifact name and variable leave no finding."""
+    write_pipelines()
+    edit(file, f'{key}: "?chaos-gate-[^,\n]*', f"{key}: mine")
+    name = check()[0]["hint"].partition(",")[0].removeprefix(f"{key}: ")
+    edit(file, f"{key}: mine", f'{key}: "{name}"')
+    edit(file, "ci report", f"ci report {expression}")
+    assert summary(check()) == ["error MP107"]
+    edit(file, f"(?s){re.escape(expression)}(.*?env:)", rf'"$NAME"\1\n          NAME: {expression}')
+    assert check() == []
+
+
+STAGES = "stages:\n- {stage: a, jobs: [{template: chaos-release-gate.yml}]}\n- {stage: b, %s jobs: [{job: publish}]}\n"
+OWN = ".github/workflows/own.yml"
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "expected"),
+    [
+        (OWN, "jobs: {a: {steps: [{run: cargo build --release}, {run: npm publish --dry-run}]}}", []),
+        (OWN, "jobs: {deploy-docs: {steps: [{run: ./deploy.sh}]}, gate: {steps: [{run: ls}]}}", []),
+        (OWN, "jobs: {a: {steps: [{run: twine upload x}]}}", ["warning MP122"]),
+        (OWN, "jobs: {a: {steps: [{run: npm publish}, {run: meshkit-chaos ci gate}]}}", ["warning MP122"]),
+        (OWN, "jobs: {a: {steps: [{run: echo x && cd y && meshkit-chaos ci gate}, {run: npm publish}]}}", []),
+        (OWN, "jobs: {a: {steps: [{run: meshkit-chaos gate check}]}}", ["warning MP121"]),
+        (
+            OWN,
+            "env: {B: '${{ github.head_ref }}'}\njobs: {a: {steps: [{run: meshkit-chaos ci gate --trusted-branch $B}]}}",
+            ["error MP121"],
+        ),
+        (OWN, "jobs: {a: {permissions: {id-token: write}, steps: [{run: meshkit-chaos ci check}]}}", []),
+        (
+            OWN,
+            "permissions: write-all # meshkit-chaos: ignore[MP123]\njobs: {a: {steps: [{run: meshkit-chaos ci check}]}}",
+            ["error MP123"],
+        ),
+        (GATE, "jobs: {a: {steps: [{run: make gate}]}}", ["warning MP120"]),
+        (
+            AZURE_GATE,
+            "jobs: [{job: chaos_release_gate, steps: [{'${{ if x }}': [{bash: meshkit-chaos ci gate}]}]}]",
+            ["error MP120"],
+        ),
+        (AZURE_RELEASE, STAGES % "", []),
+        (AZURE_RELEASE, STAGES % "condition: 'and(succeeded(), eq(1, 1))',", []),
+        (AZURE_RELEASE, STAGES % "condition: 'eq(1, 1)',", ["warning MP122"]),
+        (AZURE_RELEASE, STAGES % "dependsOn: [],", ["warning MP122"]),
+        (AZURE_RELEASE, STAGES % "condition: always(),", ["warning MP122"]),
+    ],
+    ids=lambda _: "",
+)
+def test_hand_written_pipelines(check, file, text, expected):
+    """Unrelated pipelines are clean, and a setup that can be legitimate gets at most a warning."""
+    write_pipelines()
+    write({file: text})
+    assert summary(check()) == expected
+
+
+def test_schedule_mismatch_and_its_hint(check, platform):
+    """A run must start within the grace period all year."""
+    for nightly in ('cron: "0 12 * * *"', 'cron: "17 4 * * *", timezone: Europe/Berlin', 'cron: "0 1 * * *", grace: 1h'):
+        write({POLICY: f"{ALL}nightly: {{{nightly}}}\n"})
+        found = check()
+        assert summary(found) == ["warning MP130"]
+        write({POLICY: f"{ALL}nightly: {{{', '.join(quoted(*found)[:2])}}}\n"})
+        assert check() == []
+    for nightly in ('cron: "17 3 * * *", timezone: Europe/Berlin', 'cron: "20 2 * * 1-5"'):
+        write({POLICY: f"{ALL}nightly: {{{nightly}}}\n"})
+        assert check() == []
+    write({POLICY: ALL + "nightly: {grace: 9h}\n"})
+    option, cron = quoted(*check())[1].split(" ", 1)
+    assert run(["pipelines", "init", platform, "--force", option, cron.strip("'")]) == 0
+    assert check() == []
+
+
+def test_init_prints_the_policy_mismatches(check, platform, capsys):
+    """`init` and `check` report the same labels, clusters and schedule."""
+    nightly = 'nightly: {cron: "0 12 * * *", clusters: [us], subject: {trigger: cron, team: a, branch: main}}\n'
+    write({POLICY: ALL.replace("]}", "], clusters: [eu]}") + nightly})
+    found = check()
+    assert [one["rule"][:5] for one in found] == ["MP130", *["MP131"] * 4]
+    assert run(["pipelines", "check"]) == run(["pipelines", "init", platform, "--force"]) == 0
+    notes = capsys.readouterr().err
+    assert all(one["message"] in notes for one in found)
+
+
+def test_digest_must_fit_the_policy(check, platform):
+    """A caller passes a digest exactly if the policy matches by digest."""
+    file = RELEASE if platform == "github" else AZURE_RELEASE
+    write({file: CALLERS[file], POLICY: ALL.replace("commit", "digest")})
+    edit(file, "gate.yml", f"gate.yml\n    {quoted(*check())[0]}")
+    assert check() == []
+    write({POLICY: ALL})
+    assert summary(check()) == ["warning MP131"]
+
+
+def test_changed_project_needs_new_pipelines(check, platform):
+    """Each change is reported until the hint's command has run."""
+    Path(POLICY).unlink()
+    write(dict.fromkeys(("a.yaml", "b.yaml", "c.yaml"), Path("simulated-mesh.yaml").read_text()))
+    for setting in (
+        "schedule: 0 1 * * *",
+        "shards: 2\nenvironments: [a.yaml, b.yaml]",
+        "shards: 2\nenvironments: [a.yaml, c.yaml]",
+        "clusters: [{id: eu, environment: a.yaml}]",
+        "clusters: [{id: eu, environment: a.yaml, secrets: [CLOUD]}]",
+        "",
+        "history: s3://bucket/chaos",
+    ):
+        write({PROJECT: f"version: 1\nroutes: chaos-notify.yaml\n{setting}\n"})
+        found = check()
+        assert summary(found) == ["warning MP132"], setting
+        assert run(quoted(found[0])[0].split()[1:]) == 0
+        assert check() == []
+    edit("chaos-notify.yaml", "HOOK", "CHAT")
+    assert summary(check()) == ["warning MP132"]
+
+
+def test_removed_gate_is_restored_by_its_hint(check, platform):
+    """The hint's command generates the gate again."""
+    edit(GATE if platform == "github" else AZURE_GATE, "meshkit-chaos ci gate", "echo")
+    assert run(quoted(*check())[0].split()[1:]) == 0
+    assert check() == []
+
+
+def test_channel_secret_in_a_scenario_job(check, platform):
+    """A secret of the routes file must not reach `ci run`, even through the workflow's variables."""
+    if platform == "github":
+        edit(NIGHTLY, "\njobs:", '\nenv: {X: "${{ secrets.HOOK }}"}\njobs:')
+    else:
+        edit(AZURE_STEPS, "env:", "env:\n      X: $(HOOK)")
+    assert summary(check()) == ["warning MP123"]
+
+
+def test_required_scenarios_must_run(check, platform):
+    """Unlisted files and tags leave out scenarios. A comment silences the warning."""
+    write({POLICY: ALL, "more.yaml": Path("chaos-scenarios.yaml").read_text()})
+    assert summary(check()) == ["warning MP133"]
+    write({POLICY: ALL + "files: [chaos-scenarios.yaml]\n"})
+    assert check() == []
+    edit(PROJECT, r"\Z", "tags: [rare]\n")
+    assert summary(check()) == ["warning MP133"]
+    edit(POLICY, "  - ", "  # meshkit-chaos: ignore[scenario-not-run]\n  - ")
+    assert check() == []
