@@ -37,7 +37,7 @@ def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: 
     for platform in dict.fromkeys(one.platform for one in definitions):
         files = [one for one in definitions if one.platform == platform]
         channels, environments = _read_secrets(project, platform)
-        yield from _find_exposed_secrets(files, channels)
+        yield from _find_exposed_secrets(files, channels if platform in _EXPLICIT_SECRETS else ())
         if not project.found:
             continue
         nightly = find_nightly_pipelines(files)

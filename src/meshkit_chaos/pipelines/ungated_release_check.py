@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import os
+import posixpath
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
-from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import Problem
@@ -64,7 +63,7 @@ def find_ungated_releases(definitions: Sequence[PipelineDefinition]) -> Iterator
             continue
         indirect = definition.root.child("runs") or node_at(definition.root, "on", "workflow_run")
         if not has_gate and (
-            indirect or file_name(definition.path) in called or names_other_purpose(Path(definition.path).stem)
+            indirect or file_name(definition.path) in called or names_other_purpose(file_name(definition.path))
         ):
             continue
         for job in definition.jobs:
@@ -83,7 +82,7 @@ def _is_release(definition: PipelineDefinition, job: Job) -> bool:
     if is_gate(job) or runs_command(job, "ci", "notify", "history", "run") or names_other_purpose(job.id):
         return False
     only_candidate = job is definition.jobs[-1] and not any(is_release_name(one.id) for one in definition.jobs)
-    return is_release_name(job.id) or (only_candidate and is_release_name(Path(definition.path).stem))
+    return is_release_name(job.id) or (only_candidate and is_release_name(file_name(definition.path)))
 
 
 def _waits_for_gate(definition: PipelineDefinition, job: Job) -> bool:
@@ -144,7 +143,7 @@ def _fix(definition: PipelineDefinition, job: Job, gate_files: Sequence[Pipeline
     gate, first = next(filter(is_gate, definition.jobs), None), ""
     if gate is None:
         file = min(gate_files, key=lambda one: GATE_FILE.search(one.path) is None)
-        path = os.path.relpath(file.path, Path(definition.path).parent)
+        path = posixpath.relpath(file.path, posixpath.dirname(definition.path) or ".")
         first = f"add the job {_ADD_GATE[definition.platform].format(name=file_name(path), path=path)}, and "
         name = "chaos-gate" if definition.platform == "github" else next(filter(is_gate, file.jobs)).id
         gate = Job(id=name, node=YamlNode({"uses": path}, 0, 0, {"uses": YamlNode(path, 0, 0)}), position=(0, 0), steps=())
