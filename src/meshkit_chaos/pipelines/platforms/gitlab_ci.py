@@ -1,0 +1,180 @@
+"""The GitLab CI platform: parse its pipelines, and list the variables and schedules that the generated jobs need."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.errors import Problem, UsageError
+from meshkit_chaos.pipelines.job_classification import node_position, runs_command, tool_calls
+from meshkit_chaos.pipelines.parsed_workflow_model import (
+    Job,
+    PipelineDefinition,
+    PipelineStep,
+    node_at,
+    scalar_or_list,
+    scalar_text,
+)
+from meshkit_chaos.pipelines.platforms.gitlab_pipeline_lint import GENERATED_FILE, find_gitlab_problems, job_and_rule_values
+from meshkit_chaos.pipelines.platforms.gitlab_yaml import entries, flatten, inherited_keys
+from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform, Level
+from meshkit_chaos.pipelines.settings import PipelineSettings
+from meshkit_chaos.project.settings import Cluster
+from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
+
+_MAIN_FILE, _USER_FILE = ".gitlab-ci.yml", ".gitlab/chaos-prepare.yml"
+_GLOBAL_KEYS: Final = frozenset(("default", "include", "stages", "variables", "workflow", "spec", "image", "cache"))
+_MAX_NEEDS: Final = 50
+
+
+class GitLab(CiPlatform):
+    """The support for GitLab CI, which has no logging commands, job summaries or approvals for one pipeline run."""
+
+    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:
+        """Return the jobs of a file that has GitLab's name or location, or a job with a script. Otherwise return None."""
+        names = [name for name, node in entries(root).items() if name not in _GLOBAL_KEYS and entries(node)]
+        has_script = any(node_at(root, name, "script") for name in names if name not in ("jobs", "parameters", "env", "inputs"))
+        if not (has_script or Path(path).name.endswith("gitlab-ci.yml") or ".gitlab" in Path(path).parts):
+            return None
+        jobs = tuple(_parse_job(root, name) for name in names if not name.startswith("."))
+        return PipelineDefinition(path=path, platform=self.name, reusable=True, jobs=jobs, root=root, lines=lines)
+
+    def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
+        """Return whether a script runs with ``errexit`` and with ``pipefail``. GitLab's runner sets both."""
+        return True, True
+
+    def find_specific_problems(self, definition: PipelineDefinition) -> Iterator[Problem]:
+        """Find gates that cannot block, releases that ignore the gate, and retried scenarios."""
+        return find_gitlab_problems(definition)
+
+    def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
+        """Return the line that runs a job only if the jobs that it needs have succeeded."""
+        return "when: on_success"
+
+    def can_succeed_undecided(self, gate: Job) -> bool:
+        """Return False, because a GitLab job cannot skip a part of its script."""
+        return False
+
+    def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> None:
+        """Return None, because each attempt of a job has its own artifacts."""
+        return
+
+    def annotation(self, level: Level, line: str) -> str:
+        """Return a plain line for the job's log."""
+        return f"{level}: {line}"
+
+    def publish_summary(self, markdown: Path) -> str:
+        """Return no command. The summary is in the job's artifacts."""
+        return ""
+
+    def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
+        """Raise UsageError, because overrides on GitLab are approved in merge requests."""
+        hint = "create the override with `meshkit-chaos gate override`, and merge it"
+        raise UsageError("an override for one pipeline run is not supported on GitLab", hint=hint)
+
+    def secret_name_problem(self, name: str) -> None:
+        """Return None, because no secret name is rejected for GitLab."""
+        return
+
+    def cluster_secret_notes(self, cluster: Cluster) -> Iterator[str]:
+        """Yield instructions for limiting a cluster's variables to its jobs."""
+        scope = f"chaos-cluster-{cluster.id}"
+        yield from (_variable_note(name, scope) for name in cluster.secrets)
+        yield from (_variable_note(name, scope, "type File") for name in cluster.secret_files)
+
+    def setup_notes(self, settings: PipelineSettings) -> Iterator[str]:
+        """Yield the variables, schedules and project settings to create."""
+        project = settings.project
+        if settings.history_in_git:
+            note = _variable_note("CHAOS_GIT_TOKEN", "chaos-trusted/*")
+            yield f"{note}: an access token with the role Developer and the scope write_repository"
+        yield from (_variable_note(name, "chaos-trusted/*") for name in settings.history_secrets)
+        yield from (_variable_note(name, "chaos-trusted/notify") for name in settings.secrets)
+        yield from (_variable_note(name, "chaos-run") for name in settings.run_secrets if not project.clusters)
+        schedules = {"nightly": project.schedule, "recover": settings.recover_cron}
+        for name, cron in (schedules | ({"watch": settings.watch_cron} if project.routes else {})).items():
+            yield f'create a pipeline schedule with the description chaos-{name}: "{cron}", UTC, branch {settings.branch}'
+        yield f"protect {settings.branch} and your release tags, because other pipelines get no protected variables"
+        yield "set the minimum role to use pipeline variables to Maintainer or higher, because they can change any job"
+        if len(project.clusters or settings.nightly_jobs) > _MAX_NEEDS:
+            yield f"chaos-report needs more than {_MAX_NEEDS} jobs, so an administrator must raise GitLab's ci_needs_size_limit"
+
+    def repository_notes(self, repository: Path) -> Iterator[str]:
+        """Warn if the user's own pipeline file does not include the generated one."""
+        main = repository / _MAIN_FILE
+        if main.is_file() and GENERATED_FILE.encode() not in main.read_bytes():
+            yield f"add `- local: {GENERATED_FILE}` to `include:` in {_MAIN_FILE}"
+            yield f"if {_MAIN_FILE} has no stage `test` or no merge request pipelines, adapt {_USER_FILE}"
+            yield "your own jobs also run in the chaos schedules, unless their `rules` exclude scheduled pipelines"
+
+
+GITLAB: Final = GitLab(
+    name="gitlab",
+    title="GitLab",
+    templates={"chaos.yml.j2": GENERATED_FILE},
+    user_templates={"prepare.yml.j2": _USER_FILE, "gitlab-ci.yml.j2": _MAIN_FILE},
+    notification_templates={},
+    comparison_templates={},
+    file_patterns=(_MAIN_FILE, ".gitlab/chaos*.yml", ".gitlab/ci/**/*.yml"),
+    always="when: always",
+    condition_key="when",
+    tolerance_key="allow_failure",
+    untrusted_value=re.compile(r"(?!)"),  # The shell expands variables, and the inputs of an include come from its author.
+    job_token=None,
+    secrets_place="Settings > CI/CD > Variables, as listed below",
+    schedule_warning="GitLab stops schedules whose owner has lost access, including that of chaos-watch",
+    single_runner_hint=None,
+    unsupported_options={
+        "--pages": "on GitLab, the dashboard is an artifact of the job chaos-dashboard",
+        "--compare": "call `meshkit-chaos ci compare` in a job of your own",
+    },
+)
+
+
+def _variable_note(name: str, scope: str, kind: str = "masked") -> str:
+    """Return the instruction to create one secret variable."""
+    return f"create the CI/CD variable {name} (protected, {kind}, environment scope {scope})"
+
+
+def _parse_job(root: YamlNode, name: str) -> Job:
+    """Return a job with the keys that it inherits from ``extends`` and ``default``."""
+    own, keys = entries(root)[name], inherited_keys(root, name)
+    inherits = scalar_or_list(node_at(keys.get("inherit"), "default")) or ("true",)
+    defaults = {key: value for key, value in entries(root.child("default")).items() if {"true", key} & set(inherits)}
+    node = _mapping(own, defaults | keys if "script" in keys else keys)  # without a script, it amends an included job
+    job = Job(
+        id=name,
+        node=node,
+        position=(root.keys or {}).get(name, node_position(own)),
+        steps=tuple(_parse_steps(root, node)),
+        needs=tuple(scalar_text(one.child("job") or one) for one in flatten(root, node.child("needs"))),
+    )
+    if not any(map(tool_calls, job.steps)):
+        return job  # gitlab_pipeline_lint checks releases
+    always = next((_always(one) for one in job_and_rule_values(root, node, "when") if one.data == "always"), None)
+    if runs_command(job, "ci gate", "gate check"):
+        return replace(job, condition=always or _always(own))  # GitLab also skips the jobs that wait for a skipped gate
+    tolerated = next((one for one in job_and_rule_values(root, node, "allow_failure") if one.data), None)
+    return replace(job, condition=always, continue_on_error=tolerated)
+
+
+def _parse_steps(root: YamlNode, job: YamlNode) -> Iterator[PipelineStep]:
+    """Yield one step for each of a job's scripts. ``after_script`` also runs after a failure or a cancellation."""
+    for key in ("before_script", "script", "after_script"):
+        if (section := job.child(key)) is not None:
+            script = YamlNode("\n".join(map(scalar_text, flatten(root, section))), section.line, section.column)
+            condition = {"when": _always(section)} if key == "after_script" else {}
+            yield PipelineStep(node=_mapping(section, condition), script=script)
+
+
+def _always(at: YamlNode) -> YamlNode:
+    """Return the condition that the general checks understand as "also after a failure"."""
+    return YamlNode("always()", at.line, at.column)
+
+
+def _mapping(at: YamlNode, children: dict[str, YamlNode]) -> YamlNode:
+    """Return a YAML mapping at the position of another node."""
+    return YamlNode({key: one.data for key, one in children.items()}, at.line, at.column, children)
