@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from msgspec import structs
-from yaml.events import DocumentStartEvent, SequenceStartEvent
+from yaml.events import DocumentStartEvent
 
 from meshkit_chaos.pipelines.parsed_workflow_model import list_items, scalar_or_list
 from meshkit_chaos.yaml_loading.strict_node_parser import TreeBuilder, YamlNode
@@ -24,7 +24,7 @@ class GitLabTreeBuilder(TreeBuilder):
 
     def reject_tag(self, event: Any) -> None:
         """Accept every tag, and remember where the references are."""
-        if event.tag == _REFERENCE and isinstance(event, SequenceStartEvent):
+        if event.tag == _REFERENCE:
             self._references.add((event.start_mark.line + 1, event.start_mark.column + 1))
 
     def key(self, event: Any, line: int, column: int) -> tuple[str, int, int]:
