@@ -15,17 +15,17 @@ import sys
 import sysconfig
 import xml.etree.ElementTree as ET
 from dataclasses import dataclass, field
+from functools import reduce
+from operator import getitem
 from pathlib import Path
 from typing import Any
 
 from shipped_pipelines import parse_pipeline_yaml
 
-_PARAMETER = re.compile(r"\$\{\{ parameters\.(\w+) \}\}")
+_PARAMETER = re.compile(r"\$\{\{ parameters\.([\w.]+) \}\}")
 _IF_BLANK = re.compile(r"\$\{\{ if (eq|ne)\(trim\(parameters\.(\w+)\), ''\) \}\}")
-_IF_EQUALS = re.compile(r"\$\{\{ if eq\(parameters\.(\w+), '([\w-]+)'\) \}\}")
+_IF_EQUALS = re.compile(r"\$\{\{ if (eq|ne)\(parameters\.(\w+), '([\w-]+)'\) \}\}")
 _EACH = re.compile(r"\$\{\{ each variable in parameters\.(\w+) \}\}")
-_RESULT = re.compile(r"\$\[ dependencies\.(\w+)\.result \]")
-_IF_VARIABLE = re.compile(r"and\(succeeded\(\), eq\(variables\['(\w+)'\], '(\w+)'\)\)")
 _COUNTER = re.compile(r"\$\[counter\('\w+', 1\)\]")
 _SECRETS = ("System.AccessToken", "GITHUB_TOKEN")
 """Secret variables, which scripts do not receive automatically."""
@@ -46,7 +46,7 @@ class AzureJobResult:
 class Agent:
     """Runs the jobs of a pipeline in order.
 
-    ``repository`` is the git repository with the pipelines. Each run gets a directory.
+    ``repository`` is the git repository with the pipelines. Each job gets a new directory, unless it runs in a named pool.
     """
 
     repository: Path
@@ -85,7 +85,7 @@ class Agent:
         for job in self._expanded(_substitute_parameters(pipeline["jobs"], values), "jobs"):
             needs = [job["dependsOn"]] if isinstance(job.get("dependsOn"), str) else job.get("dependsOn", [])
             failed = any(need not in jobs or jobs[need].result == "Failed" for need in needs)
-            if failed and job.get("condition", "succeeded()") == "succeeded()":
+            if not {"succeeded()": not failed, "failed()": failed, "always()": True}[job.get("condition", "succeeded()")]:
                 continue
             name = job["job"] if "job" in job else job["deployment"]
             if again and again[name].result == "Succeeded" and all(jobs[need] is again[need] for need in needs):
@@ -94,8 +94,7 @@ class Agent:
             given = job.get("variables", {})
             if isinstance(given, list):
                 given = {key: text for one in given for key, text in self.groups[one["group"]].items()}
-            own = {key: _RESULT.sub(lambda found: jobs[found[1]].result, text) for key, text in given.items()}
-            jobs[name] = self._job(name, job, own)
+            jobs[name] = self._job(name, job, given)
         return jobs
 
     def _values(self, document: dict[str, Any], given: dict[str, str]) -> dict[str, str]:
@@ -114,15 +113,19 @@ class Agent:
         """
         ran = AzureJobResult()
         folder = self.run_folder / f"{name}-{self.attempt}"
-        work = folder / "s"
-        work.mkdir(parents=True)
+        work = (self.folder / job["pool"]["name"] if "name" in job.get("pool", {}) else folder) / "s"
+        if job.get("workspace", {}).get("clean") in ("resources", "all"):
+            shutil.rmtree(work, ignore_errors=True)
+        work.mkdir(parents=True, exist_ok=True)
         temporary = folder / "tmp"
-        temporary.mkdir()
+        temporary.mkdir(parents=True)
         common = dict(self.variables)
         attempts = {"System.StageAttempt": str(self.attempt), "System.JobAttempt": str(self.attempt)}
         self.variables |= {"Pipeline.Workspace": str(work.parent), "Agent.TempDirectory": str(temporary), **attempts, **own}
         secret = {*_SECRETS, *(key for group in self.groups.values() for key in group)}
         environment = {
+            "TF_BUILD": "True",
+            "BUILD_BUILDID": str(self.runs),
             **self.environment,
             **{key.upper().replace(".", "_"): value for key, value in self.variables.items() if key not in secret},
             "TMPDIR": str(temporary),
@@ -140,13 +143,8 @@ class Agent:
         return ran
 
     def _is_due(self, condition: str, ran: AzureJobResult) -> bool:
-        variable_check = _IF_VARIABLE.fullmatch(condition)
-        assert variable_check or condition in ("succeeded()", "always()"), condition
-        if condition == "always()":
-            return True
-        return ran.result == "Succeeded" and (
-            variable_check is None or self.variables.get(variable_check[1], "") == variable_check[2]
-        )
+        assert condition in ("succeeded()", "always()"), condition
+        return condition == "always()" or ran.result == "Succeeded"
 
     def _expanded(self, items: list[dict[str, Any]], kind: str) -> list[dict[str, Any]]:
         """Return the jobs or steps with their templates expanded."""
@@ -169,9 +167,7 @@ class Agent:
     def _step(self, step: dict[str, Any], work: Path, environment: dict[str, str], ran: AzureJobResult) -> bool:
         match step:
             case {"checkout": "self"}:
-                return _run_command(
-                    ["git", "clone", "--quiet", "--no-local", str(self.repository), "."], work, environment, ran
-                )
+                return all(_run_command(["git", *words], work, environment, ran) for words in self._checkout(step))
             case {"download": "none"}:
                 return True
             case {"bash": str(script)}:
@@ -187,6 +183,17 @@ class Agent:
                 return self._task(task, inputs, work, environment)
         raise AssertionError(f"this runner does not know the step {step}")
 
+    def _checkout(self, step: dict[str, Any]) -> list[list[str]]:
+        """Return the git commands of a checkout, which keeps untracked files. Only a full checkout fetches the branches."""
+        commit, depth = self.variables["Build.SourceVersion"], int(step["fetchDepth"])
+        wanted = [f"--depth={depth}", commit] if depth else ["+refs/heads/*:refs/remotes/origin/*"]
+        return [
+            ["init", "--quiet"],
+            ["config", "remote.origin.url", self.variables["Build.Repository.Uri"]],
+            ["fetch", "--quiet", "origin", *wanted],
+            ["checkout", "--quiet", "--force", "--detach", commit],
+        ]
+
     def _task(self, task: str, inputs: dict[str, str], work: Path, environment: dict[str, str]) -> bool:
         match task:
             case "UsePythonVersion@0":
@@ -198,7 +205,7 @@ class Agent:
                     Path(self.variables["Agent.TempDirectory"], name).write_text(self.secure_files[name])
                 return name in self.secure_files
             case "PublishTestResults@2":
-                return _publish_test_results(work / inputs["testResultsFiles"], inputs)
+                return _publish_test_results(list(work.glob(inputs["testResultsFiles"])), inputs)
             case "DownloadPipelineArtifact@2":
                 pattern = inputs["itemPattern"].removesuffix("/**")
                 return all(
@@ -222,7 +229,11 @@ def _substitute_parameters(value: Any, parameters: dict[str, str]) -> Any:
         return filled
     if isinstance(value, list):
         return [item for each in value for item in _expand_list_item(each, parameters)]
-    return _PARAMETER.sub(lambda found: parameters[found[1]], value) if isinstance(value, str) else value
+    return (
+        _PARAMETER.sub(lambda found: reduce(getitem, found[1].split("."), parameters), value)
+        if isinstance(value, str)
+        else value
+    )
 
 
 def _expand_list_item(value: Any, parameters: dict[str, str]) -> list[Any]:
@@ -236,7 +247,7 @@ def _expand_list_item(value: Any, parameters: dict[str, str]) -> list[Any]:
 
 def _evaluate_expression(expression: str, parameters: dict[str, str]) -> bool:
     if word := _IF_EQUALS.fullmatch(expression):
-        return parameters[word[1]] == word[2]
+        return (parameters[word[2]] == word[3]) is (word[1] == "eq")
     blank_check = _IF_BLANK.fullmatch(expression)
     assert blank_check, f"this runner does not know the expression {expression}"
     return (parameters[blank_check[2]].strip() == "") is (blank_check[1] == "eq")
@@ -260,12 +271,12 @@ def _run_command(command: list[str], work: Path, environment: dict[str, str], ra
     return done.returncode == 0
 
 
-def _publish_test_results(file: Path, inputs: dict[str, str]) -> bool:
+def _publish_test_results(files: list[Path], inputs: dict[str, str]) -> bool:
     """Mimic PublishTestResults, which fails on a missing file or on failed tests only if its inputs say so."""
-    if not file.is_file():
+    if not files:
         return inputs.get("failTaskOnMissingResultsFile", "false").lower() != "true"
-    suite = ET.parse(file).getroot()
-    bad = any(case.find(kind) is not None for case in suite.iter("testcase") for kind in ("failure", "error"))
+    cases = [case for file in files for case in ET.parse(file).iter("testcase")]
+    bad = any(case.find(kind) is not None for case in cases for kind in ("failure", "error"))
     return not (bad and inputs.get("failTaskOnFailedTests", "false").lower() == "true")
 
 

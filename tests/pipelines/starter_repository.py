@@ -1,0 +1,49 @@
+"""A new repository with the simulated starter project and a bare origin, for tests that run whole pipelines."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from act_runner import git
+
+TOOL = Path(sys.executable).parent / "meshkit-chaos"
+INSTALL = f"{TOOL} --version"
+"""An install command for jobs that already have the tool on their PATH."""
+
+
+class StarterRepository:
+    """``work`` is a developer's checkout of ``origin``. ``variables`` is a minimal process environment for jobs."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.work, self.origin = folder, folder / "work", folder / "origin.git"
+        self.variables = {
+            "PATH": f"{TOOL.parent}{os.pathsep}{os.environ['PATH']}",
+            "HOME": str(folder),
+            "MESHKIT_CHAOS_STATE": str(folder / "state"),
+        }
+        git(folder, "init", "--quiet", "--bare", "--initial-branch=main", "origin.git")
+        git(folder, "init", "--quiet", "--initial-branch=main", "work")
+        git(self.work, "remote", "add", "origin", str(self.origin))
+        self.tool("init", "--simulated")
+
+    def tool(self, *words: str) -> str:
+        """Run a meshkit-chaos command that must succeed, and return its output."""
+        done = subprocess.run([TOOL, *words], cwd=self.work, env=self.variables, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    def push(self, message: str) -> str:
+        """Commit everything to main, and return the commit."""
+        git(self.work, "add", "--all")
+        git(self.work, "commit", "--quiet", "--allow-empty", "--message", message)
+        git(self.work, "push", "--quiet", "origin", "main")
+        return git(self.work, "rev-parse", "HEAD").strip()
+
+    def push_failure(self) -> str:
+        """Push a limit that the simulated system misses, and return the commit."""
+        file = self.work / "chaos-scenarios.yaml"
+        file.write_text(file.read_text().replace("within: 5s}", "within: 500ms}", 1))
+        return self.push("Tighten a limit")
