@@ -7,7 +7,14 @@ import sys
 from pathlib import Path
 
 import pytest
-from shipped_pipelines import CLUSTER_SETTINGS, read_own_pipelines, render_user_pipelines
+from shipped_pipelines import (
+    CLUSTER_SETTINGS,
+    FULL_SETTINGS,
+    read_own_pipelines,
+    render_pipelines,
+    render_user_pipelines,
+    with_changes,
+)
 
 from meshkit_chaos.pipelines.pinned_github_actions import PINS
 
@@ -19,6 +26,11 @@ CHECKERS: dict[str, tuple[str, tuple[str, ...], str]] = {
     "GitHub schema": ("check-jsonschema", ("--builtin-schema", "vendor.github-workflows"), ".github/workflows"),
     "zizmor of actions": ("zizmor", _ZIZMOR, "action.yml"),
     "GitHub schema of actions": ("check-jsonschema", ("--builtin-schema", "vendor.github-actions"), "action.yml"),
+    "GitLab schema": (
+        "check-jsonschema",
+        ("--builtin-schema", "vendor.gitlab-ci", "--data-transform", "gitlab-ci", "--regex-variant", "nonunicode"),
+        ".gitlab",
+    ),
     "Azure schema": (
         "check-jsonschema",
         ("--builtin-schema", "vendor.azure-pipelines", "--data-transform", "azure-pipelines", "--regex-variant", "nonunicode"),
@@ -42,7 +54,7 @@ def run_linter(name: str, files: dict[str, str], folder: Path) -> subprocess.Com
     return subprocess.run([str(path), *words, *written], cwd=folder, capture_output=True, text=True, timeout=300, check=False)
 
 
-@pytest.mark.parametrize("name", CHECKERS)
+@pytest.mark.parametrize("name", [name for name in CHECKERS if name != "GitLab schema"])
 def test_our_own_definitions_pass(name: str, tmp_path: Path) -> None:
     """This repository's pipeline files pass every linter, without inline suppressions."""
     done = run_linter(name, read_own_pipelines(), tmp_path)
@@ -51,8 +63,9 @@ def test_our_own_definitions_pass(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", CHECKERS)
 def test_generated_pipelines_pass(name: str, tmp_path: Path) -> None:
-    """Pipelines with several environments, shards, tags and native builds pass every linter."""
-    done = run_linter(name, render_user_pipelines(), tmp_path)
+    """Pipelines with several environments, shards, native builds and all optional jobs pass every linter."""
+    settings = with_changes(FULL_SETTINGS, bisect="1h", compare="etcd-lab.yaml", lfs=True, submodules=True)
+    done = run_linter(name, render_user_pipelines(settings), tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -69,6 +82,7 @@ BREAKING_EDITS = {
     "GitHub schema": ("runs-on: ubuntu-24.04", "runs-upon: ubuntu-24.04"),
     "zizmor of actions": ('<<< "$SCENARIOS"', '<<< "${{ inputs.scenarios }}"'),
     "GitHub schema of actions": ("using: composite", "using: composition"),
+    "GitLab schema": ("allow_failure:", "allow_failures:"),
     "Azure schema": ("testResultsFormat: JUnit", "testResultFormat: JUnit"),
 }
 
@@ -77,6 +91,6 @@ BREAKING_EDITS = {
 def test_each_checker_sees_a_mistake(name: str, tmp_path: Path) -> None:
     """Each linter fails on a broken file, because one that finds nothing would prove nothing."""
     old, new = BREAKING_EDITS[name]
-    files = read_own_pipelines()
+    files = read_own_pipelines() | render_pipelines("gitlab")
     assert any(old in text for text in files.values())
     assert run_linter(name, {file: text.replace(old, new) for file, text in files.items()}, tmp_path).returncode != 0
