@@ -132,36 +132,42 @@ def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path,
     """Every template is used, every generated file belongs to the platform, and the manual names the platform."""
     monkeypatch.chdir(tmp_path)
     platform = PLATFORMS[name]
-    templates = {**platform.templates, **platform.notification_templates, **platform.comparison_templates}
+    templates = {
+        *platform.templates,
+        *platform.user_templates,
+        *platform.notification_templates,
+        *platform.comparison_templates,
+    }
     folder = ROOT / "src/meshkit_chaos/pipelines/templates" / name
-    assert {file.name for file in folder.glob("[!_]*.j2")} == set(templates)
+    assert {file.name for file in folder.glob("[!_]*.j2")} == templates
     assert run(["init", "--simulated"]) == run(["pipelines", "init", name, "--env", "simulated-mesh.yaml"]) == 0
-    files = [file for file in platform.templates.values() if not file.endswith(".sh")]
-    setup = Path(platform.templates["setup.yml.j2"])
-    users = [file for file in files if file != str(setup) and "meshkit-chaos run " in Path(file).read_text()]
-    assert any(
-        name in Path(file).read_text() for file in files if file != str(setup) for name in (setup.name, str(setup.parent))
-    )
-    assert users, "no pipeline runs the scenarios"
+    files = [*platform.templates.values(), *platform.user_templates.values()]
+    text = "".join(Path(file).read_text() for file in files)
+    assert set(re.findall(r"meshkit-chaos ci (\w+)", text)) >= {"run", "recover", "report", "gate", "check", "dashboard"}
+    assert f"# Options: meshkit-chaos pipelines init {name}" in text
+    assert platform.user_templates, "there is no file for the user's setup steps"
     assert {read_definition(Path(file).read_bytes(), path=file).platform for file in files} == {name}
     assert run(["pipelines", "check", *files]) == 0
     assert set(map(Path, files)) <= {path for pattern in platform.file_patterns for path in Path().glob(pattern)}
-    assert f"pipelines init {name}" in (ROOT / "docs/ci.md").read_text()
+    assert any(f"pipelines init {name}" in page.read_text() for page in ROOT.glob("docs/ci*.md"))
 
 
 @pytest.mark.parametrize("name", PLATFORMS)
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
-        (["--tag", "smoke"], "--tag"),
+        (["--tag", "smoke"], "smoke"),
         (["--shards", "2"], "2/2"),
-        (["--control"], "--control"),
+        (["--control"], "control: true"),
         (["--allow-commands"], "--allow-commands"),
         (["--spread", "7s"], "7s"),
         (["--env", "other.yaml"], "other.yaml"),
         (["--file", "other-scenarios.yaml"], "other-scenarios.yaml"),
         (["--runs-on", "our-runner"], "our-runner"),
         (["--routes", "routes.yaml"], "routes.yaml"),
+        (["--history-runs-on", "our-runner"], "our-runner"),
+        (["--history", "s3://bucket/chaos"], "AWS_SECRET_ACCESS_KEY"),
+        (["--native"], "chaos-binaries"),
         (["--branch", "trunk"], "trunk"),
         (["--install", "pip install ours"], "pip install ours"),
     ],
@@ -184,7 +190,8 @@ def test_every_platform_honours_or_rejects_an_option(name, options, expected, tm
         assert run(["pipelines", "init", name, "--env", "simulated-mesh.yaml", "--force", *words]) == 4 * rejected
         if rejected:
             return
-        lines = (line for file in PLATFORMS[name].templates.values() for line in Path(file).read_text().splitlines())
+        files = ("chaos-project.yaml", *PLATFORMS[name].templates.values())
+        lines = (line for file in files for line in Path(file).read_text().splitlines())
         texts.append("\n".join(line for line in lines if "pipelines init" not in line and not line.lstrip().startswith("#")))
     assert texts[1].count(expected) > texts[0].count(expected)
 
