@@ -20,7 +20,7 @@ nav:
   - Describe your system: [environments.md, containers.md, kubernetes.md, binaries.md]
   - Write experiments: [scenarios.md, faults.md, network.md]
   - Measure: [measuring.md, queries.md, prometheus.md, consistency.md, verdicts.md]
-  - Automate: [project-file.md, ci.md, ci-jobs.md, ci-check.md, gate.md, history.md, operating.md]
+  - Automate: [project-file.md, ci.md, ci-azure.md, ci-gitlab.md, ci-other.md, ci-jobs.md, ci-check.md, gate.md, history.md, operating.md]
   - Follow up: [notifications.md, channels.md, dashboard.md, bisect.md]
   - Use it from Python: [python-api.md, plugins.md]
   - Reference:
