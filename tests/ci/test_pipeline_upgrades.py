@@ -96,3 +96,10 @@ def test_every_dependency_is_pinned_to_its_tested_version(generated):
     assert {re.match(r"[\w-]+", one)[0].lower() for group in groups for one in group} <= pins.keys()
     assert pins.items() <= tested.items()
     assert 'PIP_CONSTRAINT="$PWD/chaos-constraints.txt"' in generated[Path(".github/actions/chaos-setup/action.yml")]
+
+
+@pytest.mark.parametrize(("cron", "watch"), [("0 20 * * 1-5", "30 2"), ("45 4 * * *", "15 11"), ("0 */6 * * *", "47 8")])
+def test_watch_follows_the_nightly_schedule(generated, cron, watch):
+    """The schedule is stated once."""
+    assert run([*INIT, "--force", f"--cron={cron}"]) == 0
+    assert f'"{watch} * * *"' in NIGHTLY.with_name("chaos-watch.yml").read_text()

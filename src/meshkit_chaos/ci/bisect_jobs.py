@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import tempfile
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -20,6 +19,7 @@ from meshkit_chaos.ci.results_directory import find_results
 from meshkit_chaos.ci.run_job import Target
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.trusted_job import TrustedJob
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE, open_history
 from meshkit_chaos.logs import logger
@@ -51,11 +51,11 @@ def bisect_new_failures(
     if not results:
         logger.info("there is nothing to bisect: `ci report --for-bisect` exported no results")
         return
-    deadline = time.monotonic() + budget.seconds
+    deadline = SystemClock().monotonic_ns() + budget.ns
     with tempfile.TemporaryDirectory(prefix="meshkit-chaos-history-") as local, changed_variables({HISTORY_VARIABLE: local}):
         steps.run("history", "import", *results)
         for number, (target, file) in enumerate(searches, 1):
-            left = round(deadline - time.monotonic())
+            left = (deadline - SystemClock().monotonic_ns()) // 10**9
             if left <= 0 or steps.stopped:
                 raise CannotRun(f"there was no time left to bisect {file}", hint="raise --for")
             places = options(file=file, env=target.environment, branch=job.branch, out=f"chaos-bisect/{number}")

@@ -149,9 +149,8 @@ from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE
 )
 @click.option(
     "--recover-cron",
-    default="47 5 * * *",
-    show_default=True,
-    help="The cron schedule, in UTC, of the pipeline that rolls back anything a nightly run left broken.",
+    help="The cron schedule, in UTC, of the pipeline that rolls back anything a nightly run left broken.  [default: 3.5 "
+    "hours after the nightly run]",
 )
 @click.option(
     "--routes",
@@ -161,9 +160,8 @@ from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE
 )
 @click.option(
     "--watch-cron",
-    default="47 8 * * *",
-    show_default=True,
-    help="With --routes: the cron schedule, in UTC, of the check for a missing nightly run.",
+    help="With --routes: the cron schedule, in UTC, of the check for a missing nightly run.  [default: 6.5 hours after "
+    "the nightly run]",
 )
 @click.option(
     "--pages/--no-pages",

@@ -4,18 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import ChaosError, Problem
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
-from meshkit_chaos.pipelines.job_classification import (
-    link_definitions,
-)
-from meshkit_chaos.pipelines.parsed_workflow_model import (
-    PipelineDefinition,
-)
+from meshkit_chaos.pipelines.job_classification import calls_of, link_definitions
+from meshkit_chaos.pipelines.parsed_workflow_model import PipelineDefinition
 from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, read_project_policy
 from meshkit_chaos.pipelines.project_fit_checks import find_project_mismatches
 from meshkit_chaos.pipelines.ungated_release_check import find_ungated_releases
@@ -28,7 +25,8 @@ def check_pipelines(definitions: Sequence[PipelineDefinition]) -> list[Problem]:
     """Return the problems within each file, between the files, and with the project of the working directory."""
     linked = link_definitions(definitions)
     problems = [problem for definition in linked for problem in find_pipeline_problems(definition)]
-    problems += find_ungated_releases(linked)
+    ungated = list(find_ungated_releases(linked))
+    problems += ungated
     try:
         project = find_project(Path())
         own = [one for one in linked if Path(one.path).resolve().is_relative_to(project.folder.resolve())]
@@ -37,7 +35,10 @@ def check_pipelines(definitions: Sequence[PipelineDefinition]) -> list[Problem]:
             problems += find_policy_mismatches(own, project, policy)
     except (ChaosError, OSError):
         logger.warning("the pipelines were not compared with the project, whose files have errors; run `meshkit-chaos lint`")
-    return [problem for problem in dict.fromkeys(problems) if problem.severity == "error" or not _is_silenced(problem)]
+    kept = [problem for problem in dict.fromkeys(problems) if problem.severity == "error" or not _is_silenced(problem)]
+    if any(calls_of(job, "ci gate") for one in linked for job in one.jobs):  # older pipelines must keep passing the check
+        return [replace(problem, severity="error") if problem in ungated else problem for problem in kept]
+    return kept
 
 
 def _is_silenced(problem: Problem) -> bool:

@@ -1,4 +1,4 @@
-"""Find jobs that appear to publish a release without waiting for the gate. Names are a guess, so these are warnings."""
+"""Find jobs that appear to publish a release without waiting for the gate. Names are a guess, so a comment can silence this."""
 
 from __future__ import annotations
 

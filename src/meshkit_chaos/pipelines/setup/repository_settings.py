@@ -37,11 +37,20 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
         run_secrets=run_secrets,
         lfs=bool(git_output(folder, "grep", "--untracked", "-l", "filter=lfs", "--", ":(glob)**/.gitattributes")),
         submodules=(folder / ".gitmodules").is_file(),
-        **options,
+        **(_follow_up_schedules(project.schedule) | {name: value for name, value in options.items() if value}),
     )
     _check_platform_support(platform, settings)
     _check_separate_secrets(settings)
     return validate_settings(settings)
+
+
+def _follow_up_schedules(schedule: str) -> dict[str, Any]:
+    """Return daily schedules for the recovery and the watch, 3.5 and 6.5 hours after a nightly run with a fixed time."""
+    minute, hour = schedule.split()[:2]
+    if not (minute.isdecimal() and hour.isdecimal()):
+        return {}
+    times = {name: int(hour) * 60 + int(minute) + delay for name, delay in (("recover_cron", 210), ("watch_cron", 390))}
+    return {name: f"{minutes % 60} {minutes // 60 % 24} * * *" for name, minutes in times.items()}
 
 
 def nightly_environments(project: ProjectSettings) -> tuple[str, ...]:
