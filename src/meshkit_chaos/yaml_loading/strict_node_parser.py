@@ -7,6 +7,7 @@ constructs arbitrary objects.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Final
@@ -69,18 +70,18 @@ class ParsedYaml(Struct, frozen=True):
     problems: tuple[Problem, ...]
 
 
-def parse_yaml(data: bytes, *, path: str, dialect: type[TreeBuilder] | None = None) -> ParsedYaml:
+def parse_yaml(data: bytes, *, path: str, dialect: Callable[..., TreeBuilder] | None = None) -> ParsedYaml:
     """Parse one YAML file into nodes with positions, in linear time and with limits on depth, nodes and size."""
-    return _parse_yaml_cached(data, path, dialect or TreeBuilder)  # cached, because detecting a file's kind also parses it
+    return _parse_yaml_cached(data, path, dialect)  # cached, because detecting a file's kind also parses it
 
 
 @lru_cache(maxsize=2)
-def _parse_yaml_cached(data: bytes, path: str, dialect: type[TreeBuilder]) -> ParsedYaml:
+def _parse_yaml_cached(data: bytes, path: str, dialect: Callable[..., TreeBuilder] | None) -> ParsedYaml:
     """Decode and parse a YAML file, and turn syntax errors into problems."""
     text = decode_yaml_text(data, path=path)
     if isinstance(text, Problem):
         return ParsedYaml(None, (text,))
-    builder = dialect(path=path, comments=AccidentalComments(text))
+    builder = (dialect or TreeBuilder)(path=path, comments=AccidentalComments(text))
     try:
         root = builder.build_tree(Loader(text))
     except yaml.YAMLError as error:
