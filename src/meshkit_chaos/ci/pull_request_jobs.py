@@ -17,7 +17,7 @@ from meshkit_chaos.project.lookup import current_project
 
 def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
     """Find what would break the nightly run or the gate after the merge."""
-    form = options(format="github" if job.platform == "github" else "")
+    form = options(format=PLATFORMS[job.platform].problem_format if job.platform in PLATFORMS else "")
     if steps.run("lint", *form):
         return
     project = current_project()

@@ -8,13 +8,58 @@ anyone through and records no approval.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Final
 from uuid import UUID
 
 import msgspec
 
+from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.text_files import plain_utf8
+
+ApiRequest = Callable[[str, str], bytes]
+"""Returns the body at a URL, given the name of the variable that holds the token."""
+_ENVIRONMENT: Final = "chaos-override"
+
+
+class Approval(msgspec.Struct, frozen=True, kw_only=True):
+    """Who requested an override, who approved it, and where the platform recorded that."""
+
+    author: str
+    approver: str
+    record: str
+
+
+def query_github_approval(variables: Mapping[str, str], get: ApiRequest) -> Approval:
+    """Return the approval of the deployment environment. The person who reran the workflow cannot be the approver either."""
+    api, repository, run, author = _require_variables(
+        variables, "GITHUB_API_URL", "GITHUB_REPOSITORY", "GITHUB_RUN_ID", "GITHUB_ACTOR"
+    )
+    approvals = get(f"{api}/repos/{repository}/actions/runs/{run}/approvals", "GITHUB_TOKEN")
+    authors = (author, variables.get("GITHUB_TRIGGERING_ACTOR") or author)
+    approver = github_approver(approvals, environment=_ENVIRONMENT, authors=authors)
+    return Approval(author=author, approver=approver, record=f"{_ENVIRONMENT}, {ci_run_url(variables)}")
+
+
+def query_azure_approval(variables: Mapping[str, str], get: ApiRequest) -> Approval:
+    """Return the approval that the job's stage waited for."""
+    server, project, build, stage = _require_variables(
+        variables, "SYSTEM_COLLECTIONURI", "SYSTEM_TEAMPROJECTID", "BUILD_BUILDID", "SYSTEM_STAGENAME"
+    )
+    authors = _require_variables(variables, "BUILD_REQUESTEDFOREMAIL", "BUILD_REQUESTEDFORID", "BUILD_QUEUEDBYID")
+    api, variable = f"{server.rstrip('/')}/{project}/_apis", "SYSTEM_ACCESSTOKEN"
+    approval = find_approval_id(get(f"{api}/build/builds/{build}/timeline?api-version=7.1", variable), stage=stage)
+    approvals = get(f"{api}/pipelines/approvals?approvalIds={approval}&$expand=steps&api-version=7.1", variable)
+    record = f"{_ENVIRONMENT}, approval {approval} of build {build}"
+    return Approval(author=authors[0], approver=azure_approver(approvals, authors=authors), record=record)
+
+
+def _require_variables(variables: Mapping[str, str], *names: str) -> tuple[str, ...]:
+    """Return the values of variables that the platform sets. Raises CannotRun if one is missing."""
+    if missing := [name for name in names if not variables.get(name)]:
+        raise CannotRun(f"the approver cannot be looked up without {missing[0]}", hint="start the pipeline by hand")
+    return tuple(variables[name] for name in names)
 
 
 class _GitHubEnvironment(msgspec.Struct, frozen=True):

@@ -22,6 +22,7 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     node_at,
     scalar_text,
 )
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.swallowed_exit_codes import ToolCall
 
 
@@ -101,7 +102,7 @@ def find_nightly_pipelines(definitions: Sequence[PipelineDefinition]) -> Nightly
     """Return the scheduled pipelines that run scenarios, or else those that an external scheduler can start."""
     running = [(one, calls) for one in definitions if (calls := _run_calls(one, definitions))]
     nightly = [(one, calls) for one, calls in running if read_schedules(one)] or [
-        (one, calls) for one, calls in running if "nightly" in file_name(one.path) or one.platform == "gitlab"
+        (one, calls) for one, calls in running if "nightly" in file_name(one.path) or PLATFORMS[one.platform].single_pipeline
     ]
     return NightlyPipelines(tuple(one for one, _ in nightly), tuple(call for _, calls in nightly for call in calls))
 

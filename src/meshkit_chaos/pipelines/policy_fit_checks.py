@@ -34,6 +34,7 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     node_at,
     scalar_text,
 )
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
@@ -167,7 +168,7 @@ def _find_digest_mismatches(definitions: Sequence[PipelineDefinition], policy: P
         if (definition.platform, file_name(called_file(job))) in with_input:
             key = "with" if job.node.child("uses") is not None else "parameters"
             given, addition = bool(scalar_text(node_at(job.node, key, "digest")).strip()), f"`{key}: {{digest: tested}}`"
-        elif calls and not mentions(definition, job, "CHAOS_DIGEST") and definition.platform != "gitlab":  # a CI variable
+        elif calls and not mentions(definition, job, "CHAOS_DIGEST") and not PLATFORMS[definition.platform].single_pipeline:
             given, addition = any("--digest" in call.arguments for call in calls), "`--digest FILE`"
         else:
             continue

@@ -44,6 +44,8 @@ _ADD_GATE: Final = {
     "github": "`chaos-gate: {{uses: ./.github/workflows/{name}, permissions: {{contents: write, actions: read}}}}`",
     "azure": "`- template: {path}`",
 }
+_ADDED_JOB: Final = {"github": "chaos-gate"}
+"""The id of the job in ``_ADD_GATE``. Without an entry, the job keeps the id that it has in its own file."""
 
 
 def find_ungated_releases(definitions: Sequence[PipelineDefinition]) -> Iterator[Problem]:
@@ -106,7 +108,7 @@ def _ignores_failure(definition: PipelineDefinition, condition: str) -> bool:
     """Return whether a condition can hold after a dependency failed. On Azure, any condition replaces ``succeeded()``."""
     if not condition or re.search(r"\bneeds\.|ependencies\.|\bsucceeded\(|!\s*failure\(|\bnot\(failed\(", condition):
         return False
-    return definition.platform == "azure" or EVEN_AFTER_FAILURE.search(condition) is not None
+    return PLATFORMS[definition.platform].condition_replaces_success or EVEN_AFTER_FAILURE.search(condition) is not None
 
 
 def _stages(definition: PipelineDefinition) -> dict[str, YamlNode]:
@@ -145,7 +147,7 @@ def _fix(definition: PipelineDefinition, job: Job, gate_files: Sequence[Pipeline
         file = min(gate_files, key=lambda one: GATE_FILE.search(one.path) is None)
         path = posixpath.relpath(file.path, posixpath.dirname(definition.path) or ".")
         first = f"add the job {_ADD_GATE[definition.platform].format(name=file_name(path), path=path)}, and "
-        name = "chaos-gate" if definition.platform == "github" else next(filter(is_gate, file.jobs)).id
+        name = _ADDED_JOB.get(definition.platform) or next(filter(is_gate, file.jobs)).id
         gate = Job(id=name, node=YamlNode({"uses": path}, 0, 0, {"uses": YamlNode(path, 0, 0)}), position=(0, 0), steps=())
     elif is_gate(job) or job.id in transitive_needs(definition, gate):
         return "move the release steps after the gate"
@@ -154,7 +156,7 @@ def _fix(definition: PipelineDefinition, job: Job, gate_files: Sequence[Pipeline
     fixed = replace(job, needs=tuple(dict.fromkeys((*job.needs, gate.id))))
     hint = f"{first}give {job.id or 'the release job'} `{_NEEDS_KEYS[definition.platform]}: [{', '.join(fixed.needs)}]`"
     platform = PLATFORMS[definition.platform]
-    if definition.platform == "github" or EVEN_AFTER_FAILURE.search(scalar_text(job.condition)):
+    if not platform.condition_replaces_success or EVEN_AFTER_FAILURE.search(scalar_text(job.condition)):
         hint += f" and `{platform.release_condition(fixed, {gate.id: gate})}`"
     elif _ignores_failure(definition, scalar_text(job.condition)):
         hint += f" and `condition: and(succeeded(), {scalar_text(job.condition)})`"

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshkit_chaos.errors import Problem, UsageError
-from meshkit_chaos.pipelines.deployment_approver_lookup import azure_approver
+from meshkit_chaos.pipelines.deployment_approver_lookup import azure_approver, query_azure_approval
 from meshkit_chaos.pipelines.parsed_workflow_model import (
     Job,
     PipelineDefinition,
@@ -63,6 +63,10 @@ class Azure(CiPlatform):
         """Return the Azure logging command that shows a Markdown file on the pipeline run's summary page."""
         return f"##vso[task.uploadsummary]{markdown.resolve()}\n"
 
+    def publish_outputs(self, outputs: Mapping[str, str]) -> str:
+        """Return the logging commands that set output variables."""
+        return "".join(f"##vso[task.setvariable variable={name};isOutput=true]{value}\n" for name, value in outputs.items())
+
     def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
         """Return who, other than the ``authors``, approved a pipeline run, given Azure's list of approvals as JSON.
 
@@ -115,6 +119,10 @@ AZURE: Final = Azure(
         r"|System\.PullRequest\.\w+)\)",
         re.IGNORECASE,
     ),
+    condition_replaces_success=True,
+    single_pipeline=False,
+    problem_format="text",
+    query_approval=query_azure_approval,
     job_token=None,
     secrets_place="the pipeline",
     schedule_warning="Azure stops schedules when the organisation is not used, including that of chaos-watch",

@@ -10,7 +10,7 @@ from typing import Final
 
 from meshkit_chaos.errors import Problem, UsageError
 from meshkit_chaos.logs import logger
-from meshkit_chaos.pipelines.deployment_approver_lookup import github_approver
+from meshkit_chaos.pipelines.deployment_approver_lookup import github_approver, query_github_approval
 from meshkit_chaos.pipelines.job_classification import called_file, targets_enterprise_server
 from meshkit_chaos.pipelines.parsed_workflow_model import (
     Job,
@@ -70,9 +70,9 @@ class GitHub(CiPlatform):
             return None
         unique = f"{name}-${{{{ github.run_attempt }}}}"
         if not step.text("uses").startswith(UPLOAD_PAGES):
-            return f"name: {unique}, and where it is downloaded `pattern: {name}-*`"
+            return f"name: '{unique}', and where it is downloaded `pattern: {name}-*`"
         output = f"at the job `outputs: {{pages: '{unique}'}}`, and at deploy-pages"
-        return f"name: {unique}, {output} `artifact_name: ${{{{ needs.{job.id}.outputs.pages }}}}`"
+        return f"name: '{unique}', {output} `artifact_name: ${{{{ needs.{job.id}.outputs.pages }}}}`"
 
     def annotation(self, level: Level, line: str) -> str:
         """Return the GitHub workflow command that shows a line of text as an error or a warning."""
@@ -85,6 +85,13 @@ class GitHub(CiPlatform):
                 file.write(markdown.read_bytes())
         else:
             logger.warning("GITHUB_STEP_SUMMARY is not set, so no summary page was written")
+        return ""
+
+    def publish_outputs(self, outputs: Mapping[str, str]) -> str:
+        """Append the values to the step's output file."""
+        if path := os.environ.get("GITHUB_OUTPUT"):
+            with Path(path).open("a", encoding="utf-8") as file:
+                file.writelines(f"{name}={value}\n" for name, value in outputs.items())
         return ""
 
     def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
@@ -151,6 +158,10 @@ GITHUB: Final = GitHub(
     untrusted_value=re.compile(
         r"\$\{\{(?:(?!\}\}).)*?\b(?:inputs|github\.event|github\.head_ref|github\.ref_name|matrix|vars|steps|needs)\b.*?\}\}"
     ),
+    condition_replaces_success=False,
+    single_pipeline=False,
+    problem_format="github",
+    query_approval=query_github_approval,
     job_token="GITHUB_TOKEN",  # noqa: S106  # the name of a variable
     secrets_place="the repository",
     schedule_warning="in a public repository, GitHub disables schedules after 60 days without activity, including that of "

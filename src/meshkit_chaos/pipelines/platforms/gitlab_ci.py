@@ -70,6 +70,10 @@ class GitLab(CiPlatform):
         """Return no command. The summary is in the job's artifacts."""
         return ""
 
+    def publish_outputs(self, outputs: Mapping[str, str]) -> str:
+        """Return "", because GitLab reads the outputs from a dotenv artifact."""
+        return ""
+
     def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
         """Raise UsageError, because overrides on GitLab are approved in merge requests."""
         hint = "create the override with `meshkit-chaos gate override`, and merge it"
@@ -123,6 +127,10 @@ GITLAB: Final = GitLab(
     condition_key="when",
     tolerance_key="allow_failure",
     untrusted_value=re.compile(r"(?!)"),  # The shell expands variables, and the inputs of an include come from its author.
+    condition_replaces_success=False,
+    single_pipeline=True,
+    problem_format="text",
+    query_approval=None,
     job_token=None,
     secrets_place="Settings > CI/CD > Variables, as listed below",
     schedule_warning="GitLab stops schedules whose owner has lost access, including that of chaos-watch",

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
 from meshkit_chaos.errors import Problem
+from meshkit_chaos.pipelines.deployment_approver_lookup import ApiRequest, Approval
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep
 from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.project.settings import Cluster
@@ -46,6 +47,14 @@ class CiPlatform(ABC):
     """The key that lets a job or step fail without failing the pipeline."""
     untrusted_value: re.Pattern[str]
     """The pattern of the CI expressions that interpolate untrusted text into a script."""
+    condition_replaces_success: bool
+    """Whether a job with any condition of its own also runs after a dependency has failed."""
+    single_pipeline: bool
+    """Whether all jobs are in one pipeline, whose schedules and inputs are set outside the file."""
+    problem_format: str
+    """The ``--format`` of ``lint`` that suits the platform's log."""
+    query_approval: Callable[[Mapping[str, str], ApiRequest], Approval] | None
+    """Looks up who approved the current run, given the job's variables. None if the platform does not record that."""
     job_token: str | None
     """The variable in which every job gets a token for opening tickets, if there is one."""
     secrets_place: str
@@ -94,6 +103,10 @@ class CiPlatform(ABC):
     @abstractmethod
     def publish_summary(self, markdown: Path) -> str:
         """Show a Markdown file on the run's page. Return the commands for the CI agent that this needs, if any."""
+
+    @abstractmethod
+    def publish_outputs(self, outputs: Mapping[str, str]) -> str:
+        """Pass single-line values to later jobs. Return the commands for the CI agent that this needs, if any."""
 
     @abstractmethod
     def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
