@@ -14,6 +14,7 @@ from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 MIN_HASH_LENGTH: Final = 7
 """The shortest abbreviated hash that identifies a commit, which is git's default length."""
 _CLOCK_TOLERANCE_NS: Final = 300 * 10**9
+_BRANCH_PREFIXES: Final = ("refs/heads/", "refs/remotes/origin/", "origin/", "")
 _HASH: Final = re.compile(r"[0-9a-f]+")
 
 
@@ -24,6 +25,16 @@ def is_same_commit(commit: str, other: str) -> bool:
     return bool(short) and (
         short == long or (len(short) >= MIN_HASH_LENGTH and bool(_HASH.fullmatch(long)) and long.startswith(short))
     )
+
+
+def short_branch(label: str) -> str:
+    """Return a branch's name without the prefix that Jenkins (``origin/main``) or Azure (``refs/heads/main``) adds."""
+    return next(label.removeprefix(prefix) for prefix in _BRANCH_PREFIXES if label.startswith(prefix))
+
+
+def branch_spellings(name: str) -> tuple[str, ...]:
+    """Return the labels under which CI services may record a branch."""
+    return tuple(prefix + name for prefix in _BRANCH_PREFIXES)
 
 
 def commit_hash_of(result: PastScenario) -> str:
@@ -45,6 +56,9 @@ class Subject(Struct, frozen=True, kw_only=True):
     ``forked``: the date of its newest ancestor on the default branch, or 0. ``branch``: the branch that the build belongs to,
     once that is resolved. ``merged_into``: the default branch, if it has the commit. ``unmerged``: git shows that the policy's
     branch lacks the commit. ``feature_branch``: a name for the unprotected branch of such a commit.
+
+    ``companions``: the names of the clients and dependencies that ran beside the binaries. ``deployed_as``: the names under
+    which the build's own results deployed them. ``inferred``: the commit was not given, but taken from those results.
     """
 
     pairs: dict[str, str] = {}
@@ -64,11 +78,19 @@ class Subject(Struct, frozen=True, kw_only=True):
     members: dict[str, str] = {}
     digests: tuple[str, ...] = ()
     branches: tuple[str, ...] = ()
+    inferred: bool = False
+    companions: frozenset[str] = frozenset()
+    deployed_as: frozenset[str] = frozenset()
 
     @property
     def commit(self) -> str:
-        """The commit of the build under test as the user gave it, or an empty string."""
+        """The commit of the build under test as it was given or inferred, or an empty string."""
         return self.pairs.get("commit", "")
+
+    @property
+    def given_commit(self) -> str:
+        """The commit that the user gave, or an empty string."""
+        return "" if self.inferred else self.commit
 
     @property
     def all_digests(self) -> tuple[str, ...]:
@@ -123,16 +145,34 @@ class Subject(Struct, frozen=True, kw_only=True):
 
         By digest, a pass matches only if all binaries of all runs that recorded any belong to the build. Any other result
         matches if a single run's binaries do, so that a run that died before deployment cannot hide a failure. A failure
-        also matches if a run deployed the whole build beside other programs, such as a load generator.
+        also matches if a run deployed the build beside other programs, such as a load generator.
         """
         if match == "commit":
             result_commit = result.subject.get("commit", "")
             return self._matches_commit(result_commit) or (result.verdict == "fail" and self.matches_movable_name(result))
-        deployed = (set(run.binaries.values()) for run in result.runs)
-        if result.verdict == "fail" and self.known(match) and any(one.issuperset(self.all_digests) for one in deployed):
+        if result.verdict == "fail" and self.ran_beside_others(result):
             return True
         own = [self._owns_binaries(run.binaries) for run in result.runs if run.binaries]
         return bool(own) and all(own) if result.verdict == "pass" else any(own)
+
+    def ran_beside_others(self, result: PastScenario, *, replacing: bool = False) -> bool:
+        """Return whether a run deployed the whole build, or a part of it and otherwise only clients and dependencies.
+
+        Another version of one of the build's programs makes a different build. ``replacing`` allows that for the clients and
+        dependencies whose digests were given by name.
+        """
+        taken = self.deployed_as.difference(self.members) if replacing else self.deployed_as.union(self.members)
+        for binaries in (run.binaries for run in result.runs if self.known("digest")):
+            others = self.other_programs(binaries).keys()
+            if set(self.all_digests) <= set(binaries.values()) or (
+                others < binaries.keys() and others <= self.companions - taken
+            ):
+                return True
+        return False
+
+    def other_programs(self, binaries: Mapping[str, str]) -> dict[str, str]:
+        """Return the deployed digests, by member, that do not belong to this build."""
+        return {name: digest for name, digest in binaries.items() if not self._owns_binaries({name: digest})}
 
     def matches_movable_name(self, result: PastScenario) -> bool:
         """Return whether a result is stored under a git name, such as a tag, that now points to this build's commit.

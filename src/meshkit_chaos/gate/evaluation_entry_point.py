@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import cache
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.companion_programs import with_companions
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.deployed_settings_check import check_run_settings
 from meshkit_chaos.gate.evidence_collection import gather_evidence, tested_branches
@@ -45,8 +46,9 @@ def evaluate_gate(
     if sources is not None:
         sources = replace(sources, recorded=cache(sources.recorded), findings=cache(sources.findings))
         branch = next(iter(candidate_branches(evidence, policy, subject)), "")
-        if (files := sources.files(branch)) is not None:
-            # The first pass found the build's branch.
+        subject = with_companions(subject, evidence, sources) if evidence.sharing else subject
+        if (files := sources.files(branch)) is not None or subject.companions:
+            # The first pass found the build's branch, and the programs that ran beside it.
             evidence = gather_evidence(reader, policy, subject, now=now, files=files, later_labels=sources.later_labels)
         evidence = with_environment_files(evidence, sources)
         evidence = check_run_settings(evidence, policy, sources)

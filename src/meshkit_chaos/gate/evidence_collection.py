@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.candidate_build_matching import MIN_HASH_LENGTH, Subject
+from meshkit_chaos.gate.candidate_build_matching import MIN_HASH_LENGTH, Subject, short_branch
 from meshkit_chaos.gate.failed_night_counts import first_night_start
 from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure, find_attributed_failures, results_under_id
 from meshkit_chaos.gate.intermittent_fix_confirmation import DEFAULT_FAILURE_LIMIT, results_with_offsets
@@ -125,6 +125,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """By scenario, why a pass that was recorded for the build tested another commit's settings."""
     other_settings: tuple[str, ...] = ()
     """Notes on runs that count, although their settings differ from the build's environment file."""
+    sharing: tuple[PastScenario, ...] = ()
+    """With ``match: digest``, the other results that deployed some of the build's binaries, newest first."""
 
 
 def gather_evidence(
@@ -160,13 +162,14 @@ def gather_evidence(
     selections = tuple(
         SelectedScenarios(requirement=one, scenarios=_add_trunk_selection(one, ids, files, renamed)) for one, ids in selected
     )
-    scenarios = tuple(dict.fromkeys(name for one in selections for name in one.scenarios))
-    if files:  # the build may have run a scenario under another id
-        scenarios = _with_other_ids(scenarios, renamed)
+    # With scenario files from git, the build may have run a scenario under another id.
+    scenarios = _with_other_ids((name for one in selections for name in one.scenarios), renamed if files else {})
     names = {name: renamed[name] for name in scenarios if name in renamed}
     ids = _with_other_ids(scenarios, names)
     failing = (*_load_recent_failures(reader, policy, ids, now=now), *(one for one in every_failure if one.scenario in ids))
-    found = _load_build_results(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now)
+    found, sharing = _load_build_results(
+        reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now
+    )
     found = tuple(with_required_tolerance(one, files, renamed.get(one.scenario, ())) for one in found)
     tested = _group_by_scenario(one for one in found if one.counts)
     against = find_attributed_failures(subject, policy.match, found=found, pruned=all_pruned, failing=failing, names=names)
@@ -193,6 +196,7 @@ def gather_evidence(
         nights=_load_recent_nights(reader, selections, names, now=now),
         names=names,
         files=files,
+        sharing=sharing,
         failures=(*failures, *(every_failure or failing)),
         lost_shards=_find_lost_shards(by_commit, files),
         unpinned={one.scenario: one for one in by_name if one.verdict == "pass" and subject.matches_movable_name(one)},
@@ -242,10 +246,10 @@ def tested_branches(evidence: Evidence, policy: Policy, subject: Subject) -> tup
     """
     found = (one for held in (evidence.tested, evidence.set_aside) for results in held.values() for one in results)
     by_digest = policy.match == "digest"
-    own = (one for one in found if not (by_digest and subject.commit and is_of_other_commit(one, policy, subject)))
+    own = (one for one in found if not (by_digest and subject.given_commit and is_of_other_commit(one, policy, subject)))
     newest = sorted(own, key=lambda one: one.at, reverse=True)
     names = dict.fromkeys(name for one in newest if (name := one.subject.get("branch")))
-    return tuple(names if subject.commit else sorted(names, key=lambda name: name not in policy.default_branches))
+    return tuple(names if subject.given_commit else sorted(names, key=lambda name: name not in policy.default_branches))
 
 
 def _with_other_ids(scenarios: Iterable[str], names: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
@@ -386,7 +390,7 @@ def _load_digest_failures(
 
 def is_of_other_commit(result: PastScenario, policy: Policy, subject: Subject) -> bool:
     """Return whether a result that matches the build by digest is known to come from another commit."""
-    if subject.commit and result.subject.get("commit"):
+    if subject.given_commit and result.subject.get("commit"):
         return not subject.tested_by(result, "commit")
     return is_on_other_unprotected_branch(result, policy, subject)
 
@@ -394,7 +398,9 @@ def is_of_other_commit(result: PastScenario, policy: Policy, subject: Subject) -
 def is_on_other_unprotected_branch(result: PastScenario, policy: Policy, subject: Subject) -> bool:
     """Return whether a result's ``branch`` label names a branch that is neither protected nor the build's."""
     branch = result.subject.get("branch", "")
-    return branch not in ("", subject.pairs.get("branch")) and not policy.protects(branch)
+    return branch not in ("", subject.pairs.get("branch")) and not (
+        policy.protects(branch) or policy.protects(short_branch(branch))
+    )
 
 
 def _find_unknown_scenarios(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:
@@ -434,8 +440,8 @@ def _load_build_results(
     failing: tuple[PastScenario, ...],
     scenarios: tuple[str, ...],
     now: int,
-) -> tuple[PastScenario, ...]:
-    """Load the scenario results that tested the build, including those marked as invalid.
+) -> tuple[tuple[PastScenario, ...], tuple[PastScenario, ...]]:
+    """Load the results that tested the build, including those marked as invalid, and those that share only some binaries.
 
     A result without runs has no binaries to match, so it belongs to the build whose invocation planned that scenario.
     """
@@ -448,11 +454,13 @@ def _load_build_results(
         candidates |= {(one.invocation, one.scenario): one for one in (*recent, *failing)}
     own = {one.invocation for one in candidates.values() if subject.tested_by(one, policy.match)}
     announced = {one.invocation for one in by_commit} | own
-    return tuple(
-        one
-        for one in candidates.values()
-        if subject.tested_by(one, policy.match) or (not one.runs and one.invocation in announced)
-    )
+    found, sharing = [], []
+    for one in candidates.values():
+        if subject.tested_by(one, policy.match) or (not one.runs and one.invocation in announced):
+            found.append(one)
+        elif policy.match == "digest" and any(subject.other_programs(run.binaries) != run.binaries for run in one.runs):
+            sharing.append(one)
+    return tuple(found), tuple(sorted(sharing, key=lambda one: one.at, reverse=True))
 
 
 def _find_vanished_results(

@@ -57,7 +57,7 @@ def check_override(
 
 def _check_source(entry: Override, file: Overrides, subject: Subject) -> OverrideRejection | None:
     """Reject a gate override that was read from the commit under test, an unprotected branch or an incomplete clone."""
-    if _is_commit_under_test(file.commit.strip().lower(), subject):
+    if not subject.inferred and _is_commit_under_test(file.commit.strip().lower(), subject):
         other = "" if subject.matches_labels(entry.subject) else f"it is for {_format_labels(entry.subject)}, and "
         return OverrideRejection("tested-commit", f"{other}it was read from the commit under test, {file.commit}")
     if file.instead or not file.is_approved(entry):

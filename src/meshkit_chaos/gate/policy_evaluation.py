@@ -96,7 +96,7 @@ def decide(
         exit_code=exit_code,
         sentence=_summarise_decision(items, blocking),
         at=now,
-        subject=subject.pairs,
+        subject={key: value for key, value in subject.pairs.items() if not (subject.inferred and key == "commit")},
         digests={**subject.members, **{f"file-{number}": digest for number, digest in enumerate(subject.digests, 1)}},
         match=policy.match,
         policy=policy.path,
@@ -110,6 +110,7 @@ def decide(
             *clean_checkout_notes(blocking),
             *evidence.other_settings,
             *_other_commit_notes(policy, evidence, subject),
+            *_rebuild_notes(policy, evidence, subject),
             *_skipped_check_notes(evidence),
             *_unselected_failure_notes(policy, evidence, subject),
             *_false_alarm_notes(policy, items),
@@ -260,6 +261,7 @@ def _evaluate_requirement(
         yield _requirement_item(requirement, "too-few-scenarios", sentence, remedy=remedy)
     for scenario in selection.scenarios:
         required = build_required_scenario(requirement, scenario, evidence, now=now, subject=tracker.subject)
+        required = replace(required, by_digest=policy.match == "digest")
         item = evaluate_scenario(tracker.apply(required, policy), evidence, policy)
         tracker.used |= set(item.overrides)
         if (
@@ -296,8 +298,8 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
         yield _policy_item(
             "no-objective", sentence, remedy="pass the location of the bundles with --artifacts, or run the scenario again"
         )
-    if never := _undeployed_digests(evidence, policy, subject):
-        sentence = f"no run of this build deployed the binary {format_list(digest[:12] for digest in never)}"
+    if never := _undeployed_digests(evidence, policy, subject, now=now):
+        sentence = f"no run that counts for this build deployed the binary {format_list(digest[:12] for digest in never)}"
         yield _policy_item("other-subject", sentence, remedy="test that binary, or remove its --digest")
     selecting = any(selects_by_filter(one) for one in policy.requirements if one.mode == "blocking")
     needs_files = selecting or any(_lacks_definition(name, evidence) for name in required)
@@ -356,14 +358,20 @@ def _untested_module_remedy(module: str, policy: Policy, evidence: Evidence) -> 
     return f"{checkout}, run a scenario that covers {module}{where}, and import the results: {command}"
 
 
-def _undeployed_digests(evidence: Evidence, policy: Policy, subject: Subject) -> list[str]:
+def _undeployed_digests(evidence: Evidence, policy: Policy, subject: Subject, *, now: int) -> list[str]:
     """Return the build's binary digests that none of its runs deployed.
 
-    A result matches the build if all its binaries belong to the build, so the build can still have untested binaries.
+    A result matches the build if all its binaries belong to the build, so the build can still have untested binaries. A
+    result from another environment class is no test of a binary, and neither is an undecided result that was replaced.
     """
-    runs = [run for results in evidence.tested.values() for result in results for run in result.runs]
+    cases = (
+        build_required_scenario(selection.requirement, name, evidence, now=now, subject=subject)
+        for selection in (evidence.selections if policy.match == "digest" else ())
+        for name in selection.scenarios
+    )
+    runs = [run for case in cases for result in case.current_results for run in result.runs]
     deployed = {digest for run in runs for digest in (*run.binaries.values(), *(one.digest for one in run.executables))}
-    return [one for one in subject.all_digests if one not in deployed] if policy.match == "digest" and deployed else []
+    return [one for one in subject.all_digests if one not in deployed] if deployed else []
 
 
 def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) -> Item:
@@ -488,12 +496,25 @@ def _limit_source_notes(evidence: Evidence) -> Iterable[str]:
 
 
 def _other_commit_notes(policy: Policy, evidence: Evidence, subject: Subject) -> Iterable[str]:
-    """Yield a remark that names the scenarios which tested the build's binaries only under other commits."""
-    if policy.match != "digest" or not subject.commit:
+    """Yield a remark that names an inferred commit, or the scenarios that tested the binaries only under other commits."""
+    if subject.inferred:
+        yield f"the binaries ran at commit {subject.commit[:12]}; to release them from another, pass --subject commit=HASH"
+    if policy.match != "digest" or not subject.given_commit:
         return
     labelled = {name: [one for one in results if one.subject.get("commit")] for name, results in evidence.tested.items()}
     if names := [name for name, ones in labelled.items() if ones and not any(subject.tested_by(one, "commit") for one in ones)]:
         yield f"{format_list(names)} ran only with the same binaries at other commits, whose settings may differ"
+
+
+def _rebuild_notes(policy: Policy, evidence: Evidence, subject: Subject) -> Iterable[str]:
+    """Yield a remark on the failures of other binaries from the build's commit, because a rebuild may have hidden a bug."""
+    if policy.match != "digest":
+        return
+    commits = {one.subject.get("commit") for results in evidence.tested.values() for one in results} - {None}
+    counted = {one.result.invocation for failures in evidence.against.values() for one in failures}
+    others = (one for one in evidence.failures if one.invocation not in counted and not subject.tested_by(one, "digest"))
+    if names := sorted({one.scenario for one in others if one.subject.get("commit") in commits and not one.simulated}):
+        yield f"{format_list(names)} failed at the same commit with other binaries, which does not count with `match: digest`"
 
 
 def _skipped_check_notes(evidence: Evidence) -> Iterable[str]:

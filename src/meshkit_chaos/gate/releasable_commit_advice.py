@@ -26,7 +26,7 @@ def with_releasable_commit(
 
     The two commits must differ only in the overrides ``file``, as they do after an override was merged.
     """
-    if decision.open or not subject.commit:
+    if decision.open or not subject.given_commit:
         return decision
     current = (entry for entry in reversed(overrides.entries) if entry.expires > decision.at)
     for commit in list(dict.fromkeys(entry.subject.get("commit", "") for entry in current))[:_MAX_CANDIDATES]:

@@ -85,12 +85,10 @@ class Gate(Struct, frozen=True, kw_only=True):
             found = evaluate_gate(reader, policy, known, now, overrides, checked=checked, sources=scenarios)
             return apply_unindexed_files(missing, found, policy, known, history.store)
 
+        subject = subject if subject.commit else _with_tested_commit(subject, reader, policy, now=now)
         decision = with_releasable_commit(
             decide_for(subject), subject, overrides, self.overrides or Path(OVERRIDES), decide_for
         )
-        if decision.open and not subject.commit and (commit := _find_branch_commit(decision, reader)):
-            of_commit = decide_for(structs.replace(subject, pairs={**subject.pairs, "commit": commit}))
-            decision = decision if of_commit.open else of_commit
         if log.problems:
             sentence = f"the gate log was altered, so no decision can be added to it: {log.problems[0]}"
             decision = structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)
@@ -119,17 +117,23 @@ class Gate(Struct, frozen=True, kw_only=True):
         return with_review_status(overrides, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
 
 
-def _find_branch_commit(decision: Decision, reader: HistoryReader) -> str:
-    """Return the commit at which a build's binaries were tested, unless they belong to the default branch.
+def _with_tested_commit(subject: Subject, reader: HistoryReader, policy: Policy, *, now: int) -> Subject:
+    """Return a build that has only digests with the latest commit at which they ran, preferably on the build's branch.
 
-    Only that commit shows which scenarios its branch added. The result is empty if git does not know the commit.
+    Only a commit shows which branch a build is really on, which scenarios it added, and which fixes it has.
     """
-    from meshkit_chaos.gate.commit_name_resolution import full_hash  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.candidate_build_matching import commit_hash_of  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.commit_name_resolution import commit_date  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.evidence_collection import gather_evidence, tested_branches  # noqa: PLC0415  # start-up time
 
-    used = {item.invocation for item in decision.items}
-    tested = (one for one in reader.invocations() if one.invocation in used) if not decision.default_branch else ()
-    commits = (one.subject.get("commit", "") for one in tested if one.subject.get("branch", "") == decision.branch)
-    return next(filter(None, (full_hash(commit, Path()) for commit in commits)), "")
+    evidence = gather_evidence(reader, policy, subject, now=now)
+    branch = subject.with_resolved_branch(tested_branches(evidence, policy, subject)).branch
+    found = (one for results in (*evidence.tested.values(), *evidence.set_aside.values()) for one in results)
+    results = sorted(filter(commit_hash_of, found), key=lambda one: one.at, reverse=True)
+    on_branch = [one for one in results if one.subject.get("branch", "") == branch]
+    commits = dict.fromkeys(map(commit_hash_of, on_branch or results))
+    commit = max(commits, key=lambda one: commit_date(one, Path()), default="")
+    return structs.replace(subject, pairs=subject.pairs | {"commit": commit}, inferred=True) if commit else subject
 
 
 def locate_build(
@@ -156,6 +160,10 @@ def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str,
     if not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
+    if policy.match == "commit" and subject.all_digests:
+        logger.warning(
+            "warning: the policy has `match: commit`, so the gate does not check that --digest names a tested binary"
+        )
     with read_history(history, artifacts=artifacts) as opened:
         if not isinstance(opened, ReadOnlyHistory):  # a plain history is always the first project
             reject_renamed_repository(history, artifacts=artifacts)

@@ -22,7 +22,7 @@ from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.text_formatting import format_duration
+from meshkit_chaos.text_formatting import format_duration, format_list
 
 _ROUNDING_NS: Final = 10**7
 """Accepted times are rounded up to hundredths of a second."""
@@ -137,7 +137,7 @@ def _restore_and_run(case: RequiredScenario, extra: Sequence[str], cluster: str,
     """Build that command with the id that the restored file has, which may differ from the id that the build ran."""
     required = replace(case, scenario=case.defined.scenario.id) if case.defined is not None else case
     return " && ".join(
-        [*_restore_commands(_restore_plan_for(case, cluster)), _format_run_command(required, extra, cluster, runs)]
+        [*restore_commands(_restore_plan_for(case, cluster)), _format_run_command(required, extra, cluster, runs)]
     )
 
 
@@ -166,12 +166,43 @@ def with_environment_step(item: Item, case: RequiredScenario) -> Item:
     They are needed if the build's own environment file or scripts lack something that the scenario needs.
     """
     planned = (_restore_plan_for(case, cluster) for cluster in ("", *case.requirement.clusters))
-    restored = (one for one in planned if one and any(line.startswith(tuple(_restore_commands(one))) for line in item.commands))
+    restored = (one for one in planned if one and any(line.startswith(tuple(restore_commands(one))) for line in item.commands))
     steps = dict.fromkeys(step for one in restored for step in _manual_steps(one))
     if not steps or item.remedy.startswith(_MANUAL_STEPS_PREFIX):
         return item
     remedy = f"{_MANUAL_STEPS_PREFIX}{', and '.join(steps)}, without committing; then {item.remedy}"
     return structs.replace(item, remedy=remedy)
+
+
+def with_digest_steps(item: Item, case: RequiredScenario) -> Item:
+    """Prefix the advice to run a scenario with what makes that run count for a build that is identified by its digests."""
+    needs_run = any(_run_target(line) is not None for line in item.commands)
+    needs_run = needs_run or item.code in ("other-subject", "other-class", "missing")
+    if not case.by_digest or not needs_run or case.vanished:
+        return item
+    deploy = "put the binaries that you release where the environment file expects them, without rebuilding them; then "
+    if item.eased and case.defined is not None and not case.subject.aliases:  # the build's own files are unknown
+        deploy = f"in a checkout of commit {case.defined.commit[:12]}, {deploy}"
+    remedy = item.remedy.replace("first ", f"first {deploy}", 1) if item.verdict == "fail" else deploy + item.remedy
+    return structs.replace(item, remedy=_other_programs_advice(case) + remedy)
+
+
+def _other_programs_advice(case: RequiredScenario) -> str:
+    """Return the start of the remedy if the newest run of the binaries had other programs, whose digests were not given."""
+    build = case.subject
+    for result in case.sharing:
+        is_replaced = any(one.at > result.at and cluster_of(one) == cluster_of(result) for one in case.own)
+        others = {name: digest for run in result.runs for name, digest in build.other_programs(run.binaries).items()}
+        if not is_replaced and all(others.values()) and build.ran_beside_others(result, replacing=True):
+            options = " ".join(f"--digest {name}={digest}" for name, digest in others.items())
+            advice = (
+                f"a run of this build also deployed other programs, as {format_list(others)}: check the gate again with "
+                f"{options}, but use --digest FILE for any of them that you release"
+            )
+            if given := [name for name in others if name in build.members]:
+                advice += f" (drop your --digest for {format_list(given)}, or pass both programs as files if both are in use)"
+            return f"{advice}; otherwise "
+    return ""
 
 
 def _manual_steps(defined: DefinedScenario) -> Iterator[str]:
@@ -226,7 +257,8 @@ def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
 def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: str, runs: int) -> str:
     """Build the ``meshkit-chaos run`` command for a required scenario, with its repeats and subject labels."""
     context, defined = _rerun_context(case, cluster), case.defined
-    planned = defined.scenario.repeats.up_to if defined is not None else 1  # fewer repeats would be less strict
+    # A scenario stops after this many passes, and fewer would be less strict.
+    planned = defined.scenario.repeats.up_to - defined.scenario.repeats.fail_at + 1 if defined is not None else 1
     if not extra and (runs := runs or case.requirement.runs) > planned:
         extra = ("--repeat", str(runs))
     if defined is not None and not context.environment and not defined.environment:
@@ -234,11 +266,13 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
     elif defined is not None and not context.environment and defined.own_environment not in ("", defined.environment):
         extra = ("--env", defined.own_environment, *extra)
     # A checkout may still hold another commit's binary. A build that is identified by its digest must not be rebuilt.
-    planned_run, by_digest = _restore_plan_for(case, cluster), bool(case.subject.digests or case.subject.members)
+    planned_run = _restore_plan_for(case, cluster)
     if planned_run is not None and planned_run.runs_commands:  # the run whose options are copied may have had none
         context = allowing_commands(context)
-    builds = planned_run is not None and planned_run.builds and not by_digest
-    if (context.built_from or builds) and defined is not None and not context.environment:  # build what the run will deploy
+    builds = planned_run is not None and planned_run.builds
+    if case.by_digest:
+        context = structs.replace(context, built_from="")
+    elif (context.built_from or builds) and defined is not None and not context.environment:  # build what the run will deploy
         context = structs.replace(context, built_from=defined.own_environment or defined.environment or "…")
     elif builds and planned_run is not None and planned_run.environment == context.environment:
         context = structs.replace(context, built_from=context.built_from or context.environment)
@@ -264,7 +298,7 @@ def _pick_template(case: RequiredScenario, cluster: str) -> PastScenario | None:
     return templates[0]
 
 
-def _restore_commands(defined: DefinedScenario | None) -> list[str]:
+def restore_commands(defined: DefinedScenario | None) -> list[str]:
     """Return the commands that fetch a scenario's files, or an empty list if none is needed."""
     if defined is None or not defined.restore:
         return []
@@ -276,7 +310,8 @@ def _format_override_command(case: RequiredScenario, objectives: Sequence[str], 
     """Build a ``gate override`` command for the build. ``accept_option`` is ``--within …`` or ``--failing-runs …``."""
     subject = case.subject
     digest = ",".join(subject.all_digests) or "…"  # later builds may share some
-    pairs = {"commit": subject.commit} if subject.commit else {"digest": digest}
+    pairs = {"commit": subject.commit} if subject.given_commit else {}
+    pairs |= {"digest": digest} if case.by_digest or not pairs else {}  # a rebuild of the commit is another build
     pairs |= {"branch": case.branch} if case.branch else {}
     second = "" if case.renewed.isdisjoint(objectives) else " --second-approver …"
     names, build = shlex.join((case.scenario, *objectives)), shlex.join(subject_options(pairs))

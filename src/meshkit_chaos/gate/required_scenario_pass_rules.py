@@ -84,6 +84,10 @@ class RequiredScenario:
     """The newest results under the scenario's other ids. They show how it is tested in each cluster."""
     misplaced: str = ""
     """Why a pass that was recorded for the build tested another commit's settings."""
+    by_digest: bool = False
+    """Whether the policy has ``match: digest``."""
+    sharing: tuple[PastScenario, ...] = ()
+    """See ``Evidence``."""
 
     @property
     def command_templates(self) -> tuple[PastScenario, ...]:
@@ -172,6 +176,7 @@ def build_required_scenario(
         last_file = next((definition.file for definition in variants if definition.produced(own[0])), last_file)
     defined = evidence.files.find(evidence.stands_for.get(scenario, scenario), file=last_file) if evidence.files else None
     defined = defined or evidence.deleted.get(scenario)
+    ids = (scenario, *evidence.names.get(scenario, ()))
     return RequiredScenario(
         requirement=requirement,
         scenario=scenario,
@@ -194,6 +199,7 @@ def build_required_scenario(
         siblings=_find_siblings(scenario, defined, evidence),
         weaker=frozenset(invocation for invocation, name in evidence.weaker if name == scenario),
         subject=subject,
+        sharing=tuple(one for one in evidence.sharing if one.scenario in ids and in_required_class(requirement, one)),
         environment_paths=evidence.environment_paths,
         with_env_option=evidence.with_env_option,
         misplaced=evidence.misplaced.get(scenario, ""),

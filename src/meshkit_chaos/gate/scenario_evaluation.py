@@ -35,6 +35,7 @@ from meshkit_chaos.gate.remedy_commands import (
     restore_and_run_command,
     time_override_command,
     was_run_in,
+    with_digest_steps,
     with_environment_step,
 )
 from meshkit_chaos.gate.required_scenario_pass_rules import (
@@ -58,9 +59,7 @@ from meshkit_chaos.text_formatting import format_count, format_list
 
 _CLASS_WITH_SUFFIX: Final = re.compile(r"[*?\[]|-[0-9a-f]+$")
 _FIX_REMEDY: Final = "fix it and test the new build"
-_OVERRIDE_REMEDY: Final = (
-    "accept the result with an override, merge the override{}, and release this commit rather than the merge commit"
-)
+_UNTIL_ENOUGH: Final = "; the command stops at a failed run, so repeat it until there are enough runs"
 _RERUN_REMEDY: Final = "run it for this build, and import the results"
 
 
@@ -83,7 +82,7 @@ def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy
         item = _with_remaining_runs(item, case, unpassed) if item.commands else item
     else:
         item = apply_nightly_overrides(_check_regression(case, evidence, policy), case)
-    item = with_environment_step(item, case)
+    item = with_digest_steps(with_environment_step(item, case), case)
     first_bad, last_good = find_streak_bounds(replace(case, trail=trail), item.code)
     newest = case.newest
     return _with_result_details(item, case, newest, first_bad=first_bad, last_good=last_good)
@@ -108,7 +107,7 @@ def _with_remaining_runs(item: Item, case: RequiredScenario, unpassed: dict[str,
     if commands:
         remedy += f"; this build also needs further runs: {'; and '.join(commands)}"
     if new := [name for name in unpassed if not was_run_in(case, name)]:
-        remedy += f"; also run it {_in_new_clusters(new)}"
+        remedy += f"; also run it {_in_new_clusters(new)}{_repeat_advice(case)}"
     return structs.replace(item, remedy=remedy, commands=(*item.commands, *commands))
 
 
@@ -192,17 +191,15 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
         last = case.trail[0]
         tested_build = ", ".join(f"{key}={value}" for key, value in last.subject.items()) or "another build"
         tested_build += " in a simulated environment" if last.simulated and not case.requirement.simulated else ""
-        if case.subject.digests or case.subject.members:
-            remedy = f"deploy the binaries that are to be released, {_RERUN_REMEDY}{_each_cluster(case)}"
-            remedy = f"pass a --digest for every member; or {remedy}" if case.subject.members else remedy
-            remedy += "; for a launcher script, pass the --digest of the program that it starts with `exec`"
-            remedy = f"{_other_programs_advice(case)}{remedy}"
+        if case.by_digest:
             sentence = (
                 f"the newest result is for other binaries or another build ({tested_build}), from {format_utc_minute(last.at)}"
             )
             if deployed := dict.fromkeys(digest[:12] for run in last.runs for digest in run.binaries.values()):
                 sentence += f"; it deployed {format_list(deployed)}"
-            return make_item(case, "other-subject", sentence, remedy=case.branch_remedy or remedy)
+            item = _first_run_item(case, "other-subject", sentence, _RERUN_REMEDY)
+            hint = "for a launcher script, pass the --digest of the program that it starts with `exec`"
+            return _replace_item(item, notes=("pass a --digest for every member" if case.subject.members else hint,))
         return _first_run_item(
             case, "other-subject", f"the newest result is for {tested_build}, from {format_utc_minute(last.at)}", _RERUN_REMEDY
         )
@@ -211,18 +208,9 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
     return _first_run_item(case, "missing", f"{where}the history has no result {scope}", _RERUN_REMEDY)
 
 
-def _other_programs_advice(case: RequiredScenario) -> str:
-    """Return the start of the remedy if a run deployed the build's binary beside programs whose digests were not given."""
-    build = case.subject
-    for binaries in (run.binaries for result in case.trail for run in result.runs):
-        others = {name: one for name, one in binaries.items() if one not in build.digests and name not in build.members}
-        if others and all(others.values()) and build.digests and set(build.digests) <= set(binaries.values()):
-            options = " ".join(f"--digest {name}={digest}" for name, digest in others.items())
-            return (
-                f"a run of this binary also deployed other programs, as {format_list(others)}: add --digest FILE for each "
-                f"one that you release, and for the rest, such as a dependency, its part of {options}; otherwise "
-            )
-    return ""
+def _repeat_advice(case: RequiredScenario) -> str:
+    """Return a suffix with the option that makes enough runs, for advice without commands."""
+    return f", and with --repeat {case.requirement.runs}" if case.requirement.runs > 1 else ""
 
 
 def _each_cluster(case: RequiredScenario) -> str:
@@ -269,8 +257,8 @@ def _wrong_class_item(case: RequiredScenario, sentence: str, *, lacks_suffix: bo
         return _first_run_item(case, "other-class", sentence, _RERUN_REMEDY)
     build = shlex.join(subject_options(case.subject.pairs))
     remedy = (
-        f"run it with the --env of an environment whose `class` matches {wanted}, and with {build}; then import the results"
-        f"{_each_cluster(case)}. "
+        f"run it with the --env of an environment whose `class` matches {wanted}, and with {build}{_repeat_advice(case)}; "
+        f"then import the results{_each_cluster(case)}. "
         "It needs this build's settings, so copy the build's own environment file, and change only its `class` and what that "
         "class stands for, such as the number of members"
     )
@@ -288,7 +276,7 @@ def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remed
         return make_item(case, code, sentence, remedy=case.branch_remedy)
     commands = [restore_and_run_command(case, name) for name in case.requirement.clusters if was_run_in(case, name)]
     if new := [name for name in case.requirement.clusters if not was_run_in(case, name)]:
-        remedy = f"run it for this build {_in_new_clusters(new)}"
+        remedy = f"run it for this build {_in_new_clusters(new)}{_repeat_advice(case)}"
         remedy += ", and import the results"
         remedy += " (if the build lacks that file, give a copy of it the settings of the build's own)" * bool(case.misplaced)
         remedy += "; and in the other clusters" if commands else ""
@@ -355,15 +343,42 @@ def _check_failures(case: RequiredScenario) -> Item | None:
             if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs a result for this build, first {_RERUN_REMEDY}"
                 return make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
-            commands = _override_commands_for_failures(case) if bad else []
-            remedy = (
-                f"{_FIX_REMEDY}, or {_OVERRIDE_REMEDY.format(case.merge_into and f' into {case.merge_into}')}"
-                if commands
-                else _FIX_REMEDY
-            )
-            item = make_item(case, "failed", sentence, remedy=remedy, commands=commands, verdict="fail")
-            return _replace_item(item, notes=tuple(earlier_time_notes(case)) if commands else ())
+            return _override_item(case, result, sentence, objectives=bad)
     return None
+
+
+def _override_item(case: RequiredScenario, result: PastScenario, sentence: str, *, objectives: list[str]) -> Item:
+    """Build the gate check for a result that failed these objectives, with the way to an override if there is one."""
+    if not objectives or not (commands := _override_commands_for_failures(case)):
+        return make_item(case, "failed", sentence, remedy=_FIX_REMEDY, verdict="fail")
+    notes = tuple(_other_commit_notes(case, result, objectives))
+    done = sum(len(one.runs) for one in case.without_weaker_runs(case.current_results) if _is_fresh(case, one))
+    if 0 < done < (needed := case.requirement.runs):  # a later run may take longer than an override written now accepts
+        remedy = f"{_FIX_REMEDY}; or, because an override needs {needed} runs, first {_RERUN_REMEDY}{_UNTIL_ENOUGH}"
+        commands = [rerun_command(case, runs=needed - done)]
+    else:
+        remedy = f"{_FIX_REMEDY}, or accept the result with an override, merge the override"
+        remedy += case.merge_into and f" into {case.merge_into}"
+        remedy += (
+            f", and release {'this commit rather than the merge commit' if case.subject.given_commit else 'these binaries'}"
+        )
+        notes += tuple(earlier_time_notes(case))
+    return _replace_item(make_item(case, "failed", sentence, remedy=remedy, commands=commands, verdict="fail"), notes=notes)
+
+
+def _other_commit_notes(case: RequiredScenario, result: PastScenario, objectives: list[str]) -> Iterator[str]:
+    """Yield remarks that explain why a failure counts although another commit, or another version of the scenario, had it."""
+    if case.subject.given_commit and case.subject.tested_by(result, "commit"):
+        return
+    labels = ", ".join(f"{key}={result.subject[key]}" for key in ("commit", "branch") if key in result.subject)
+    if case.by_digest and labels:
+        yield f"these binaries failed in a run with {labels}"
+    required = {one.id for variant in case.variants for one in variant.scenario.objectives}
+    if required and (extra := [name for name in objectives if name not in required]):
+        yield (
+            f"the required scenario has no objective {format_list(extra)}, but a failure of the same binaries counts even if "
+            "its branch is never merged; if the objective was a mistake, accept the failure with an override"
+        )
 
 
 def _find_unmeasured_result(case: RequiredScenario, objectives: list[str]) -> PastScenario | None:
@@ -494,8 +509,9 @@ def _check_age_and_run_count(case: RequiredScenario) -> Item | None:
         accepted = f" or {'was' if passed == 1 else 'were'} accepted" if case.waivers else ""
         sentence = f"{format_count(passed, 'run')} passed{accepted}; {case.requirement.runs} are required"
         sentence += "; earlier runs were less strict, and do not count" if len(counting) < len(fresh) else ""
-        command = rerun_command(case, runs=case.requirement.runs - passed)
-        remedy = "run it more times for this build"
+        # Less strict runs stop counting once the required scenario has run.
+        command = rerun_command(case, runs=case.requirement.runs - (0 if _check_strictness(case) else passed))
+        remedy = "run it more times for this build" + (_UNTIL_ENOUGH if case.waivers else "")
         return make_item(case, "too-few-runs", sentence, remedy=remedy, commands=[command], verdict="pass")
     return None
 
@@ -603,6 +619,7 @@ def _missing_clusters_item(case: RequiredScenario, by_cluster: dict[str, Item]) 
     wanted = case.requirement.environment_class
     where = f"there, in an environment whose `class` matches {wanted}" if wanted else "there"
     options = "" if by_cluster[first].commands else f", with that cluster's --env and --subject cluster={first}"
+    options += _repeat_advice(case) if options else ""
     remedy = f"run it for this build {where}{options}, and import the results{misspelt}"
     remedy = by_cluster[first].remedy or ": ".join((remedy, *by_cluster[first].commands))
     return structs.replace(by_cluster[first], sentence=f"cluster {first}: {by_cluster[first].sentence}{also}", remedy=remedy)

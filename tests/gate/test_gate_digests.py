@@ -1,0 +1,110 @@
+"""Tests of ``match: digest`` with clients, dependencies and rebuilds."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from gate_builders import NOW, SUBJECT, make_history, make_policy, make_result, make_run
+from in_process_cli import command
+from msgspec import structs
+from real_repository import imported_run, start_repository
+
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.history.data_model import RecordedScenarios, RunContext
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+
+ENVIRONMENT = b"""version: 1
+name: lab
+kind: process
+members: {count: 1, name: node}
+command: [/opt/meshd]
+dependencies: [{name: store, command: [/opt/store]}]
+clients: [{name: load, command: [/opt/load]}]
+"""
+
+
+def ran(verdict, hours, binaries, *, declared="", **details):
+    """Build a result that deployed these binaries. Each digest is one letter."""
+    facts = tuple(BinaryFacts(path=one, digest=one, size=1, format="elf", binary_class="native") for one in declared)
+    return make_result(verdict, hours=hours, runs=(make_run(verdict, binaries=binaries, executables=facts),), **details)
+
+
+def check(digests, *results, match="digest", **members):
+    environments = {"leader-killed": load_environment(ENVIRONMENT, path="lab.yaml").value}
+    sources = ScenarioSources(lambda _: RecordedScenarios(file="s.yaml", scenarios={}, environments=environments))
+    policy, build = structs.replace(make_policy(), match=match), structs.replace(SUBJECT, digests=(*digests,), members=members)
+    return evaluate_gate(make_history(*results), policy, build, NOW, Overrides(), sources=sources)
+
+
+@pytest.mark.parametrize(
+    ("failed", "declared", "opens"),
+    [
+        ({"node": "a", "load": "l"}, "", False),
+        ({"renamed": "a", "load": "l"}, "", False),
+        ({"node": "a", "load": "l"}, "al", True),
+        ({"node": "a", "store": "t"}, "", True),
+        ({"renamed": "b", "store": "s"}, "", True),
+    ],
+)
+def test_adding_a_dependency_does_not_hide_a_failure_under_load(failed, declared, opens):
+    """Only another version of a program, or another declared binary, makes a different build."""
+    results = ran("fail", 3, failed, declared=declared), ran("pass", 1, {"node": "a", "store": "s"})
+    assert check("as", *results).open == check("a", *results, store="s").open == opens
+
+
+@pytest.mark.parametrize(
+    ("given", "deployed", "suggested"),
+    [
+        ({}, {"node": "a", "store": "s"}, {"store": "s"}),
+        ({"load": "l"}, {"node": "a", "store": "s"}, {"store": "s"}),
+        ({"store": "t"}, {"node": "a", "store": "s"}, {"store": "s"}),
+        ({"store": "s"}, {"node": "b", "store": "s"}, {}),
+    ],
+)
+def test_the_advice_names_a_new_dependency_after_an_older_result(given, deployed, suggested):
+    """The older pass is stale. The digest of another build's server is never suggested."""
+    results = ran("pass", 100, {"node": "a", **given}), ran("pass", 1, deployed)
+    assert dict(re.findall(r"--digest (\w+)=(\w)", check("a", *results, **given).items[0].remedy)) == suggested
+    assert check("a", *results, **given | suggested).open == bool(suggested)
+
+
+@pytest.mark.parametrize(("verdict", "opens"), [("pass", True), ("inconclusive", False), ("invalid", False)])
+def test_a_binary_needs_a_run_with_a_verdict(verdict, opens):
+    """The other binary's pass replaces the undecided result."""
+    assert check("ab", ran(verdict, 3, {"node": "b"}), ran("pass", 1, {"node": "a"})).open == opens
+
+
+@pytest.mark.parametrize("match", ["commit", "digest"])
+def test_the_advice_keeps_to_the_binaries_that_identify_a_build(match):
+    """With digests, a rerun does not rebuild, and an override does not cover a rebuild."""
+    stale = ran("pass", 100, {"node": "a"}, context=RunContext(built_from="lab.yaml"))
+    rerun, override = (check("a", one, match=match).items[0].commands[0] for one in (stale, ran("fail", 1, {"node": "a"})))
+    assert ("native build" not in rerun) == ("digest=a" in override) == (match == "digest")
+
+
+def test_a_failure_before_a_rebuild_is_noted(golden):
+    """The other binary may be for another platform, so the failure does not block."""
+    decision = check("a", ran("fail", 3, {"node": "b"}), ran("pass", 1, {"node": "a"}))
+    assert decision.open
+    assert decision.notes[-1] == golden
+
+
+@pytest.mark.parametrize("match", ["commit", "digest"])
+@pytest.mark.parametrize(("before", "after"), [("", "a"), ("a", ""), ("a", "a")])
+def test_declaring_binaries_keeps_a_failure(match, before, after):
+    """The program and its settings are the same under both commits."""
+    failed = ran("fail", 3, {"node": "a"}, declared=before, commit="002471e")
+    assert check("a", failed, ran("pass", 1, {"node": "a"}, declared=after), match=match).exit_code == 1
+
+
+def test_a_digest_with_match_commit_gets_a_warning(tmp_path, monkeypatch, golden):
+    """The decision stays the same."""
+    start_repository(tmp_path, monkeypatch)
+    imported_run()
+    ended = command("gate", "check", "--subject", "commit=HEAD", "--digest", "mesh.yaml")
+    assert ended.code == 0
+    assert ended.err == golden

@@ -1,0 +1,31 @@
+"""Tests that one suggested command makes all the runs that a requirement's ``runs`` needs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from life_model import FAST, MESH, POLICY, SLOW
+from real_repository import commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
+
+
+@pytest.mark.parametrize("repeats", ["", "    repeats: {up_to: 3, fail_at: 2}\n"])
+@pytest.mark.parametrize("earlier", ["none", "pass", "weaker", "fail"])
+def test_one_suggested_run_is_enough(tmp_path, monkeypatch, repeats, earlier):
+    """Afterwards the gate is open, or a failure needs only its override."""
+    start_repository(tmp_path, monkeypatch)
+    imported_run()
+    Path("chaos-gate.yaml").write_text(POLICY.replace("id: all", "id: all, runs: 3"))
+    Path("mesh.yaml").write_text(MESH % (SLOW if earlier == "fail" else FAST))
+    write_scenarios("a", more=repeats)
+    build, file = commit_and_push(), Path("chaos-scenarios.yaml")
+    if earlier != "none":
+        imported_run()
+    if earlier == "weaker":
+        file.write_text(file.read_text().replace("hold: 5s", "hold: 6s"))
+        commit_and_push()
+    (line,) = gate_decision(build)["items"][0]["commands"]
+    for _ in range(2 if earlier == "fail" else 1):  # the advice is to repeat a command that fails
+        imported_run(*line.partition("meshkit-chaos run ")[2].partition(" --subject")[0].split(), commit=build)
+    decision = gate_decision(build)
+    assert "gate override" in decision["items"][0]["commands"][0] if earlier == "fail" else decision["open"]
