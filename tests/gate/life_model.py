@@ -114,6 +114,12 @@ class Repository:
         Path("slow-cluster.yaml").write_text((MESH % SLOW).replace("count: 3", "count: 5"))
         self.save(Commit((), (self.new_scenario(), self.new_scenario()), FAST))
 
+    def start(self) -> None:
+        self.run(self.tip, "run", "--subject", f"commit={self.tip}", "--subject", "branch=main")
+
+    def write(self, commit: Commit) -> None:
+        write_files(commit)
+
     def git(self, *words: str) -> str:
         self.log("git", *words)
         return subprocess.run(["git", *words], check=True, capture_output=True, text=True).stdout.strip()
@@ -152,7 +158,7 @@ class Repository:
 
     def save(self, commit: Commit) -> None:
         """Commit to the current branch, and push."""
-        write_files(commit)
+        self.write(commit)
         self.git("add", "-A")
         parents = [word for parent in commit.parents for word in ("-p", parent)]
         name = self.git("commit-tree", self.git("write-tree"), *parents, "-m", f"commit {len(self.life.commits)}")
@@ -322,13 +328,16 @@ class Repository:
             self.wrong(f"dead end: {item['sentence']}; {item['remedy']}")
         self.check_out(home)
 
+    def merge_override(self, line: str) -> None:
+        words = shlex.split(line)[1:]
+        self.check_out("main")
+        self.tool(*(PEOPLE[option] if word == "…" else word for option, word in zip(["", *words], words, strict=False)))
+        self.save(self.next_commit)
+
     def carry_out(self, commit: str, line: str, remedy: str) -> None:
         if " gate override " in line:
-            words = shlex.split(line)[1:]
-            self.check_out("main")
-            self.tool(*(PEOPLE[option] if word == "…" else word for option, word in zip(["", *words], words, strict=False)))
-            self.save(self.next_commit)
-            self.life.accepted.add((commit, self.lineages[words[2]]))
+            self.merge_override(line)
+            self.life.accepted.add((commit, self.lineages[line.split()[3]]))
             return
         self.git("checkout", "-q", "-f", "--detach", commit)
         self.git("clean", "-q", "-f", "-d")
@@ -366,7 +375,7 @@ class Repository:
             self.release()
 
 
-def check_seeds(seeds: range, *, echo: bool = False, advice: bool = True) -> Findings:
+def check_seeds(seeds: range, *, echo: bool = False, advice: bool = True, model: type[Repository] = Repository) -> Findings:
     """Run the model for each seed and return the findings.
 
     Without ``advice``, it checks only that the gate never opens wrongly, which also works with earlier releases.
@@ -382,8 +391,8 @@ def check_seeds(seeds: range, *, echo: bool = False, advice: bool = True) -> Fin
                 patch.chdir(Path(folder, "alpha"))
                 for name, value in variables.items():
                     patch.setenv(name, value)
-                repository = Repository(seed, findings, echo=echo, advice=advice)
-                repository.run(repository.tip, "run", "--subject", f"commit={repository.tip}", "--subject", "branch=main")
+                repository = model(seed, findings, echo=echo, advice=advice)
+                repository.start()
                 try:
                     repository.live()
                 except AssertionError as error:
@@ -391,8 +400,14 @@ def check_seeds(seeds: range, *, echo: bool = False, advice: bool = True) -> Fin
     return findings
 
 
-if __name__ == "__main__":
+def main(model: type[Repository]) -> None:
     numbers = [int(word) for word in sys.argv[1:]]
-    found = check_seeds(range(*numbers) if numbers[1:] else range(numbers[0], numbers[0] + 1), echo=not numbers[1:])
+    found = check_seeds(
+        range(*numbers) if numbers[1:] else range(numbers[0], numbers[0] + 1), echo=not numbers[1:], model=model
+    )
     sys.stdout.write("\n".join([*found.wrong, f"{dict(found.counts)}, wrong: {len(found.wrong)}\n"]))
     sys.exit(bool(found.wrong))
+
+
+if __name__ == "__main__":
+    main(Repository)

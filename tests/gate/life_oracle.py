@@ -26,16 +26,18 @@ class Layout:
     environment_file: str = "mesh.yaml"
     members: int = 3
     second_metric: bool = False
+    store: bool = False
 
 
 @dataclass(frozen=True)
 class Commit:
-    """A commit in the model. ``takes`` is the time that its system needs to recover."""
+    """A commit in the model. ``takes`` is the time that its system needs to recover, and ``sources`` versions two programs."""
 
     parents: tuple[str, ...]
     scenarios: tuple[Scenario, ...]
     takes: int
     layout: Layout = Layout()
+    sources: tuple[int, int] = (0, 0)
 
 
 @dataclass(frozen=True)
@@ -71,9 +73,9 @@ class RepositoryModel:
         return found
 
     def may_release(self, commit: str) -> bool:
-        return any(all(self._proved(commit, one) for one in required) for required in self._requirements(commit))
+        return any(all(self._proved(commit, one) for one in required) for required in self.requirements(commit))
 
-    def _requirements(self, commit: str) -> list[tuple[Scenario, ...]]:
+    def requirements(self, commit: str) -> list[tuple[Scenario, ...]]:
         """Return the scenarios required by each branch that the commit may belong to.
 
         A hotfix belongs only to its release branches.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from digest_model import DigestRepository
 from life_model import check_seeds
 
 QUICK, IN_CI, IN_ALL, AT_A_TIME = 3, 13, 2000, 20
@@ -20,6 +21,16 @@ def seed_batches(start, stop, *marks):
 def test_the_gate_agrees_with_the_oracle_and_has_no_dead_end(seeds):
     """The gate agrees with the oracle for every seed, and each batch includes both decisions and advice that was followed."""
     findings = check_seeds(seeds)
+    assert findings.wrong == []
+    assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts
+
+
+@pytest.mark.parametrize(
+    "seeds", [*seed_batches(0, 2), *seed_batches(2, 6, pytest.mark.slow), *seed_batches(6, 306, pytest.mark.nightly)]
+)
+def test_matching_by_digest_agrees_with_its_oracle_and_has_no_dead_end(seeds):
+    """The same holds for builds that are identified by their binaries."""
+    findings = check_seeds(seeds, model=DigestRepository)
     assert findings.wrong == []
     assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts
 
