@@ -490,3 +490,17 @@ def test_the_previous_nightly_run_is_not_a_manual_run(nightly, manual, word):
     world.night(1, manual)
     summary = next(one for one in run_nightly(world, 2, FAILS) if one.occasion == "summary")
     assert f"(previous nightly run: {word})" in str(summary.message)
+
+
+@pytest.mark.parametrize("name", ["main", "release/1.1"])
+@pytest.mark.parametrize(("first", "second"), [("origin/", "refs/heads/"), ("", "origin/"), ("refs/remotes/origin/", "")])
+def test_spellings_of_a_branch_share_a_ticket(name: str, first: str, second: str) -> None:
+    """The ticket is closed once both clusters have recovered, under either spelling."""
+    world = NotifySimulator(make_routing(more=NIGHTLY))
+    for day in range(5):
+        run_nightly(world, day, FAILS, branch=first + name, cluster="eu")
+        run_nightly(world, day + 0.1, FAILS if day < 2 else PASSES, branch=second + name, cluster="us")
+    assert (len(world.sent("issues", "first-failure")), len(world.sent("issues", "recovered"))) == (1, 0)
+    for day, prefix in enumerate((second, first, second), 5):
+        sent = run_nightly(world, day, PASSES, branch=prefix + name, cluster="eu")
+    assert occasions(sent, "issues") == ["recovered"]

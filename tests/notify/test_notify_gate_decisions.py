@@ -332,3 +332,13 @@ def test_a_build_without_a_version_or_commit_is_named_by_its_digest(subject) -> 
         make_decision(make_history(make_result("fail"))), subject=subject, digests={"meshd": "ab12" * 16}
     )
     assert build_gate_blocked_message(make_routing(), decision, mention=()).title.endswith("digest ab12ab12ab12")
+
+
+@pytest.mark.parametrize("blocked", [[BLOCKED], [BLOCKED, UNPROVEN]])
+@pytest.mark.parametrize(("hours", "ends"), [(30, False), (1, True)])
+def test_an_older_digest_does_not_end_a_newer_gate_thread(blocked, hours, ends) -> None:
+    """Without commits, builds are ordered by their tests, even if the last blocked build has none."""
+    world = NotifySimulator()
+    for number, decision in enumerate((*blocked, make_decision(make_history(make_result("pass", hours=hours))))):
+        sent = notify_gate(world, structs.replace(decision, subject={}, digests={"meshd": str(number)}, at=NOW + number))
+    assert ("gate-opened" in occasions(sent)) == ends

@@ -12,8 +12,9 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.gate.candidate_build_matching import branch_spellings
 from meshkit_chaos.history.data_model import HistoryReader, ResultQuery
-from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_single_fanout
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_single_fanout, restrict_to_cluster
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.failure_branch_grouping import OTHER_BRANCHES
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause
@@ -24,6 +25,7 @@ from meshkit_chaos.notify.recurring_failure_history import (
     apply_renames,
     count_clean_streak,
     has_cause,
+    merge_results,
 )
 
 _FAILURE_LIMITS: Final = (10, 5000)
@@ -38,13 +40,13 @@ def are_other_clusters_clean(
     A cluster qualifies if its newest ``streak`` results on ``branch`` are free of ``causes``, or if it no longer runs the
     scenario.
     """
-    subject = {"branch": branch} if branch not in ("", OTHER_BRANCHES) else {}
+    labels = branch_spellings(branch) if branch not in ("", OTHER_BRANCHES) else ()
+    subjects = [{"branch": label} for label in labels] or [{}]
     for cause in causes:
         names = (cause.scenario, *(was for was, now in cause_history.renames.items() if now == cause.scenario))
-        for cluster in _find_affected_clusters(history, cause_history, cause, ResultQuery(scenarios=names, subject=subject)):
-            found = history.results(
-                ResultQuery(scenarios=names, subject={"cluster": cluster, **subject}, newest=BRANCH_RESULT_LIMIT)
-            )
+        queries = [ResultQuery(scenarios=names, subject=subject, newest=BRANCH_RESULT_LIMIT) for subject in subjects]
+        for cluster in (one for query in queries for one in _find_affected_clusters(history, cause_history, cause, query)):
+            found = merge_results(*(history.results(restrict_to_cluster(cluster, query)) for query in queries))
             series = tuple(
                 one for one in apply_renames(found, cause_history.renames) if one.environment_class == cause.environment_class
             )

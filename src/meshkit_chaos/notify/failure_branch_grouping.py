@@ -12,6 +12,7 @@ from collections.abc import Collection, Mapping
 from fnmatch import fnmatchcase
 from typing import Final
 
+from meshkit_chaos.gate.candidate_build_matching import short_branch
 from meshkit_chaos.gate.policy_data_model import DEFAULT_PROTECTED_BRANCHES
 from meshkit_chaos.notify.message_threads import Thread
 
@@ -26,13 +27,14 @@ def is_default_branch(branch: str, nightly: Mapping[str, str]) -> bool:
     An empty name always is. Otherwise the default branch is the one named in ``nightly`` (the labels that identify nightly
     runs) or, if that names none, main, master or trunk.
     """
-    return branch in ({nightly["branch"]} if "branch" in nightly else _DEFAULT_BRANCH_NAMES) or not branch
+    names = {short_branch(nightly["branch"])} if "branch" in nightly else _DEFAULT_BRANCH_NAMES
+    return short_branch(branch) in names or not branch
 
 
 def is_release_branch(branch: str, nightly: Mapping[str, str]) -> bool:
     """Return whether a branch has the usual name of a release branch."""
     return not is_default_branch(branch, nightly) and any(
-        fnmatchcase(branch, one) for one in DEFAULT_PROTECTED_BRANCHES if "*" in one
+        fnmatchcase(short_branch(branch), one) for one in DEFAULT_PROTECTED_BRANCHES if "*" in one
     )
 
 
@@ -42,6 +44,7 @@ def tracked_branch(branch: str, *, nightly: Mapping[str, str], nightly_branches:
     The default branch, release branches and branches with nightly runs are reported under their own name. All others share the
     placeholder ``OTHER_BRANCHES``.
     """
+    branch = short_branch(branch)
     usual = any(fnmatchcase(branch, one) for one in DEFAULT_PROTECTED_BRANCHES)
     return branch if usual or branch in nightly_branches or is_default_branch(branch, nightly) else OTHER_BRANCHES
 
@@ -53,7 +56,7 @@ def format_branch_suffix(branch: str, nightly: Mapping[str, str]) -> str:
 
 def is_same_branch(branch: str, other: str, *, nightly: Mapping[str, str]) -> bool:
     """Return whether two names mean the same branch. An empty name means the default branch."""
-    return branch == other or (
+    return short_branch(branch) == short_branch(other) or (
         "" in (branch, other) and is_default_branch(branch, nightly) and is_default_branch(other, nightly)
     )
 

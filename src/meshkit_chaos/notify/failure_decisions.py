@@ -52,6 +52,7 @@ from meshkit_chaos.notify.recurring_failure_history import (
 )
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_reply_route, explain_route
 from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.notify.ticket_lifecycle import format_passes
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -391,7 +392,7 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
         thread=thread.key,
         occasion=occasion,
         message=build_recovered_message(details) if resolved else build_passing_so_far_message(details, needed=needed),
-        reason=f"{format_cause_name(thread.causes[0], causes)}: {streak} of the {needed} consecutive passes needed; {why}",
+        reason=f"{format_cause_name(thread.causes[0], causes)}: {streak} of the {format_passes(needed)} needed; {why}",
         causes=thread.causes,
         episode=thread.episode,
         turn=thread.turn,

@@ -68,7 +68,7 @@ class CauseDetails:
     def since(self) -> FailureOnset:
         """When the most severe failure began: the first result that had it, and the last good result before that."""
         occurrence = self.worst
-        return find_onset(self.past.before(occurrence.cause), occurrence.result, occurrence.cause)
+        return find_onset(self.past, occurrence.result, occurrence.cause)
 
 
 def build_first_failure_message(details: CauseDetails, *, reopenings: int, mention: bool = True) -> Message:
@@ -282,7 +282,8 @@ def _as_sentence(text: str) -> str:
 def _build_failure_message(details: CauseDetails, *, title: str, lead: str, mention: bool) -> Message:
     """Build a failure message with its facts, trend, reproduction command and links, optionally mentioning the owners."""
     occurrence, onset = details.worst, details.since
-    result = occurrence.result
+    result, past = occurrence.result, details.past
+    restores = past.find_restores(result, past.invocation.file_digest) if past.find_restores else ()
     return Message(
         title=clip_line(title, 200),
         lead=clip_line(lead, 600),
@@ -303,7 +304,7 @@ def _build_failure_message(details: CauseDetails, *, title: str, lead: str, ment
         ),
         sections=_build_sections(details),
         trend=build_trend(details.past.before(occurrence.cause), occurrence.cause),
-        command=build_repro_command(result, occurrence.cause),
+        command=" && ".join((*restores, build_repro_command(result, occurrence.cause))),
         links=build_links(details.routing.links, result=result, onset=onset),
         cause=details.key,
         mention=list_owners(one.result for one in details.occurrences) if mention else (),

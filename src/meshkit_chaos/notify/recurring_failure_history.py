@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.candidate_build_matching import is_same_commit
+from meshkit_chaos.gate.candidate_build_matching import is_same_commit, short_branch
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_throwaway_cluster
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
@@ -31,6 +31,8 @@ _HALF_A_DAY_NS: Final = 12 * 3600 * 10**9
 
 AncestryCheck = Callable[[str, str], bool]
 """A check of whether the first commit is known to be a proper ancestor of the second."""
+RestoreLookup = Callable[[PastScenario, str], Sequence[str]]
+"""A lookup of the commands that give a checkout of a result's commit the scenario file with this digest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +62,7 @@ class CauseHistory:
     environment class, newest first. ``kept``: the branches that have nightly runs. ``renames``: the current id for each former
     scenario id; results are stored under the current id. ``cluster``: the cluster that the results come from; empty if they
     come from all clusters. ``same_commit``: the failures of the invocation's commit on its branch, in any cluster.
-    ``is_ancestor`` orders commits if git is available.
+    ``is_ancestor`` orders commits, and ``find_restores`` finds scenario files, if git is available.
     """
 
     invocation: PastInvocation
@@ -73,6 +75,7 @@ class CauseHistory:
     cluster: str = ""
     same_commit: tuple[PastScenario, ...] = ()
     is_ancestor: AncestryCheck | None = None
+    find_restores: RestoreLookup | None = None
 
     def precedes(self, result: PastScenario, other: PastScenario) -> bool:
         """Return whether git shows that a result tested an ancestor of the commit that another one tested."""
@@ -145,7 +148,7 @@ def load_active_causes(
     if not absent:
         return past, tuple(causes)
     wider = _query_history(past.invocation, past.results, history, nightly=past.nightly, renames=past.renames, others=absent)
-    past = replace(wider, is_ancestor=past.is_ancestor)
+    past = replace(wider, is_ancestor=past.is_ancestor, find_restores=past.find_restores)
     since = past.invocation.at - INACTIVE_AFTER.ns
     retired = {one for one in causes if (results := past.evidence(one, branch)) and results[0].at < since}
     return past, tuple(one for one in causes if one not in retired)
@@ -178,7 +181,7 @@ def _query_history(
     others: Iterable[str] = (),
 ) -> CauseHistory:
     """Build a ``CauseHistory`` from the stored results of these scenarios and ``others``, under current and former ids."""
-    branch = invocation.subject.get("branch", "")
+    branch = short_branch(label := invocation.subject.get("branch", ""))
     names = tuple(sorted({*(one.scenario for one in results), *renames, *others}))
     cluster = cluster_of(invocation)
     if (
@@ -196,8 +199,9 @@ def _query_history(
 
     every = query_results(TOTAL_RESULT_LIMIT)
     nights = query_results(BRANCH_RESULT_LIMIT, **nightly) if nightly else []
-    on_branch = query_results(BRANCH_RESULT_LIMIT, branch=branch) if branch else every
-    branch_nightly = query_results(BRANCH_RESULT_LIMIT, **{**nightly, "branch": branch}) if nightly and branch else []
+    labels = sorted({label, *(one.subject.get("branch", "") for one in (*every, *nights) if branch_of(one) == branch)} - {""})
+    on_branch = [one for name in labels for one in query_results(BRANCH_RESULT_LIMIT, branch=name)] if branch else every
+    branch_nightly = query_results(BRANCH_RESULT_LIMIT, **{**nightly, "branch": label}) if nightly and branch else []
     counting = tuple(one for one in results if one.counts)
     known = {branch_of(one) for one in (*every, *nights, *branch_nightly) if _is_nightly(one, nightly)}
     same_commit: Sequence[PastScenario] = ()
@@ -243,7 +247,7 @@ def _is_nightly(record: PastScenario | PastInvocation, nightly: dict[str, str]) 
 
 def branch_of(result: PastScenario) -> str:
     """Return the git branch that a result tested, or "" if it is unknown."""
-    return result.subject.get("branch", "")
+    return short_branch(result.subject.get("branch", ""))
 
 
 def _group_by_scenario(
@@ -590,14 +594,15 @@ class FailureOnset:
     other_changes: tuple[str, ...] = ()
 
 
-def find_onset(series: Sequence[PastScenario], result: PastScenario, cause: Cause) -> FailureOnset:
+def find_onset(past: CauseHistory, result: PastScenario, cause: Cause) -> FailureOnset:
     """Find when a failure started, by walking back from a failing result to the last one without that failure.
 
-    ``series`` holds the scenario's results, newest first.
+    Results of later commits are skipped, because an older build may be tested after them.
     """
+    series = past.before(cause)
     first_bad, bad, total = result, 0, 0
     for index, earlier in enumerate(series):
-        if _is_newer(earlier, result):
+        if _is_newer(earlier, result) or past.precedes(first_bad, earlier):
             continue
         if clears_cause(earlier, cause):
             changed = describe_other_changes(earlier, first_bad, earlier=next(iter(series[index + 1 :]), None))

@@ -7,6 +7,7 @@ invocation again, or after it gained results, adds only what is new.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from msgspec import structs
@@ -27,8 +28,8 @@ from meshkit_chaos.notify.nightly_and_environment_messages import (
 )
 from meshkit_chaos.notify.recurring_failure_history import (
     AncestryCheck,
+    RestoreLookup,
     apply_renames,
-    branch_of,
     find_occurrences,
     find_renames,
     load_cause_history,
@@ -52,6 +53,7 @@ def decide_notifications(
     routing: Routing,
     now: int,
     is_ancestor: AncestryCheck | None = None,
+    find_restores: RestoreLookup | None = None,
 ) -> tuple[NotifyAction, ...]:
     """Return the new notifications to send for one invocation, urgent ones first.
 
@@ -60,6 +62,7 @@ def decide_notifications(
     """
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
     past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor)
+    past = replace(past, find_restores=find_restores)
     occurrences = find_occurrences(past)
     night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
     previous_night = _load_previous_night(night, history, past.renames, nightly=routing.nightly) if night is not None else {}
@@ -153,7 +156,7 @@ def _load_previous_night(
     # With many clusters, the newest few results may miss a failure.
     bad = history.results(structs.replace(query, verdicts=("fail",))) if any(map(cluster_of, found)) else ()
     for result in apply_renames(merge_results(found, bad), renames):
-        if branch_of(result) == branch:
+        if result.subject.get("branch", "") == branch:
             earlier.setdefault(result.scenario, []).append(result)
     return {
         name: tuple(result for result in results if night_of(result.at) == night_of(results[0].at))

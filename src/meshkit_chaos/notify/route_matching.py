@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator
 from fnmatch import fnmatchcase
 from typing import Final
 
 from msgspec import Struct, structs
 
+from meshkit_chaos.gate.candidate_build_matching import short_branch
 from meshkit_chaos.gate.policy_data_model import SEVERITIES
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.notify.channels.settings_base_class import Channel
@@ -20,7 +20,6 @@ TICKET_OCCASIONS: Final[frozenset[Occasion]] = frozenset(
     {"first-failure", "still-failing", "changed", "recovered", "environment-dirty", "nightly-missing"}
 )
 """The event types that an issue tracker accepts, which are those that have a cause and an end."""
-_BRANCH_PREFIX: Final = re.compile(r"^(refs/heads/|(refs/remotes/)?origin/)")
 
 
 class RoutedEvent(Struct, frozen=True, kw_only=True):
@@ -114,7 +113,7 @@ def _label_spellings(key: str, value: str) -> tuple[str, ...]:
 
     Jenkins calls a branch ``origin/main``, and Azure calls it ``refs/heads/main``.
     """
-    return (value, _BRANCH_PREFIX.sub("", value)) if key == "branch" else (value,)
+    return (value, short_branch(value)) if key == "branch" else (value,)
 
 
 def _scenario_conditions(route: Route) -> tuple[tuple[str, bool, Callable[[PastScenario], bool]], ...]:

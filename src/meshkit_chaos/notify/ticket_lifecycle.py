@@ -53,6 +53,11 @@ class TicketStep(Struct, frozen=True, kw_only=True):
     earlier: TrackerTicket | None = None
 
 
+def format_passes(count: int) -> str:
+    """Return "1 pass", or a number of consecutive passes."""
+    return "1 pass" if count == 1 else f"{count} consecutive passes"
+
+
 def choose_ticket_step(failure: Ticket, tickets: Sequence[TrackerTicket], *, rules: NotifyRules) -> TicketStep:
     """Choose what to do with a failure's ticket. ``tickets``: all its tickets, open and closed, in any order."""
     open_tickets = sorted((ticket for ticket in tickets if ticket.open), key=lambda ticket: ticket.order)
@@ -87,14 +92,12 @@ def _step_for_open_ticket(
         why = "the failure changed" if failure.wish == "changed" else "the scenario still fails"
         return TicketStep(do="comment", on=kept, doubles=duplicates, reason=why)
     if failure.clean < rules.close_after:
-        why = f"{failure.clean} of the {rules.close_after} consecutive passes needed to close the ticket"
+        why = f"{failure.clean} of the {format_passes(rules.close_after)} needed to close the ticket"
         return TicketStep(do="leave", on=kept, doubles=duplicates, reason=why)
     if failure.flapping:
-        why = (
-            f"{failure.clean} consecutive passes, but the failure has returned so often that you must close the ticket yourself"
-        )
+        why = f"{format_passes(failure.clean)}, but the failure has returned so often that you must close the ticket yourself"
         return TicketStep(do="comment", on=kept, doubles=duplicates, reason=why)
-    why = "1 pass" if failure.clean == 1 else f"{failure.clean} consecutive passes"
+    why = format_passes(failure.clean)
     return TicketStep(do="close", on=kept, doubles=duplicates, reason=why)
 
 

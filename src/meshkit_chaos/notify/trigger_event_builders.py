@@ -14,6 +14,7 @@ from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_and_override_reading import find_reverted_revocations, read_overrides_at, read_policy
 from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.gate.release_check_workflow import try_store_decision
+from meshkit_chaos.gate.restored_file_lookup import find_restore_commands
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.input_files import OVERRIDES
@@ -37,7 +38,14 @@ def build_results_trigger(routing: Routing) -> DeciderFactory:
         return _with_project(
             routing,
             lambda history, deliveries, now: decide_notifications(
-                invocation, scenarios, history=history, deliveries=deliveries, routing=routing, now=now, is_ancestor=is_ancestor
+                invocation,
+                scenarios,
+                history=history,
+                deliveries=deliveries,
+                routing=routing,
+                now=now,
+                is_ancestor=is_ancestor,
+                find_restores=find_restore_commands,
             ),
         )
 
