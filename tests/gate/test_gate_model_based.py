@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
-from digest_model import DigestRepository
-from life_model import check_seeds
+from digest_model import HELPERS, DigestRepository
+from life_model import FAST, MESH, SLOW, check_seeds
+
+from meshkit_chaos.gate.candidate_build_matching import Subject
 
 QUICK, IN_CI, IN_ALL, AT_A_TIME = 3, 13, 2000, 20
 
@@ -33,6 +37,29 @@ def test_matching_by_digest_agrees_with_its_oracle_and_has_no_dead_end(seeds):
     findings = check_seeds(seeds, model=DigestRepository)
     assert findings.wrong == []
     assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts
+
+
+@pytest.mark.parametrize("helper", HELPERS)
+@pytest.mark.parametrize(
+    ("strict", "weak"),
+    [("within: 2s", "within: 5s"), ("2s}]", "2s, informational: true}, {id: loose, converge: one-leader, within: 5s}]")],
+)
+def test_a_weaker_pass_beside_other_programs_still_shows_a_missed_limit(helper, strict, weak):
+    """A later, faster run of the binary alone does not open the gate."""
+
+    class Scripted(DigestRepository):
+        def live(self):
+            build, file = self.build(), Path("chaos-scenarios.yaml")
+            file.write_text(file.read_text().replace(strict, weak))
+            Path("mesh.yaml").write_text(MESH % FAST + HELPERS[helper])
+            self.deploy(build, SLOW, "run", "s0")
+            self.check_out("main")
+            self.deploy(build, FAST, "run", "--repeat", str(self.truth.runs_needed))
+            subject = Subject(digests=tuple(build.binaries))
+            self.take_advice(build, subject, self.decide(build, subject).items[0])
+            assert self.decide(build, subject).open
+
+    assert check_seeds(range(1), model=Scripted).wrong == []
 
 
 @pytest.mark.slow

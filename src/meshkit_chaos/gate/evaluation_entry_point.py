@@ -57,7 +57,7 @@ def evaluate_gate(
         evidence = merge_renamed_results(evidence, reader, policy, subject, sources)
         sources = with_merged_ids(sources, evidence.merged_ids)
         evidence = with_moved_files(evidence, sources)
-        evidence = reevaluate_weaker_runs(evidence, sources, branch=branch)
+        evidence = reevaluate_weaker_runs(evidence, subject, sources, branch=branch)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
         evidence = add_identical_build_failures(evidence, reader, policy, subject, sources, overrides_file=overrides.source)
         evidence = without_unknown_variables(evidence, sources)

@@ -5,7 +5,7 @@ The result is a plain value, so the decision itself needs no access to the histo
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import product
 from typing import Final
@@ -173,9 +173,6 @@ def gather_evidence(
     found = tuple(with_required_tolerance(one, files, renamed.get(one.scenario, ())) for one in found)
     tested = _group_by_scenario(one for one in found if one.counts)
     against = find_attributed_failures(subject, policy.match, found=found, pruned=all_pruned, failing=failing, names=names)
-    suspects = tuple(name for name in scenarios if name in against or not _all_real_results_pass(tested.get(name, ())))
-    # Advice copies a run's variables only if earlier runs show that they are usual.
-    with_variables = (name for name in scenarios if any(one.context.variables for one in tested.get(name, ())))
     failed = {one.scenario for one in (*failing, *pruned)}
     at = last_due_time(policy.nightly, now=now) if policy.nightly else None
     nightlies = _load_nightly_invocations(reader, policy, at, now=now)
@@ -184,7 +181,7 @@ def gather_evidence(
         tested=tested,
         set_aside=_group_by_scenario(one for one in found if not one.counts),
         vanished=_find_vanished_results(reader, subject, recent, found=found),
-        trail=_load_preceding_results(reader, tuple(dict.fromkeys((*suspects, *with_variables))), tested, selections, names),
+        trail=_load_preceding_results(reader, _scenarios_to_explain(scenarios, tested, against), tested, selections, names),
         baseline=_load_baseline(reader, policy, subject, selections=selections, renamed=renamed, now=now),
         exercised=_last_exercised_times(reader, policy, known, now=now),
         nightly_expected=at,
@@ -200,6 +197,22 @@ def gather_evidence(
         failures=(*failures, *(every_failure or failing)),
         lost_shards=_find_lost_shards(by_commit, files),
         unpinned={one.scenario: one for one in by_name if one.verdict == "pass" and subject.matches_movable_name(one)},
+    )
+
+
+def _scenarios_to_explain(
+    scenarios: Iterable[str], tested: Mapping[str, tuple[PastScenario, ...]], against: Container[str]
+) -> tuple[str, ...]:
+    """Return the scenarios whose earlier results are needed: those that may block, and those that ran with variables.
+
+    Advice copies a run's variables only if earlier runs show that they are usual.
+    """
+    return tuple(
+        name
+        for name in scenarios
+        if name in against
+        or not _all_real_results_pass(own := tested.get(name, ()))
+        or any(one.context.variables for one in own)
     )
 
 

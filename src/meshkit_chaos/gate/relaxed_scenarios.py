@@ -16,6 +16,7 @@ from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
 from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS, Evidence, SelectedScenarios
+from meshkit_chaos.gate.hidden_failure_detection import results_under_id
 from meshkit_chaos.gate.intermittent_fix_confirmation import results_with_offsets
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.release_comparison import find_objective
@@ -267,7 +268,7 @@ def _relaxations_in_other_results(
     for selection in evidence.selections:
         for name in selection.scenarios:
             counting = [one for one in evidence.tested.get(name, ()) if in_required_class(selection.requirement, one)]
-            late = _late_passes(evidence, selection, name)
+            late = _late_passes(evidence, selection, name, checker.subject)
             yield from ((name, checker.find_missed_limits(result, name)) for result in late)
             with_runs = tuple(one for one in counting if one.runs)
             if with_runs and with_runs[0] is not evidence.tested[name][0] and _may_count(with_runs[0]):
@@ -292,18 +293,23 @@ def _merge_relaxations(first: RelaxedScenario, second: RelaxedScenario) -> Relax
     return structs.replace(first, easings=easings, clusters=tuple(clusters))
 
 
-def _late_passes(evidence: Evidence, selection: SelectedScenarios, scenario: str) -> Iterator[PastScenario]:
+def _late_passes(evidence: Evidence, selection: SelectedScenarios, scenario: str, subject: Subject) -> Iterator[PastScenario]:
     """Yield the build's results in which an objective passed, but perhaps only because its time limit was raised.
 
     As with failures, that includes invalidated results and those under another id of the scenario. Only their records must be
     read: a time in them exceeds a limit in git or in another run. A renamed objective is compared with every limit.
     """
     files, defined_id = evidence.files, evidence.stands_for.get(scenario, scenario)
+    beside = [one for one in evidence.sharing if subject.ran_beside_others(one)]
     other_ids = (name for name in evidence.names.get(defined_id, ()) if files is not None and files.find(name) is None)
     results = [
         result
         for name in dict.fromkeys((scenario, *other_ids))
-        for result in (*evidence.tested.get(name, ()), *evidence.set_aside.get(name, ()))
+        for result in (
+            *evidence.tested.get(name, ()),
+            *evidence.set_aside.get(name, ()),
+            *results_under_id(name, beside, (name,)),
+        )
         if in_required_class(selection.requirement, result)
     ]
     in_git = (objective for one in (files.variants(defined_id) if files else ()) for objective in one.scenario.objectives)

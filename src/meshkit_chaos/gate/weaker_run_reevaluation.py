@@ -10,8 +10,9 @@ from collections.abc import Iterator
 
 from msgspec import structs
 
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evidence_collection import Evidence
-from meshkit_chaos.gate.hidden_failure_detection import invalidated_failures
+from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure, invalidated_failures
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, find_required_version
 from meshkit_chaos.gate.scenario_strictness import fault_steps, find_relaxations, has_gentler_steps
 from meshkit_chaos.gate.tolerated_failures import as_failure
@@ -21,7 +22,7 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 
 
-def reevaluate_weaker_runs(evidence: Evidence, sources: ScenarioSources, *, branch: str) -> Evidence:
+def reevaluate_weaker_runs(evidence: Evidence, subject: Subject, sources: ScenarioSources, *, branch: str) -> Evidence:
     """Turn the build's results into failures where their records miss an objective that ``branch`` requires."""
     by_settings: dict[tuple[str, str, str], Scenario | None] = {}
 
@@ -40,6 +41,10 @@ def reevaluate_weaker_runs(evidence: Evidence, sources: ScenarioSources, *, bran
     for name, results in evidence.set_aside.items():
         if failures := tuple(invalidated_failures(reevaluate(one) for one in results if one.verdict != "fail")):
             against[name] = (*against.get(name, ()), *failures)
+    for result in map(reevaluate, filter(subject.ran_beside_others, evidence.sharing)):
+        if result.verdict == "fail":
+            failure = AttributedFailure(result=result, why="it failed beside other programs")
+            against[result.scenario] = (*against.get(result.scenario, ()), failure)
     tested = {name: tuple(map(reevaluate, results)) for name, results in evidence.tested.items()}
     return structs.replace(evidence, tested=tested, against=against)
 
