@@ -67,3 +67,9 @@ def test_a_weaker_pass_beside_other_programs_still_shows_a_missed_limit(helper, 
 def test_sequences_that_had_a_dead_end(seed):
     """A release branch adds a scenario file after the build, or main makes a scenario stricter in two ways at once."""
     assert check_seeds(range(seed, seed + 1)).wrong == []
+
+
+@pytest.mark.slow
+def test_a_raised_limit_counts_after_two_renames_on_a_branch():
+    """The branch's last id is required beside main's id, and only a run under the last id missed main's limit."""
+    assert check_seeds(range(105, 106), model=DigestRepository).wrong == []

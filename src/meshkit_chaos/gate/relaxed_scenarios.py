@@ -301,7 +301,10 @@ def _late_passes(evidence: Evidence, selection: SelectedScenarios, scenario: str
     """
     files, defined_id = evidence.files, evidence.stands_for.get(scenario, scenario)
     beside = [one for one in evidence.sharing if subject.ran_beside_others(one)]
-    other_ids = (name for name in evidence.names.get(defined_id, ()) if files is not None and files.find(name) is None)
+    # Two ids in one commit are two scenarios. But a branch that renamed a scenario twice seems to have added the last id.
+    commits = {one.commit for one in files.variants(defined_id)} if files else set()
+    separate = {one.scenario.id for one in files.defined if one.commit in commits or not commits} if files else set()
+    other_ids = (name for name in evidence.names.get(defined_id, ()) if files is not None and name not in separate)
     results = [
         result
         for name in dict.fromkeys((scenario, *other_ids))
