@@ -70,6 +70,7 @@ def _find_removed_gate(definition: PipelineDefinition) -> Iterator[Problem]:
         if (_GATE_JOB.fullmatch(job.id) or node_at(job.node, "outputs", "open") is not None)
         and (job.id.startswith("chaos") or mentions(definition, job, "chaos-setup"))
         and not reports_with_gate(job)
+        and (job.steps or called_file(job))  # on GitLab, a job without a script amends an included job
     ]
     if not jobs and GATE_FILE.search(definition.path):
         jobs = list(definition.jobs[-1:])

@@ -58,8 +58,8 @@ def _find_weak_gate(definition: PipelineDefinition, gate: Job) -> Iterator[Probl
         message = "a manual job may fail by default, so later stages do not wait for the gate"
         yield problem_at(definition, node_position(when), "gate-skipped", message, "allow_failure: false")
     calls = (call for step in gate.steps if step.child("when") is None for call in tool_calls(step))
-    if script is not None and not any(call.is_command(*_GATE_COMMANDS) for call in calls):
-        message = f"the script of {gate.id} does not check the gate"
+    if script and runs_command(gate, *_GATE_COMMANDS) and not any(call.is_command(*_GATE_COMMANDS) for call in calls):
+        message = "the gate is checked only in `after_script`, whose exit code is ignored"
         yield problem_at(definition, node_position(script), "gate-skipped", message, "run `meshkit-chaos ci gate` in `script`")
 
 
