@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -146,3 +147,25 @@ def test_token_replaces_the_checkouts_and_goes_only_to_origin(team, monkeypatch)
     assert "write-token" not in team.log + Path(".git/config").read_text()
     query = ["git", "config", "--get-urlmatch", "http.extraheader", "https://elsewhere.example/origin.git"]
     assert subprocess.run(query, env=os.environ | git_variables(), capture_output=True, check=False).stdout == b""
+
+
+def test_azures_token_goes_only_to_its_organisation(team, monkeypatch):
+    """The repository may be hosted elsewhere."""
+    urls = ("https://azure.example/acme/mesh/_git/mesh", "https://azure.example/others/mesh", "https://github.example/a/b")
+    team.git("remote", "set-url", "origin", urls[2])
+    monkeypatch.setenv("SYSTEM_ACCESSTOKEN", "job-token")
+    monkeypatch.setenv("SYSTEM_COLLECTIONURI", "https://azure.example/acme/")
+    query, variables = ["git", "config", "--get-urlmatch", "http.extraheader"], os.environ | git_variables()
+    assert [subprocess.run([*query, url], env=variables, check=False).returncode for url in urls] == [0, 1, 1]
+
+
+def test_a_cancelled_job_removes_its_temporary_checkout(team):
+    """SIGTERM arrives while the job pulls the history."""
+    (scratch := team.folder / "scratch").mkdir()
+    command = [sys.executable, "-m", "meshkit_chaos", "ci", "gate", "--trusted-branch=main"]
+    with subprocess.Popen(command, env=os.environ | {"TMPDIR": str(scratch)}, stderr=subprocess.PIPE, text=True) as job:
+        next(line for line in job.stderr if "history pull" in line)
+        job.terminate()
+        job.communicate()
+    assert job.returncode != 0
+    assert (list(scratch.iterdir()), len(team.git("worktree", "list").splitlines())) == ([], 1)

@@ -116,8 +116,10 @@ def _github(variables: Mapping[str, str]) -> JobContext:
 
 def _azure(variables: Mapping[str, str]) -> JobContext:
     """Return the context of an Azure Pipelines job. Azure does not report the default branch."""
+    url = variables.get("BUILD_REPOSITORY_URI") if variables.get("BUILD_REPOSITORY_PROVIDER") == "TfsGit" else None
     return JobContext(
         platform="azure",
+        compare_url=f"{url}/branchCompare?baseVersion=GC{{last}}&targetVersion=GC{{first}}" if url else "",
         commit=variables.get("BUILD_SOURCEVERSION", ""),
         event=variables.get("BUILD_REASON", ""),
         run=variables.get("BUILD_BUILDID", ""),

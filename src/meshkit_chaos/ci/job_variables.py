@@ -56,14 +56,17 @@ def job_token() -> str:
 
 
 def git_variables() -> dict[str, str]:
-    """Return the variables that make git send the job's token to the server of ``origin``, and to no other host."""
+    """Return the variables that make git send the job's token to its own server, and to no other host."""
     # The job fetches all branches, whatever the checkout was configured to fetch. The gate checks this setting.
     settings = [*config_in_variables(os.environ), ("remote.origin.fetch", "+refs/heads/*:refs/remotes/origin/*")]
-    origin = urlsplit(git_output(Path(), "remote", "get-url", "origin"))
-    if (token := job_token()) and origin.scheme in ("http", "https"):
-        basic = base64.b64encode(f"x-access-token:{token}".encode()).decode()
-        credentials = f"bearer {token}" if token == os.environ.get("SYSTEM_ACCESSTOKEN") else f"basic {basic}"
-        key = f"http.{origin.scheme}://{origin.netloc.rpartition('@')[2]}/.extraheader"
+    origin, token = urlsplit(git_output(Path(), "remote", "get-url", "origin")), job_token()
+    if token == os.environ.get("SYSTEM_ACCESSTOKEN"):  # Azure also builds repositories that other services host
+        server, credentials = os.environ.get("SYSTEM_COLLECTIONURI", ""), f"bearer {token}"
+    else:
+        server = f"{origin.scheme}://{origin.netloc.rpartition('@')[2]}/"
+        credentials = "basic " + base64.b64encode(f"x-access-token:{token}".encode()).decode()
+    if token and server.startswith(("http://", "https://")):
+        key = f"http.{server}.extraheader"
         settings += [(key, ""), (key, f"AUTHORIZATION: {credentials}")]  # the empty value drops the checkout's own header
     return config_variables(settings)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import signal
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -15,6 +16,7 @@ from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.cli.app import run_nested
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.options import FORMAT, format_json
+from meshkit_chaos.run.signals import handled_by
 
 TRUSTED_BRANCH = click.option(
     "--trusted-branch",
@@ -32,6 +34,11 @@ def job_input(*names: str, **settings: Any) -> Callable[[Callable[..., Any]], Ca
     return click.option(*names, envvar=variable, show_envvar=True, **settings)
 
 
+def _interrupt(number: signal.Signals) -> None:
+    """Treat every stop signal like Ctrl-C, so that a cancelled job removes its temporary checkout and secret files."""
+    raise KeyboardInterrupt(number.name)
+
+
 def job_command(job: Callable[..., Mapping[str, str] | None]) -> Callable[..., int]:
     """Turn a function that takes ``Steps`` and may return outputs into a command with ``--format`` and an exit code."""
 
@@ -40,7 +47,7 @@ def job_command(job: Callable[..., Mapping[str, str] | None]) -> Callable[..., i
     def command(form: str, **parameters: Any) -> int:
         """Run the job. With JSON output, the steps print on stderr."""
         steps = Steps(run_nested, print_ci_commands)
-        with contextlib.redirect_stdout(sys.stderr if form == "json" else sys.stdout):
+        with handled_by(_interrupt), contextlib.redirect_stdout(sys.stderr if form == "json" else sys.stdout):
             outputs = job(steps, **parameters)
         if form == "json":
             done = [{"command": words, "exit_code": code} for words, code in steps.done]

@@ -18,7 +18,7 @@ from meshkit_chaos.text_formatting import format_list
 
 _HEADER: Final = re.compile(r"^# .*?\bmeshkit-chaos pipelines init (\w+.*)$", re.MULTILINE)
 _SECRET: Final = re.compile(r"\$\{\{\s*secrets\.(\w+)")
-_MERGED_JOBS: Final = frozenset(("history", "gate", "tell", "keep-decision", "cluster"))
+_MERGED_JOBS: Final = frozenset(("history", "gate", "tell", "chaos-tell.yml", "keep-decision", "cluster"))
 """The jobs of earlier versions whose work the ``ci`` commands now do."""
 
 
