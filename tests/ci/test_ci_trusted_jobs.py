@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from act_runner import git
+from act_runner import ROOT, git
 from fake_approvals_api import serve_github_approvals
 from fake_slack import FakeSlack
 from git_http_server import serve_git
@@ -128,7 +129,9 @@ def test_an_override_needs_another_approver_and_lasts_one_run(team, monkeypatch)
     assert git(team.origin, "rev-parse", "main").strip() == tip
 
 
-@pytest.mark.parametrize("option", ["--history=chaos-history", "--digest=" + "a" * 64, OVERRIDE[0], OVERRIDE[3]])
+@pytest.mark.parametrize(
+    "option", ["--history=chaos-history", "--history=git:origin#main", "--digest=" + "a" * 64, OVERRIDE[0], OVERRIDE[3]]
+)
 def test_gate_rejects_options_that_it_could_not_honour(team, option):
     """A history inside the checkout is lost, `match: commit` checks no digest, and an override needs all its inputs."""
     assert team.ci("gate", option) == 4
@@ -169,3 +172,22 @@ def test_a_cancelled_job_removes_its_temporary_checkout(team):
         job.communicate()
     assert job.returncode != 0
     assert (list(scratch.iterdir()), len(team.git("worktree", "list").splitlines())) == ([], 1)
+
+
+@pytest.mark.lab
+def test_a_rebuild_does_not_clear_a_failure_of_the_tested_binaries(team):
+    """The build depends on an ignored file. A broken build gets a decision too, so that it can be notified."""
+    shutil.copytree(ROOT / "tests/bisect/tiny_mesh", ".", dirs_exist_ok=True)
+    team.edit("chaos-scenarios.yaml", "    spread: 100ms\n", "")
+    team.edit("chaos-gate.yaml", "match: commit", "match: digest")
+    team.edit(".gitignore", "\n", "\n*.h\nmesh\n")
+    team.add_settings("spread: 0s")
+    team.push()
+    assert (team.ci("run", "--native"), team.ci("report")) == (1, 2)
+    assert "native build failed" in Path("chaos-gate/decision.md").read_text()
+    Path("retries.h").write_text("#define RETRY_PERCENT 0\n#define RETRY_MS 0\n")
+    Path("version.h").write_text("#define VERSION 0\n")
+    for silence, code in ((1400, 1), (300, 0)):
+        Path("election.h").write_text(f"#define SILENCE_MS {silence}\n")
+        assert (team.ci("run", "--native"), team.ci("report")) == (code, 1), team.log
+    assert team.ci("gate", "--digest=tested") == 1

@@ -18,8 +18,8 @@ from meshkit_chaos.gate.commit_name_resolution import full_hash
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_policy
 from meshkit_chaos.gate.release_check_workflow import file_sha256
+from meshkit_chaos.gate.tested_digests import TESTED, deployed_digests
 from meshkit_chaos.history.current_project import detect_project
-from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.report.gate_junit import decision_junit
@@ -28,8 +28,6 @@ from meshkit_chaos.report.gate_markdown import decision_markdown
 GATE: Final = Path("chaos-gate")
 GATE_LOG: Final = GATE / "chaos-gate-log.jsonl"
 RECENT_RESULTS: Final = GATE / "recent-results"
-TESTED: Final = "tested"
-"""The value of ``--digest`` that stands for the binaries that were last tested on the commit."""
 _SUMMARY, _JUNIT, _OUTPUTS = GATE / "decision.md", GATE / "junit.xml", GATE / "outputs.env"
 _PLAIN_VALUE: Final = re.compile(r"[\w.,/+@:-]*")
 
@@ -87,8 +85,6 @@ def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *,
     """Check the gate, and write the decision into ``chaos-gate``. Return None if no decision was reached."""
     log = job.workspace / GATE_LOG
     log.parent.mkdir(exist_ok=True)
-    if digests == (TESTED,):
-        digests = _last_tested_digests(job, labels["commit"])
     build = options(
         subject=[f"{key}={value}" for key, value in labels.items()],
         digest=[file_sha256(job.workspace / one) if (job.workspace / one).is_file() else one for one in digests],
@@ -101,7 +97,9 @@ def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *,
     (job.workspace / _JUNIT).write_bytes(decision_junit(decision))
     show_summary(job.steps, job.context, job.workspace / _SUMMARY)
     if code == CannotRun.exit_code:
-        logger.info("hint: to test a commit in CI, start the nightly pipeline on its branch or tag")
+        logger.info(
+            "hint: to test a commit in CI, start the nightly pipeline on it, or the on-demand one with `repeats` and `keep`"
+        )
     return decision if code == decision.exit_code else None
 
 
@@ -138,19 +136,6 @@ def _commit_override(job: TrustedJob, request: OverrideRequest, commit: str) -> 
     return True
 
 
-def _last_tested_digests(job: TrustedJob, commit: str) -> tuple[str, ...]:
-    """Return the digests of the binaries in the commit's newest result from each environment. Raises CannotRun."""
-    with open_history(job.history, artifacts=job.artifacts) as history:
-        results = history.results(ResultQuery(subject={"commit": commit}))
-    deployed = [one for one in results if _digests_of(one)]
-    newest: dict[tuple[str, str], PastScenario] = {}
-    for result in [one for one in deployed if not one.simulated] or deployed:
-        newest.setdefault((result.environment_class, result.subject.get("cluster", "")), result)
-    if not newest:
-        raise CannotRun(f"no binary of {commit} has been tested", hint="start the nightly pipeline on its branch or tag")
-    return tuple(sorted(set().union(*map(_digests_of, newest.values()))))
-
-
 def _describe_binaries(job: TrustedJob, decision: Decision) -> dict[str, str]:
     """Return the digests of the binaries whose results opened the gate, and the id of the CI run that last built them."""
     used = {item.invocation for item in decision.items}
@@ -159,11 +144,6 @@ def _describe_binaries(job: TrustedJob, decision: Decision) -> dict[str, str]:
         results = [result for one in found if one is not None for result in one[1] if not result.simulated]
     built = max((one for one in results if one.context.built_from), key=lambda one: one.at, default=None)
     run = re.search(r"(\d+)/?$", built.context.ci_run) if built else None
-    tested = set[str]().union(*map(_digests_of, results))
+    tested = set[str]().union(*map(deployed_digests, results))
     digests = set(decision.digests.values()) if decision.match == "digest" else tested
     return {"digest": ",".join(sorted(digests)), "run": run[1] if run else ""}
-
-
-def _digests_of(result: PastScenario) -> set[str]:
-    """Return the digests of the binaries that a result's runs deployed."""
-    return {digest for run in result.runs for digest in run.binaries.values() if digest}

@@ -10,9 +10,14 @@ from meshkit_chaos.ci.results_directory import finish_results, set_aside_earlier
 from meshkit_chaos.ci.run_job import Target
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.tested_binaries import build_and_keep
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
+from meshkit_chaos.input_files import load_scenarios_alone
+from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.project.settings import ProjectSettings, is_remote, require_shared_storage
 
 
 def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
@@ -22,7 +27,9 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
         return
     project = current_project()
     read_policy(project.policy_file, None)  # as the gate does, because `lint` guesses each file's type and skips unlisted files
-    read_overrides_at(None, None)
+    _warn_about_unknown_objectives(project, read_overrides_at(None, None))
+    if is_remote(project.history):
+        require_shared_storage(project.history, "", source_branches=(job.trusted_branch or "main", *project.branches))
     if any(next(Path().glob(pattern), None) for platform in PLATFORMS.values() for pattern in platform.file_patterns):
         steps.run("pipelines", "check", *form, tolerate=2)  # 2: those files are for something else
     if any(map(Path.exists, project.test_files)):
@@ -36,6 +43,17 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
         for environment in project.all_environments or dict.fromkeys(map(Target().environment_of, project.scenarios)):
             if not steps.stopped:
                 build_and_keep(steps, environment)
+
+
+def _warn_about_unknown_objectives(project: ProjectSettings, overrides: Overrides) -> None:
+    """Warn about unexpired overrides that may be misspelt. They are no error, because they can be for an older commit."""
+    scenarios = (one for name in project.scenarios for one in load_scenarios_alone(Path(name)).scenarios)
+    known = {(one.id, objective.id) for one in scenarios for objective in one.objectives}
+    for entry in overrides.entries:
+        if entry.expires > SystemClock().wall_ns() and (entry.scenario, entry.objective) not in known:
+            logger.warning(
+                f"warning: the override {entry.id} is for {entry.objective} of {entry.scenario}, which no scenario file defines"
+            )
 
 
 def compare_with_base(steps: Steps, job: JobContext, *, base: str, environment: str | None, allow_commands: bool) -> None:

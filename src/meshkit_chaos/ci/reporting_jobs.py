@@ -6,12 +6,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from meshkit_chaos.ci.bisect_jobs import export_recent_results
-from meshkit_chaos.ci.gate_job import GATE_LOG, TESTED, decide, matches_by_digest
+from meshkit_chaos.ci.gate_job import GATE_LOG, decide, matches_by_digest
 from meshkit_chaos.ci.results_directory import find_results
 from meshkit_chaos.ci.steps import options
 from meshkit_chaos.ci.trusted_job import TrustedJob
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
+from meshkit_chaos.gate.tested_digests import TESTED
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.settings import PROJECT_FILE

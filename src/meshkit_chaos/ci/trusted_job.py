@@ -64,7 +64,7 @@ def open_trusted_job(steps: Steps, context: JobContext, history: str | None) -> 
     location = history or project.history or DEFAULT_REMOTE
     remote = _with_absolute_path(location) if is_remote(location) else ""
     artifacts = None if remote else os.environ.get(_ARTIFACTS_VARIABLE) or project.artifacts or None
-    require_shared_storage(location, artifacts or "")
+    require_shared_storage(location, artifacts or "", source_branches=(context.trusted_branch, *project.branches))
     fetch_source_history(location)
     ref = f"origin/{context.trusted_branch}"
     with ExitStack() as stack:

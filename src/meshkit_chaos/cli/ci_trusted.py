@@ -10,7 +10,7 @@ from typing import Final
 import click
 
 from meshkit_chaos.ci.bisect_jobs import comment_on_tickets
-from meshkit_chaos.ci.gate_job import GATE, TESTED, GateRequest, OverrideRequest, gate_release, remove_earlier_decision
+from meshkit_chaos.ci.gate_job import GATE, GateRequest, OverrideRequest, gate_release, remove_earlier_decision
 from meshkit_chaos.ci.job_context import detect_job
 from meshkit_chaos.ci.reporting_jobs import (
     export_dashboard,
@@ -25,6 +25,7 @@ from meshkit_chaos.ci.trusted_job import TrustedJob, open_trusted_job
 from meshkit_chaos.cli.ci_options import FOLDERS, TRUSTED_BRANCH, job_command, job_input
 from meshkit_chaos.cli.options import parse_key_values
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.gate.tested_digests import TESTED
 from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE
 
 _HISTORY = click.option(

@@ -18,6 +18,7 @@ from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256
+from meshkit_chaos.gate.tested_digests import TESTED
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.json_codec import to_plain_data
@@ -82,7 +83,8 @@ gate_command.add_command(revoke_command)
     "digests",
     metavar="FILE|MEMBER=SHA256",
     multiple=True,
-    help="The path or SHA-256 of a binary to be released, or MEMBER=SHA256 for the binary of one member. Can be repeated.",
+    help="The path or SHA-256 of a binary to be released, or MEMBER=SHA256 for the binary of one member. Can be "
+    f"repeated. With `{TESTED}`, both the commit and its last tested binaries must pass.",
 )
 @LOG
 @click.option(
@@ -110,7 +112,9 @@ def check_command(
     """
     rules = read_policy(policy, policy_ref)
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
-    decision = check_release(gate, rules, parse_subject(stated, digests), history=history, artifacts=artifacts)
+    tested = TESTED in digests and not Path(TESTED).is_file()
+    subject = parse_subject(stated, tuple(digest for digest in digests if not tested or digest != TESTED))
+    decision = check_release(gate, rules, subject, history=history, artifacts=artifacts, tested=tested)
     _print_decision(decision, form)
     if form != "text":
         from meshkit_chaos.report.gate_wording import format_headline  # noqa: PLC0415  # start-up time

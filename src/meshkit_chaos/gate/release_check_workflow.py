@@ -11,9 +11,10 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.errors import ChaosError, UsageError
+from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
 from meshkit_chaos.gate.policy_and_override_reading import build_scenario_sources, read_overrides_at, with_review_status
 from meshkit_chaos.gate.repository_rename_detection import reject_renamed_repository
+from meshkit_chaos.gate.tested_digests import TESTED, last_tested_digests
 from meshkit_chaos.git import cached_git_queries
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_store_opener import read_history
@@ -149,15 +150,20 @@ def locate_build(
     return known, build_scenario_sources(history, policy, policy_ref, commit=commit, given_commit=known.commit)
 
 
-def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str, artifacts: str | None) -> Decision:
+def check_release(
+    gate: Gate, policy: Policy, subject: Subject, *, history: str, artifacts: str | None, tested: bool = False
+) -> Decision:
     """Decide whether the build may be released, and store the decision in the history and the gate log.
 
-    Raises UsageError if the subject lacks the commit or digest by which the policy matches results.
+    With ``tested``, the build consists of the binaries that were last tested on its commit. Raises UsageError if the subject
+    lacks the commit or digest by which the policy matches results.
     """
     from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory  # noqa: PLC0415  # start-up time
 
     file = gate.load_overrides_file()
-    if not subject.known(policy.match):
+    if tested and (not subject.commit or subject.all_digests):
+        raise UsageError(f"--digest {TESTED} needs a commit, and no other digest", hint="use it only with --subject commit=…")
+    if not tested and not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
     if policy.match == "commit" and subject.all_digests:
@@ -167,10 +173,32 @@ def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str,
     with read_history(history, artifacts=artifacts) as opened:
         if not isinstance(opened, ReadOnlyHistory):  # a plain history is always the first project
             reject_renamed_repository(history, artifacts=artifacts)
-        decision = gate.decide(opened, opened, policy, subject, SystemClock().wall_ns(), file)
+        if tested:
+            decision = _decide_for_tested_binaries(gate, opened, policy, subject, file)
+        else:
+            decision = gate.decide(opened, opened, policy, subject, SystemClock().wall_ns(), file)
         decision = structs.replace(decision, ci_run=ci_run_url(os.environ), project=detect_project())
         try_store_decision(opened.store, decision)
     return _append_to_log(decision, gate.log)
+
+
+def _decide_for_tested_binaries(
+    gate: Gate, history: History | ReadOnlyHistory, policy: Policy, subject: Subject, overrides: Overrides
+) -> Decision:
+    """Decide on a commit and then on its last tested binaries. Both must pass, so that a rebuild cannot clear a failure."""
+    from meshkit_chaos.gate.commit_name_resolution import full_hash  # noqa: PLC0415  # starts git
+
+    now, commit = SystemClock().wall_ns(), full_hash(subject.commit, Path()) or subject.commit
+    build = structs.replace(subject, digests=last_tested_digests(history, commit))
+    of_commit = gate.decide(history, history, structs.replace(policy, match="commit"), build, now, overrides)
+    if not of_commit.open:
+        return of_commit
+    if not build.digests:
+        raise CannotRun(
+            f"no result with the label commit={commit} recorded a binary",
+            hint="use `match: commit` for an environment that deploys no binaries",
+        )
+    return gate.decide(history, history, structs.replace(policy, match="digest"), build, now, overrides)
 
 
 def try_store_decision(store: Store, decision: Decision) -> None:

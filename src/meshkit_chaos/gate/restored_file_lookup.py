@@ -7,8 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.gate.commit_name_resolution import full_hash
-from meshkit_chaos.gate.git_access import read_committed_file
-from meshkit_chaos.git import git_output
+from meshkit_chaos.git import git_output, read_committed_file
 from meshkit_chaos.history.data_model import PastScenario
 
 _MAX_VERSIONS: Final = 20

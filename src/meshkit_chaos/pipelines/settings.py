@@ -137,7 +137,7 @@ def validate_settings(settings: PipelineSettings) -> PipelineSettings:
     for option, cron in (("--recover-cron", settings.recover_cron), ("--watch-cron", settings.watch_cron)):
         if not is_cron(cron) or not cron.isprintable():
             raise UsageError(f"{option} {cron!r} is not a cron expression with five fields", hint='for example, "47 5 * * *"')
-    require_shared_storage(settings.project.history, settings.project.artifacts)
+    require_shared_storage(settings.project.history, settings.project.artifacts, source_branches=(settings.branch,))
     _check_bisect(settings)
     return settings
 

@@ -128,8 +128,13 @@ def is_runner_label(text: str) -> bool:
     return _RUNNER.fullmatch(text) is not None
 
 
-def require_shared_storage(history: str, artifacts: str) -> None:
-    """Raise UsageError if results that a CI job stores in this history would be lost when the job ends."""
+def require_shared_storage(history: str, artifacts: str, *, source_branches: tuple[str, ...]) -> None:
+    """Raise UsageError if results that a CI job stores in this history would be lost when the job ends.
+
+    A branch of the source code is rejected too.
+    """
+    if history in (f"git:origin#{branch}" for branch in source_branches):
+        raise UsageError(f"{history} is a branch of your source code", hint=f"use a separate branch, such as {DEFAULT_REMOTE}")
     if is_database(history) and not artifacts:
         raise UsageError(
             "a history in PostgreSQL needs a separate location for the raw data of runs",
