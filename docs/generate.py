@@ -120,7 +120,7 @@ def _option(option: click.Option, context: click.Context) -> str:
     assert found is not None, option.name
     names, text = found
     meaning, _, default = text.partition("[default: ")
-    shown = ", ".join(f"`{name}`" for name in names.split(", "))
+    shown = ", ".join(f"`{name}`" for name in names.replace(" / ", ", ").split(", "))
     given = default.partition("]")[0]
     if not given and isinstance(option.default, str) and option.default:
         given = option.default

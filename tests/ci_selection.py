@@ -85,6 +85,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "packs/test_packs.py::test_pack_scenario_tests_pass": 1,
     "pipelines/test_azure_pipelines.py::test_override_opens_gate_only_if_another_person_approved": 0,
     "pipelines/test_azure_pipelines.py::test_rerun_publishes_again_but_failure_still_blocks": 0,
+    "pipelines/test_gated_release.py::test_earlier_workflows_keep_working_and_their_results_survive_an_upgrade": 1,
     "pipelines/test_gated_release.py::test_green_night_red_night_blocked_release_override_and_release": ("git", "postgresql"),
     "pipelines/test_github_workflows.py::test_a_nightly_builds_its_native_binaries_and_runs_exactly_those": 0,
     "pipelines/test_nightly_notifications.py::test_missing_night_is_notified_once_after_failed_delivery": 0,

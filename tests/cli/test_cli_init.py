@@ -10,7 +10,14 @@ from in_process_cli import command
 
 from meshkit_chaos.cli import init
 
-FILES = ["README.md", "chaos-scenarios.test.yaml", "chaos-scenarios.yaml", "simulated-mesh.yaml"]
+FILES = [
+    "README.md",
+    "chaos-gate.yaml",
+    "chaos-project.yaml",
+    "chaos-scenarios.test.yaml",
+    "chaos-scenarios.yaml",
+    "simulated-mesh.yaml",
+]
 
 
 @pytest.fixture(autouse=True)
@@ -33,7 +40,7 @@ def test_generated_files_lint_test_and_run(tmp_path: Path, monkeypatch: pytest.M
     monkeypatch.chdir(tmp_path / "chaos")
     linted = command("lint")
     assert (linted.code, linted.out) == (0, ""), linted.out
-    assert "3 files, 0 errors, 0 warnings" in linted.err
+    assert "5 files, 0 errors, 0 warnings" in linted.err
     tested = command("test", "--strict")
     assert tested.code == 0, tested.out
     assert tested.out == golden
@@ -56,7 +63,7 @@ def test_init_uses_etcd_lab_if_installed(tmp_path: Path, monkeypatch: pytest.Mon
     assert list_file_names(tmp_path / "other") == FILES
 
 
-@pytest.mark.parametrize("taken", FILES[1:])
+@pytest.mark.parametrize("taken", FILES[3:])
 def test_nothing_is_overwritten(tmp_path: Path, taken: str) -> None:
     """If one file already exists, init names it and writes nothing."""
     (tmp_path / taken).write_text("mine", encoding="utf-8")
@@ -72,7 +79,7 @@ def test_all_conflicting_files_are_listed(tmp_path: Path) -> None:
     command("init", "--simulated")
     ended = command("init", "--simulated")
     assert ended.code == 4
-    assert all(name in ended.err for name in FILES[1:])
+    assert all(name in ended.err for name in FILES[3:])
 
 
 def test_existing_readme_is_kept(tmp_path: Path) -> None:
@@ -144,3 +151,10 @@ def test_the_starter_scenario_fails_a_slow_election(
     ended = command("run", "--seed", "1")
     assert ended.code == code, ended.out
     assert code or "the revert may have caused the recovery" in " ".join(ended.out.split())
+
+
+@pytest.mark.parametrize("name", ["chaos-gate.yaml", "chaos-project.yaml"])
+def test_an_existing_policy_or_project_file_is_kept(tmp_path, name):
+    """A team may write either before it runs `init`."""
+    (tmp_path / name).write_text("mine")
+    assert (command("init", "--simulated").code, (tmp_path / name).read_text()) == (0, "mine")

@@ -18,16 +18,21 @@ RELEASES = {
 }
 
 
-@cache
-def _render(release):
+def run_earlier_python(release, *arguments):
+    """Run Python with a release's source and pipeline test helpers, and return its output."""
     packed = subprocess.run(["git", "archive", release, "src", "tests/pipelines"], cwd=ROOT, capture_output=True, check=False)
     if packed.returncode != 0:
         pytest.skip(f"git has no {release} here: the checkout is shallow, or there is none")
-    script = f"import json; {RELEASES[release]}; print(json.dumps([dict(render()), dict(render(CLUSTERS))]))"
     with tempfile.TemporaryDirectory() as folder:
         subprocess.run(["tar", "-x"], input=packed.stdout, cwd=folder, check=True)
         variables = os.environ | {"PYTHONPATH": "src:tests/pipelines"}
-        return json.loads(subprocess.check_output([sys.executable, "-c", script], cwd=folder, env=variables))
+        return subprocess.check_output([sys.executable, *arguments], cwd=folder, env=variables)
+
+
+@cache
+def _render(release):
+    script = f"import json; {RELEASES[release]}; print(json.dumps([dict(render()), dict(render(CLUSTERS))]))"
+    return json.loads(run_earlier_python(release, "-c", script))
 
 
 def render_earlier_pipelines(release="628ff193", *, clusters=False):

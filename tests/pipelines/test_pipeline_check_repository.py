@@ -226,7 +226,11 @@ def test_release_after_a_job_that_always_runs(check):
     """The notification job succeeds although the gate blocks, so depending on that job is not enough."""
     write_pipelines()
     edit(RELEASE, "needs: .*\n.*", "needs: tell\n    if: always() && needs.tell.result == 'success'")
-    edit(RELEASE, r"\Z", "  tell: {needs: chaos-gate, if: always(), uses: ./.github/workflows/chaos-tell.yml}\n")
+    edit(
+        RELEASE,
+        r"\Z",
+        "  tell: {needs: chaos-gate, if: always(), secrets: inherit, uses: ./.github/workflows/chaos-tell.yml}\n",
+    )
     edit(RELEASE, "needs: .*\n.*", "\n    ".join(quoted(*check())[:2]))
     assert check() == []
 
@@ -377,3 +381,43 @@ def test_required_scenarios_must_run(check, platform):
     assert summary(check()) == ["warning MP133"]
     edit(POLICY, "  - ", "  # meshkit-chaos: ignore[scenario-not-run]\n  - ")
     assert check() == []
+
+
+CHECKOUT = f"steps:\n      - {{uses: 'actions/checkout@{'a' * 40}', with: {{ref: '%s'}}}}"
+
+
+@pytest.mark.parametrize(
+    ("file", "pattern", "replacement", "expected"),
+    [
+        (RELEASE, "&&(.*)&&", r"||\1||", ["error MP104"]),
+        (RELEASE, "'true'", "'true' || inputs.force", ["error MP104"]),
+        (RELEASE, "==(.*)==", r"!=\1!=", ["error MP104"]),
+        (RELEASE, "'true'", "'true' && (inputs.a || inputs.b == ') || (')", []),
+        (
+            AZURE_RELEASE,
+            "steps",
+            "condition: or(always(), eq(dependencies.chaos_release_gate.result, 'Succeeded'))\n    steps",
+            ["error MP104"],
+        ),
+        (RELEASE, "steps:", CHECKOUT % "main", ["error MP122"]),
+        (RELEASE, "(?s)(  release:.*)steps:", r"    with: {subject: commit=v1}\n\1" + CHECKOUT % "", ["error MP122"]),
+        (RELEASE, "steps:", CHECKOUT % "", []),
+        (RELEASE, "steps:", CHECKOUT % "${{ needs.chaos-gate.outputs.commit }}", []),
+        (RELEASE, r"\Z", "  tell: {uses: ./.github/workflows/chaos-tell.yml}\n", ["warning MP132"]),
+        (NIGHTLY, "    needs: chaos\n", "", ["error MP102"]),
+        (NIGHTLY, 'name: "chaos-results', 'name: "results', ["error MP102"]),
+        (NIGHTLY, r"pattern: chaos-results-\*", "pattern: '*-${{ github.run_attempt }}'", ["error MP102"]),
+    ],
+)
+def test_jobs_must_be_connected_to_the_gate_and_the_results(check, file, pattern, replacement, expected):
+    """Naming the gate in a condition is not enough, and the released commit must be the gated one."""
+    write_pipelines()
+    edit(file, pattern, replacement)
+    assert summary(check()) == expected
+
+
+@pytest.mark.parametrize("name", ["leader-kiled", "follower-*"])
+def test_policy_must_name_existing_scenarios(check, platform, name):
+    """A typo would otherwise show only after the merge."""
+    write({POLICY: ALL.replace("*", name)})
+    assert summary(check()) == ["error MP134"]

@@ -46,8 +46,8 @@ def init_command(folder: Path, simulated: bool, mesh: str | None, form: str) -> 
     The environment is a three-member etcd cluster if the `lab` extra is installed, and a simulated cluster otherwise. With
     --mesh, the command writes a pack for a known system instead: its environment, scenarios, tests, a gate policy and a README.
 
-    No file is overwritten. If one already exists, the command names it and exits with code 4. An existing README, policy or
-    project file is kept.
+    No file is overwritten. If one already exists, the command names it and exits with code 4. An existing README or project
+    file is kept, and so is a policy, unless the pack has its own.
     """
     if mesh == "":
         return _print_packs(form)
@@ -63,7 +63,7 @@ def init_command(folder: Path, simulated: bool, mesh: str | None, form: str) -> 
     files[environment] = _read_bundled_file("demo" if lab else "starter", environment)
     readme = _read_bundled_file("starter", _README).replace(_ENVIRONMENT_PLACEHOLDER, environment)
     files[_README] = readme
-    if simulated:
+    if simulated and not (folder / POLICY).exists():
         files[POLICY] = _read_bundled_file("starter", POLICY).replace("requirements:", f"{_ACCEPT_SIMULATED}requirements:")
     return _create_project_files(folder, files, form, "meshkit-chaos test && meshkit-chaos run")
 
@@ -91,9 +91,10 @@ def _create_project_files(folder: Path, files: dict[str, str], output_format: st
     A policy and a project file are added. If these or the README exist, they are kept. Raises UsageError if any other
     file exists.
     """
+    optional = (_README, *(name for name in (POLICY, PROJECT_FILE) if name not in files))
     files.setdefault(POLICY, _read_bundled_file("starter", POLICY))
     files.setdefault(PROJECT_FILE, _format_project_file(files))
-    kept = [name for name in (_README, POLICY, PROJECT_FILE) if (folder / name).exists()]
+    kept = [name for name in optional if (folder / name).exists()]
     files = {name: text for name, text in files.items() if name not in kept}
     _check_no_overwrite(folder, tuple(files))
     _write_new_files(folder, files)

@@ -12,6 +12,7 @@ from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.artifact_name_reuse_check import reused_artifact_names
+from meshkit_chaos.pipelines.condition_logic import requires_open_gate
 from meshkit_chaos.pipelines.gate_integrity_checks import find_ineffective_gates
 from meshkit_chaos.pipelines.job_classification import (
     ALWAYS,
@@ -38,6 +39,7 @@ from meshkit_chaos.pipelines.job_classification import (
     sends_notifications,
     tool_calls,
 )
+from meshkit_chaos.pipelines.lost_result_checks import find_lost_results
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep, scalar_text
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.script_injection_checks import find_untrusted_code
@@ -59,6 +61,7 @@ def find_pipeline_problems(definition: PipelineDefinition) -> tuple[Problem, ...
     found = [
         *_find_tolerated_failures(definition),
         *_find_tolerated_missing_results(definition),
+        *find_lost_results(definition),
         *_find_skippable_gates(definition),
         *_find_ignored_gates(definition),
         *find_ineffective_gates(definition),
@@ -194,7 +197,8 @@ def _find_ignored_gates(definition: PipelineDefinition) -> Iterator[Problem]:
             continue
         platform = PLATFORMS[definition.platform]
         hint = _split_hint(definition, job) or platform.release_condition(job, gates)
-        if not all(re.search(rf"\b(?:needs|dependencies)\.{re.escape(gate)}\.result\b", text) for gate in needed_gates):
+        named = all(re.search(rf"\b(?:needs|dependencies)\.{re.escape(gate)}\.result\b", text) for gate in needed_gates)
+        if not named or (releases and not all(requires_open_gate(text, gate) for gate in needed_gates)):
             message = f"{job.id} runs regardless of the result of {', '.join(sorted(needed_gates))}"
             problem = problem_at(definition, node_position(job.condition), "gate-ignored", message, hint)
             # Existing Azure pipelines may clean up after the gate's template, and must keep passing the check.

@@ -184,11 +184,13 @@ def _find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[
         "\0"
     )
     counted = [name for name in found if any(fnmatchcase(name, one.removeprefix("./")) for one in policy.files or ("*",))]
+    defined: set[str] = set()
     for name in dict.fromkeys((*project.scenarios, *counted)):
         path = project.folder / name
         file = load_scenarios(path.read_bytes(), path=str(path)).value if path.is_file() else None
         if file is None or (policy.files and name not in counted):
             continue
+        defined |= {*(one.id for one in file.scenarios), *file.was.values()}
         listed = name in project.scenarios
         left_out = {
             one.id: DefinedScenario(scenario=one, file=name, commit="").labels
@@ -203,3 +205,8 @@ def _find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[
                     f"extend or remove `tags` in {PROJECT_FILE}" if listed else f"add {name} to `scenarios` in {PROJECT_FILE}"
                 )
                 yield warning_at_key(project.policy_file, ("requirements", number), "scenario-not-run", message, hint)
+    for number, requirement in enumerate(policy.requirements if defined else ()):
+        for pattern in requirement.scenarios if requirement.mode == "blocking" else ():
+            if not any(fnmatchcase(name, pattern) for name in defined):
+                message, hint = f"no scenario matches {pattern!r}", f"available: {format_list(sorted(defined))}"
+                yield warning_at_key(project.policy_file, ("requirements", number), "unknown-scenario", message, hint)

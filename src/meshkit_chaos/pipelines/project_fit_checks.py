@@ -10,6 +10,8 @@ from meshkit_chaos.pipelines.job_classification import (
     HISTORY_JOB_COMMANDS,
     USER_CODE_COMMANDS,
     as_warning,
+    called_file,
+    file_name,
     mentions,
     problem_at,
     runs_command,
@@ -38,6 +40,7 @@ def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: 
         files = [one for one in definitions if one.platform == platform]
         channels, environments = _read_secrets(project, platform)
         yield from _find_exposed_secrets(files, channels if platform in _EXPLICIT_SECRETS else ())
+        yield from _find_incomplete_calls(files)
         if not project.found:
             continue
         nightly = find_nightly_pipelines(files)
@@ -75,11 +78,30 @@ def _find_exposed_secrets(definitions: Sequence[PipelineDefinition], channels: S
         yield as_warning(problem_at(definition, job.position, "privileged-run", message, hint))
 
 
+def _find_incomplete_calls(definitions: Sequence[PipelineDefinition]) -> Iterator[Problem]:
+    """Find calls of generated workflows that do not pass on the secrets that those workflows declare."""
+    declared = {
+        file_name(one.path): node.keys or {}
+        for one in definitions
+        if (node := node_at(one.root, "on", "workflow_call", "secrets")) and file_name(one.path).startswith("chaos-")
+    }
+    for definition, job in ((one, job) for one in definitions for job in one.jobs):
+        missing = [name for name in declared.get(file_name(called_file(job)), ()) if not node_at(job.node, "secrets", name)]
+        if missing and scalar_text(job.node.child("secrets")) != "inherit":
+            message, hint = (
+                f"{job.id} does not pass on {format_list(missing)}",
+                "list them in `secrets`, or use `secrets: inherit`",
+            )
+            yield as_warning(problem_at(definition, job.position, "outdated-pipeline", message, hint))
+
+
 def _nightly_differences(nightly: NightlyPipelines, project: ProjectSettings) -> Iterator[tuple[str, str]]:
     """Yield a project key and a message for each difference from the nightly pipeline."""
     path = nightly.files[0].path
     if nightly.schedules and Schedule(" ".join(project.schedule.split())) not in nightly.schedules:
         yield "schedule", f"the project's schedule is {Schedule(project.schedule)}, but {path} has {nightly.schedules[0]}"
+    if not nightly.schedules and not PLATFORMS[nightly.files[0].platform].single_pipeline:
+        yield "schedule", f"{path} has no schedule"
     expected = {
         "environment": set() if project.clusters else set(project.environments),
         "cluster": {one.id for one in project.clusters},

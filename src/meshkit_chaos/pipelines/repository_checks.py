@@ -18,6 +18,7 @@ from meshkit_chaos.pipelines.project_fit_checks import find_project_mismatches
 from meshkit_chaos.pipelines.ungated_release_check import find_ungated_releases
 from meshkit_chaos.project.lookup import find_project
 
+_SILENCEABLE_ERRORS: Final = ("MP122", "MP134")
 _IGNORE: Final = re.compile(r"#\s*meshkit-chaos:\s*ignore\[([^\]]*)\]")
 
 
@@ -25,8 +26,7 @@ def check_pipelines(definitions: Sequence[PipelineDefinition]) -> list[Problem]:
     """Return the problems within each file, between the files, and with the project of the working directory."""
     linked = link_definitions(definitions)
     problems = [problem for definition in linked for problem in find_pipeline_problems(definition)]
-    ungated = list(find_ungated_releases(linked))
-    problems += ungated
+    problems += find_ungated_releases(linked)
     try:
         project = find_project(Path())
         own = [one for one in linked if Path(one.path).resolve().is_relative_to(project.folder.resolve())]
@@ -37,7 +37,9 @@ def check_pipelines(definitions: Sequence[PipelineDefinition]) -> list[Problem]:
         logger.warning("the pipelines were not compared with the project, whose files have errors; run `meshkit-chaos lint`")
     kept = [problem for problem in dict.fromkeys(problems) if problem.severity == "error" or not _is_silenced(problem)]
     if any(calls_of(job, "ci gate") for one in linked for job in one.jobs):  # older pipelines must keep passing the check
-        return [replace(problem, severity="error") if problem in ungated else problem for problem in kept]
+        return [
+            replace(problem, severity="error") if problem.rule.startswith(_SILENCEABLE_ERRORS) else problem for problem in kept
+        ]
     return kept
 
 

@@ -16,6 +16,7 @@ from meshkit_chaos.pipelines.job_classification import (
     GATE_COMMANDS,
     GATE_FILE,
     as_warning,
+    called_file,
     calls_of,
     file_name,
     is_gate,
@@ -23,6 +24,7 @@ from meshkit_chaos.pipelines.job_classification import (
     is_release_step,
     names_other_purpose,
     nested_entries,
+    node_position,
     problem_at,
     reports_with_gate,
     runs_command,
@@ -73,6 +75,25 @@ def find_ungated_releases(definitions: Sequence[PipelineDefinition]) -> Iterator
                 message = f"{job.id or 'this pipeline'} appears to publish a release, but does not wait for the gate"
                 hint = f"{_fix(definition, job, gate_files)}; if the job needs no gate, add `# meshkit-chaos: ignore[MP122]`"
                 yield as_warning(problem_at(definition, job.position, "release-ungated", message, hint))
+            elif _is_release(definition, job):
+                yield from _find_other_checkouts(definition, job)
+
+
+def _find_other_checkouts(definition: PipelineDefinition, job: Job) -> Iterator[Problem]:
+    """Find a release job whose first checkout may be another commit than the one that the gate opened for."""
+    gate = next((one for one in definition.jobs if one.id in job.needs and GATE_FILE.search(called_file(one))), None)
+    checkouts = (step for step in job.steps if step.text("uses").startswith("actions/checkout@"))
+    step = next((one for one in checkouts if not one.text("with", "repository")), None)
+    if gate is None or step is None or node_at(gate.node, "with", "digest") is not None:
+        return
+    ref, subject = step.text("with", "ref") or "${{ github.sha }}", scalar_text(node_at(gate.node, "with", "subject"))
+    names_commit = "commit=" in subject or subject.startswith("${{")
+    if f"needs.{gate.id}.outputs.commit" not in ref and not (
+        f"commit={ref}" in subject if names_commit else "github.sha" in ref
+    ):
+        message = f"{job.id} checks out {ref}, which may not be the commit that the gate opened for"
+        hint = f"`ref: '${{{{ needs.{gate.id}.outputs.commit }}}}'`"
+        yield as_warning(problem_at(definition, node_position(step.node), "release-ungated", message, hint))
 
 
 def _is_release(definition: PipelineDefinition, job: Job) -> bool:
