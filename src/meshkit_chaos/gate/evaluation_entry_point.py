@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import cache
 
+from msgspec import structs
+
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.companion_programs import with_companions
 from meshkit_chaos.gate.decision_data_model import Decision
@@ -56,6 +58,8 @@ def evaluate_gate(
         evidence = restrict_to_branch(evidence, reader, policy, subject, sources)
         evidence = merge_renamed_results(evidence, reader, policy, subject, sources)
         sources = with_merged_ids(sources, evidence.merged_ids)
+        usable = (evidence.environment_paths.get(path, path) for path in policy.environments)
+        policy = structs.replace(policy, environments=tuple(path for path in usable if sources.in_build(path) is not False))
         evidence = with_moved_files(evidence, sources)
         evidence = reevaluate_weaker_runs(evidence, subject, sources, branch=branch)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)

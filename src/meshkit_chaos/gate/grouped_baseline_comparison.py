@@ -6,8 +6,9 @@ that the others would hide. Each method gets half of the configured false alarm 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from math import comb
+from typing import TypeVar
 
 from msgspec import Struct, structs
 
@@ -21,6 +22,8 @@ from meshkit_chaos.history.injection_window_grouping import distinct_windows, fi
 from meshkit_chaos.history.result_grouping_by_cluster import group_by_cluster
 from meshkit_chaos.slo import Ratio
 from meshkit_chaos.text_formatting import format_count, format_duration
+
+_Group = TypeVar("_Group")
 
 
 def describe_missing_runs(comparisons: Sequence[Comparison], build_results: Sequence[PastScenario], rules: Regression) -> str:
@@ -88,13 +91,18 @@ def compare_objective(
     methods = 2 if clusters else 1
     classes = dict.fromkeys(one.environment_class for one in case.own)
     needed = {own[cluster][0].environment_class for cluster in clusters} or {case.own[0].environment_class}
+    share = _split_false_alarms(rules, methods)
+    parts = _count_possible_alarms(
+        [_filter_by_class(case.own, name) for name in classes],
+        lambda new: _compare_by_window(case, objective, new=new, earlier=earlier, rules=share, prefix=""),
+    )
     found: list[Comparison] = []
     lacks = ""
     for environment_class in classes:
         new = _filter_by_class(case.own, environment_class)
         where = f"{environment_class}: " if len(classes) > 1 else ""
         together = _compare_by_window(
-            case, objective, new=new, earlier=earlier, rules=_split_false_alarms(rules, methods * len(classes)), prefix=where
+            case, objective, new=new, earlier=earlier, rules=_split_false_alarms(rules, methods * parts), prefix=where
         )
         if environment_class in needed and _all_underpowered(together):
             lacks = lacks or where + describe_missing_runs(together, new, rules)
@@ -133,11 +141,15 @@ def _compare_by_window(
     """
     old = _follow_objective_rename(_filter_by_class(earlier, new[0].environment_class), objective, new)
     windows = [window for window in distinct_windows(new) if window >= 0]
-    found: list[Comparison] = []
-    for window in windows:
+
+    def compare(window: int, parts: int) -> tuple[Comparison, ...]:
+        """Compare the runs of one window, as one of ``parts`` tests."""
         sample = candidate_sample(filter_by_window(new, window), objective, failures_count_as_times=objective in case.waivers)
         before = group_releases(filter_by_window(old, window), rules.baseline)
-        found += compare_with_releases(objective, new=sample, earlier=before, rules=_split_false_alarms(rules, len(windows)))
+        return compare_with_releases(objective, new=sample, earlier=before, rules=_split_false_alarms(rules, parts))
+
+    parts = _count_possible_alarms(windows, lambda window: compare(window, 1))
+    found = [one for window in windows for one in compare(window, parts)]
     return [structs.replace(one, sentence=prefix + one.sentence) for one in found]
 
 
@@ -163,6 +175,14 @@ def _follow_objective_rename(
 def _filter_by_class(results: Sequence[PastScenario], environment_class: str) -> list[PastScenario]:
     """Return the scenario results that ran in the given environment class."""
     return [one for one in results if one.environment_class == environment_class]
+
+
+def _count_possible_alarms(groups: Sequence[_Group], compare: Callable[[_Group], Sequence[Comparison]]) -> int:
+    """Count the groups of runs that share the false alarm rate, at least 1.
+
+    A group that is too small to raise an alarm takes no share. Otherwise, one manual run would weaken the other comparisons.
+    """
+    return max(1, sum(not _all_underpowered(compare(group)) for group in groups)) if len(groups) > 1 else 1
 
 
 def _split_false_alarms(rules: Regression, parts: int) -> Regression:

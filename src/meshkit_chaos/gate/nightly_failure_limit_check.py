@@ -29,6 +29,7 @@ from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.remedy_commands import nights_override_command, spread_rerun_command
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, describe_pass, make_item
 from meshkit_chaos.gate.scenario_selection import group_by_file
+from meshkit_chaos.gate.separate_environments import split_by_failing_environment
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.text_formatting import format_count
@@ -76,8 +77,8 @@ def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
     if case.requirement.failures is None:
         if not (unconfirmed := _unconfirmed_by_file(case, policy, failed)):
             return None
-        passed, _, cluster, _ = min(unconfirmed, key=lambda one: one[0])
-        where = f" in {cluster}" if cluster else ""
+        passed, _, cluster, part = min(unconfirmed, key=lambda one: one[0])
+        where = f" in {cluster or part.environment}" if cluster or part.environment else ""
         allowed = (
             f"so far, {format_count(passed, 'run')} at random injection offsets passed{where}, and {REQUIRED_PASSES} are "
             "needed to show that this build does not have that failure"
@@ -118,9 +119,10 @@ def _missing_commit_notes(subject: Subject, failed: Sequence[PastScenario]) -> t
 def _unconfirmed_by_file(
     case: RequiredScenario, policy: Policy, failed: Sequence[PastScenario]
 ) -> list[tuple[int, int, str, RequiredScenario]]:
-    """Return the entries of ``_unconfirmed_fixes`` for each scenario file that failed, with that file's scenario."""
+    """Return the entries of ``_unconfirmed_fixes`` for each scenario file and environment that failed, with its scenario."""
     files = _split_by_failing_file(case, failed)
-    return [(*found, one) for one in files for found in _unconfirmed_fixes(one, policy, DEFAULT_FAILURE_LIMIT)]
+    parts = (part for one in files for part in split_by_failing_environment(one, policy, _recent_failures(one, policy)))
+    return [(*found, one) for one in parts for found in _unconfirmed_fixes(one, policy, DEFAULT_FAILURE_LIMIT)]
 
 
 def find_unconfirmed_failures(case: RequiredScenario, policy: Policy) -> tuple[PastScenario, ...]:
@@ -128,6 +130,11 @@ def find_unconfirmed_failures(case: RequiredScenario, policy: Policy) -> tuple[P
     failed = find_failed_nights(case, policy)[0] if case.requirement.failures is None else ()
     if not failed or not _unconfirmed_by_file(case, policy, failed):
         return ()
+    return _recent_failures(case, policy)
+
+
+def _recent_failures(case: RequiredScenario, policy: Policy) -> tuple[PastScenario, ...]:
+    """Return all failures that count within the default number of nights."""
     since = first_night_start(DEFAULT_FAILURE_LIMIT, now=case.now)
     return tuple(one for one in _relevant_nightly_results(case, policy) if one.verdict == "fail" and one.at >= since)
 

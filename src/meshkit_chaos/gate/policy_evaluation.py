@@ -47,7 +47,7 @@ from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
 from meshkit_chaos.gate.remedy_commands import clean_checkout_notes
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, build_required_scenario
 from meshkit_chaos.gate.scenario_evaluation import evaluate_scenario
-from meshkit_chaos.gate.scenario_selection import in_required_class, is_simulated_result, selects_by_filter
+from meshkit_chaos.gate.scenario_selection import counts_as_exercise, in_required_class, is_simulated_result, selects_by_filter
 from meshkit_chaos.gate.usual_run_options import usual_environment_first, usual_options
 from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
@@ -352,9 +352,21 @@ def _untested_module_remedy(module: str, policy: Policy, evidence: Evidence) -> 
     found = next((one for one in defined if have_common_name([module], one.scenario.modules)), None)
     if found is None:
         return f"run a scenario that lists {module} in its `modules`{where}, and import the results"
-    command = format_run_command(found.scenario.id, _with_required_options(RunContext().with_file(found.file), evidence), [])
+    results = (
+        one for ones in evidence.trail.values() for one in ones if found.produced(one) and counts_as_exercise(policy, one)
+    )
+    usable = sorted(results, key=lambda one: one.at, reverse=True)
+    template = next(iter(usual_environment_first(usable, usable)), None)
+    context = usual_options(template, usable, same_build=False) if template else RunContext()
+    context = context.with_paths({old: new or "…" for old, new in evidence.files.moved.items()} if evidence.files else {})
+    labels = {"commit": "HEAD"} | ({"cluster": cluster_of(template)} if template and cluster_of(template) else {})
+    context = _with_required_options(context.with_file(found.file), evidence)
+    command = format_run_command(found.scenario.id, context, subject_options(labels))
     # A run of any build counts, and this build's own scenario file may lack the label.
     checkout = f"in a checkout of commit {found.commit[:12]}"
+    checkout += (
+        f" of {policy.own_branch or 'the default branch'}" if evidence.files and found in evidence.files.on_trunk else ""
+    )
     return f"{checkout}, run a scenario that covers {module}{where}, and import the results: {command}"
 
 

@@ -49,7 +49,7 @@ from meshkit_chaos.gate.policy_overrides_yaml_schema import (
     RequirementText,
 )
 from meshkit_chaos.project.loader import lint_cron
-from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings, is_file_name
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels, lint_similar_name
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
@@ -69,7 +69,7 @@ def load_policy(
 ) -> LoadResult[Policy]:
     """Parse and lint a gate policy.
 
-    ``labels``: the tags and modules of the scenarios, if they are known. ``project``: the source of two defaults.
+    ``labels``: the tags and modules of the scenarios, if they are known. ``project``: the source of defaults.
     """
     composed = parse_yaml(data, path=path)
     if composed.root is None:
@@ -87,11 +87,18 @@ def load_policy(
 
 
 def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
-    """Fill in the protected branches and the nightly schedule, which the project file states in UTC."""
+    """Fill in the protected branches, the environments and the nightly schedule, which the project file states in UTC."""
     nightly = policy.nightly
     if nightly is not None and not nightly.cron:
         nightly = structs.replace(nightly, cron=project.schedule, timezone="UTC")
-    return structs.replace(policy, nightly=nightly, branches=policy.branches or project.branches)
+    environments = tuple(str(project.folder / one) if is_file_name(one) else one for one in project.environments)
+    return structs.replace(
+        policy,
+        nightly=nightly,
+        branches=policy.branches or project.branches,
+        environments=environments if len(environments) > 1 else (),
+        project_files=tuple(str(project.folder / one) for one in project.scenarios),
+    )
 
 
 def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:

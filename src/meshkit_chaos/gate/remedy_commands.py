@@ -244,6 +244,8 @@ def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
     if template is not None:
         context = usual_options(template, (*same_build, *case.trail), same_build=template in same_build)
         context = context.with_paths(case.environment_paths)
+    elif case.environment:
+        context = RunContext(options=("--env", case.environment))
     if (defined := case.defined) is None:
         return context
     of_other_file = context.environment in {other.environment for other in case.variants} - {defined.environment}
@@ -261,6 +263,8 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
     planned = defined.scenario.repeats.up_to - defined.scenario.repeats.fail_at + 1 if defined is not None else 1
     if not extra and (runs := runs or case.requirement.runs) > planned:
         extra = ("--repeat", str(runs))
+    if case.option_window and "--spread" not in extra:
+        extra = (*extra, "--spread", str(Duration(case.option_window)))
     if defined is not None and not context.environment and not defined.environment:
         extra = ("--env", "…", *extra)
     elif defined is not None and not context.environment and defined.own_environment not in ("", defined.environment):

@@ -17,7 +17,7 @@ from meshkit_chaos.gate.policy_data_model import Requirement
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
-from meshkit_chaos.gate.usual_run_options import usual_environment_first
+from meshkit_chaos.gate.usual_run_options import usual_environment_first, usual_window
 from meshkit_chaos.history.data_model import DEFAULT_FILE, PastInvocation, PastRun, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
@@ -88,6 +88,23 @@ class RequiredScenario:
     """Whether the policy has ``match: digest``."""
     sharing: tuple[PastScenario, ...] = ()
     """See ``Evidence``."""
+    environment: str | None = None
+    """The ``--env`` that suggested commands must use, if the scenario is checked for one environment."""
+
+    def environment_name(self, path: str) -> str:
+        """Return a value of ``--env`` as the build spells it. The environment that the scenario's file names is ""."""
+        path = self.environment_paths.get(path, path)
+        own = (name for one in self.variants for name in (one.environment, one.own_environment, one.built_environment))
+        return "" if path in own else path
+
+    def environment_of(self, result: PastScenario) -> str:
+        """Return the ``environment_name`` of the environment in which a result ran."""
+        return self.environment_name(result.context.environment)
+
+    @property
+    def option_window(self) -> int:
+        """The ``--spread`` in ns with which nightly runs start this scenario, or 0 if it has its own window or none."""
+        return 0 if self.defined is None or self.defined.scenario.spread.ns else usual_window((*self.own, *self.trail))
 
     @property
     def command_templates(self) -> tuple[PastScenario, ...]:
@@ -95,7 +112,8 @@ class RequiredScenario:
         usable = [one for one in (*self.trail, *self.former_trail) if one.context.environment not in self.foreign_environments]
         siblings = (one for one in self.siblings if in_required_class(self.requirement, one))
         earlier = [one for one in usable if in_required_class(self.requirement, one)]
-        return (*self.own, *usual_environment_first((*siblings, *usable), earlier))
+        ranked = (*self.own, *usual_environment_first((*siblings, *usable), earlier))
+        return tuple(one for one in ranked if self.environment in (None, self.environment_of(one)))
 
     def without_weaker_runs(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
         """Drop the results that ran a less strict version of the scenario than the gate requires. Failures are always kept."""

@@ -50,7 +50,9 @@ from meshkit_chaos.gate.required_scenario_pass_rules import (
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import explicit_scenarios, group_by_file, in_required_class, is_simulated_result
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario, find_relaxations
+from meshkit_chaos.gate.separate_environments import split_by_environment
 from meshkit_chaos.history.data_model import PastRun, PastScenario
+from meshkit_chaos.history.injection_window_grouping import filter_by_window
 from meshkit_chaos.history.rerun_command_line import subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, group_by_cluster, prefix_with_cluster
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
@@ -67,6 +69,7 @@ def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy
     """Run all of the release gate's checks on one required scenario, and return the outcome with its explanation."""
     item = (_check_failures(case) if case.attributed else None) or _check_missing_result(case) or _check_failures(case)
     unpassed = _find_clusters_without_pass(case) if case.own else {}
+    item = item or _check_each_environment(case, policy)
     if item is None and (item := _check_newest_result(case) or _check_age_and_run_count(case)):
         cluster = cluster_of(case.own[0])
         if cluster in unpassed:  # each cluster needs its own number of runs
@@ -553,6 +556,22 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
     return with_environment_step(_replace_item(item, notes=(note,)), variant)
 
 
+def _check_each_environment(case: RequiredScenario, policy: Policy) -> Item | None:
+    """Return a blocking gate check if one of several environments that need their own pass has none."""
+    for part in split_by_environment(case, policy):
+        if part.own == case.own:  # the other checks cover a single environment
+            continue
+        if part.own:
+            item = _check_newest_result(part) or _check_age_and_run_count(part)
+        else:
+            command = restore_and_run_command(part)
+            item = make_item(part, "missing", "no result for this build", remedy=_RERUN_REMEDY, commands=[command])
+        if item is not None:
+            name = part.environment or (case.defined.environment if case.defined else "the scenario's own environment")
+            return with_environment_step(_replace_item(item, sentence=f"{name}: {item.sentence}"), part)
+    return None
+
+
 def _check_each_file(case: RequiredScenario) -> Item | None:
     """Return a blocking gate check if one of several files that define the scenario's id has no recent pass.
 
@@ -716,7 +735,19 @@ def _check_regression(case: RequiredScenario, evidence: Evidence, policy: Policy
         rules = structs.replace(rules, baseline=structs.replace(rules.baseline, releases=rules.baseline.releases + 1))
     in_full = replace(case, own=case.without_weaker_runs(case.own))
     found = {name: compare_objective(in_full, name, earlier, rules) for name in case.counted_objectives(result)}
-    return _apply_comparisons(base, case, policy, by_objective=found)
+    item = _apply_comparisons(base, case, policy, by_objective=found)
+    window = case.option_window
+    done = sum(len(one.runs) for one in filter_by_window(in_full.own, window))
+    uncompared = item.code != "regression" and any(one.lacks for one in found.values())
+    if (
+        uncompared
+        and window
+        and done < case.requirement.runs
+        and group_releases(filter_by_window(earlier, window), rules.baseline)
+    ):
+        sentence = f"earlier releases ran with --spread {Duration(window)}, and only runs with that window can be compared"
+        return _rerun_item(case, "too-few-runs", sentence, verdict="pass")
+    return item
 
 
 def _waive_raised_limits(item: Item, case: RequiredScenario, relaxed: RelaxedScenario) -> Item:

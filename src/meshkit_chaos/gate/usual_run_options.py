@@ -20,7 +20,7 @@ def usual_environment_first(results: Sequence[PastScenario], earlier: Sequence[P
     """
     counts = Counter((cluster_of(one), one.context.environment) for one in reversed(earlier))
     usual = dict(sorted(counts, key=lambda pair: (counts[pair], not pair[1])))
-    usual |= {cluster_of(one): one.context.environment for one in reversed(earlier) if _is_nightly(one)}
+    usual |= {cluster_of(one): one.context.environment for one in reversed(earlier) if is_nightly(one)}
     return sorted(results, key=lambda one: usual.get(cluster_of(one)) not in (None, one.context.environment))
 
 
@@ -47,12 +47,19 @@ def usual_options(template: PastScenario, others: Iterable[PastScenario], *, sam
 
 def _find_usual_variables(results: Sequence[PastScenario]) -> list[str]:
     """Return the names of the variables that the newest nightly run set, or else most runs. ``results`` are newest first."""
-    reference = next(([one] for one in results if _is_nightly(one)), results)
+    reference = next(([one] for one in results if is_nightly(one)), results)
     counts = Counter(name for one in reference for name in one.context.variables)
     return [name for name, count in counts.items() if 2 * count > len(reference)]
 
 
-def _is_nightly(result: PastScenario) -> bool:
+def usual_window(results: Iterable[PastScenario]) -> int:
+    """Return the injection window of the newest nightly run in ns, or 0 if it had none."""
+    newest = max((one for one in results if is_nightly(one) and one.runs), key=lambda one: one.at, default=None)
+    return (newest.runs[0].spread or 0) if newest else 0
+
+
+def is_nightly(result: PastScenario) -> bool:
+    """Return whether a result has the label of the generated nightly pipeline."""
     return result.subject.get("trigger") == "nightly"
 
 

@@ -1,0 +1,56 @@
+"""The environments in which a scenario must pass separately, because a pass in one is no evidence about another.
+
+They are the project's ``environments``, and those that nightly runs use. Clusters have their own rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
+from meshkit_chaos.gate.usual_run_options import is_nightly
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+
+
+def split_by_environment(case: RequiredScenario, policy: Policy) -> list[RequiredScenario]:
+    """Return a copy of a required scenario for each environment that needs its own pass.
+
+    An environment is exempt once a run of the build has shown that the requirement does not accept its class.
+    """
+    names = {*_listed(case, policy), *_of_nightly_runs(case, case.own)}
+    exempt = set(map(case.environment_of, case.other_class)).difference(map(case.environment_of, case.own))
+    return [] if case.requirement.clusters else [_in_environment(case, name) for name in sorted(names - exempt)]
+
+
+def split_by_failing_environment(
+    case: RequiredScenario, policy: Policy, failed: Iterable[PastScenario]
+) -> list[RequiredScenario]:
+    """Return a copy of a required scenario for each such environment in which it failed. Only runs there can confirm a fix.
+
+    The scenario itself is included if it also failed elsewhere.
+    """
+    failed = list(failed)
+    failing = set(map(case.environment_of, failed))
+    separate = set() if case.requirement.clusters else failing & {*_listed(case, policy), *_of_nightly_runs(case, failed)}
+    return [*(_in_environment(case, name) for name in sorted(separate)), *([case] if failing - separate or not failed else [])]
+
+
+def _listed(case: RequiredScenario, policy: Policy) -> set[str]:
+    """Return the project's environments, if CI runs the scenario's file in them."""
+    runs_in_ci = case.defined is not None and case.defined.file in policy.project_files
+    return {case.environment_name(path) for path in policy.environments if runs_in_ci}
+
+
+def _of_nightly_runs(case: RequiredScenario, results: Iterable[PastScenario]) -> set[str]:
+    """Return the environment files of the nightly runs among these results, if a checkout of the build can use them."""
+    nightly = (one for one in results if is_nightly(one) and not cluster_of(one) and not one.context.names_running_environment)
+    return {case.environment_of(one) for one in nightly if one.context.environment not in case.foreign_environments}
+
+
+def _in_environment(case: RequiredScenario, name: str) -> RequiredScenario:
+    """Return a required scenario with only the results from one environment, which its suggested commands then use."""
+    own, nights = (tuple(one for one in results if case.environment_of(one) == name) for results in (case.own, case.nights))
+    return replace(case, own=own, nights=nights, environment=name)

@@ -1,0 +1,101 @@
+"""Tests that the gate keeps environments and injection windows apart, and that its commands then open it."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from meshkit_chaos.cli.app import run
+
+pytestmark = pytest.mark.slow
+NIGHT = "run --seed=1 --subject=commit=HEAD --subject=branch=main --subject=trigger=nightly"
+MANUAL = "run --seed=2 --subject=commit=HEAD --subject=branch=main"
+
+
+@pytest.fixture
+def gate(team, capsys):
+    def check(commit="HEAD"):
+        capsys.readouterr()
+        run(["gate", "check", "--policy-ref=origin/main", f"--subject=commit={commit}", "--format=json"])
+        return json.loads(capsys.readouterr().out)
+
+    Path("big.yaml").write_text(Path("simulated-mesh.yaml").read_text().replace("name: simulated-mesh", "name: big"))
+    return check
+
+
+def record(command):
+    with tempfile.TemporaryDirectory() as out:
+        code = run([*shlex.split(command.rpartition("meshkit-chaos ")[2]), f"--out={out}"])
+        assert run(["history", "import", out]) == 0
+    return code
+
+
+def follow(decision):
+    assert not decision["open"]
+    return record(decision["items"][0]["commands"][0])
+
+
+@pytest.mark.parametrize("ran", ["", "--env=big.yaml", "--env=./simulated-mesh.yaml"])
+def test_each_project_environment_needs_a_pass(team, gate, ran):
+    """The job of the other environment was lost."""
+    team.add_settings("environments: [big.yaml, simulated-mesh.yaml]")
+    team.push()
+    record(f"{NIGHT} {ran}")
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
+def test_an_older_build_needs_no_pass_in_a_new_environment(team, gate):
+    """The build has no such file."""
+    record(NIGHT)
+    team.add_settings("environments: [big.yaml, simulated-mesh.yaml]")
+    team.push()
+    assert gate("HEAD~1")["open"]
+
+
+@pytest.mark.parametrize("order", [("--env=big.yaml", ""), ("", "--env=big.yaml")])
+def test_a_pass_does_not_replace_an_invalid_night_in_another_environment(team, gate, order):
+    """The suggested command repeats the run that was invalid."""
+    team.edit("big.yaml", "1500ms", "70s")
+    team.push()
+    for option in order:
+        record(f"{NIGHT} {option}")
+    assert (follow(gate()), gate()["open"]) == (2, False)
+
+
+def test_a_fix_is_confirmed_in_the_environment_that_failed(team, gate):
+    """Eleven passes elsewhere show nothing."""
+    team.edit("big.yaml", "1500ms", "5600ms")
+    team.push()
+    assert record(f"{NIGHT} --env=big.yaml") == 1
+    team.edit("big.yaml", "5600ms", "1500ms")
+    team.push()
+    record(f"{NIGHT} --repeat=11")
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
+def test_runs_with_another_window_neither_avoid_nor_weaken_the_comparison(team, gate):
+    """The nightly pipeline passes --spread, and a manual run does not."""
+    team.edit("chaos-scenarios.yaml", "  spread: 10s", "  ")
+    rules = "{until_baseline: absolute-only, baseline: {subject: {version: v1}, lag: 0s}}"
+    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    runs: 5\n    regression: on\nregression: {rules}')
+    team.push()
+    record(f"{NIGHT} --repeat=5 --spread=4s --subject=version=v1")
+    team.edit("simulated-mesh.yaml", "1500ms", "4s")
+    team.push()
+    record(f"{MANUAL} --repeat=5")
+    assert follow(gate()) == 0
+    record(f"{MANUAL} --env=big.yaml")
+    assert [item["code"] for item in gate()["items"]] == ["regression"]
+
+
+def test_the_command_for_an_untested_module_names_its_build_and_environment(team, gate):
+    """A failure of that run must count for the commit."""
+    team.edit("chaos-scenarios.yaml", "    tags:", "    modules: [raft]\n    tags:")
+    team.edit("chaos-gate.yaml", "match:", "environment_class: big-*\nexercised_within: {raft: 1ms}\nmatch:")
+    team.push()
+    record(f"{NIGHT} --env=big.yaml")
+    assert gate()["items"][-1]["remedy"].endswith("run leader-killed --env big.yaml --subject commit=HEAD")
