@@ -49,8 +49,9 @@ def test_a_later_file_runs_and_does_not_hide_an_earlier_failure(team):
         ("--scenarios=second typo", 4, set()),
         ("--scenarios=--help", 4, set()),
         ("--scenarios=none-*", 2, set()),
-        ("--shard=1/2", 0, {"second", "leader-killed"}),
-        ("--shard=2/2", 4, set()),
+        ("--shard=1/2", 0, {"second"}),
+        ("--shard=2/2", 0, {"leader-killed"}),
+        ("--shard=3/3", 4, set()),
         ("--cluster=eu-1", 4, set()),
     ],
 )
@@ -159,6 +160,13 @@ def test_pull_request_fails_with_a_malformed_gate_file(team, file, text, with_pr
         Path("chaos-project.yaml").unlink()
     Path(file).unlink() if text is None else Path(file).write_text(text)
     assert team.ci("check") == 4
+
+
+@pytest.mark.parametrize("setting", ["shards: 2", "tags: [typo]"])
+def test_pull_request_fails_if_a_nightly_job_would_have_no_scenario(team, setting):
+    """Otherwise the mistake shows in the next night."""
+    team.add_settings(setting)
+    assert team.ci("check") in (2, 4)
 
 
 @pytest.mark.slow

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.job_context import JobContext
 from meshkit_chaos.ci.job_page import show_summary
 from meshkit_chaos.ci.results_directory import finish_results, set_aside_earlier_results, start_results
-from meshkit_chaos.ci.run_job import Target
+from meshkit_chaos.ci.run_job import RunRequest, Target, select_by_file
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
@@ -28,6 +29,7 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
     project = current_project()
     read_policy(project.policy_file, None)  # as the gate does, because `lint` guesses each file's type and skips unlisted files
     _warn_about_unknown_objectives(project, read_overrides_at(None, None))
+    select_by_file(project, RunRequest(shard=Shard(project.shards, project.shards)))  # fails if a nightly job would be empty
     if is_remote(project.history):
         require_shared_storage(project.history, "", source_branches=(job.trusted_branch or "main", *project.branches))
     if any(next(Path().glob(pattern), None) for platform in PLATFORMS.values() for pattern in platform.file_patterns):

@@ -83,7 +83,7 @@ def run_scenario_files(
     """Run the selected scenarios of every file on every target. A signal or a failed rollback ends the job."""
     job = with_tested_commit(job)
     request = replace(request, trigger=request.trigger or ("on-demand" if request.scenarios else job.trigger))
-    selections = _select_by_file(project, request)
+    selections = select_by_file(project, request)
     built: dict[str, Path | None] = {}
     for target in targets:
         for file, selection in selections.items():
@@ -137,21 +137,23 @@ def _run_options(job: JobContext, project: ProjectSettings, target: Target, requ
     )
 
 
-def _select_by_file(project: ProjectSettings, request: RunRequest) -> dict[str, list[str]]:
+def select_by_file(project: ProjectSettings, request: RunRequest) -> dict[str, list[str]]:
     """Return the arguments of ``run`` that select this job's scenarios, for each file that has some."""
     tags = () if request.trigger == "on-demand" else project.tags
     files = {name: load_scenarios_alone(Path(name)).scenarios for name in project.scenarios}
     everything = [scenario for scenarios in files.values() for scenario in scenarios]
     if not select_scenarios(everything, patterns=request.scenarios, tags=tags):
         raise CannotRun(f"nothing was run: the selection matches none of {', '.join(one.id for one in everything)}")
-    selections = {}
+    selections, before = {}, 0
     for name, scenarios in files.items():
         patterns = [one for one in request.scenarios if any(fnmatchcase(scenario.id, one) for scenario in scenarios)]
         count = len(select_scenarios(scenarios, patterns=patterns, tags=tags)) if patterns or not request.scenarios else 0
-        shard = request.shard
-        if count >= (shard.number if shard else 1):
-            part = shard and Shard(shard.number, min(shard.total, count))
+        shard = request.shard or Shard(1, 1)
+        number = (shard.number - 1 - before) % shard.total + 1  # each file continues where the previous one ended
+        if count >= number:
+            part = request.shard and Shard(number, min(shard.total, count))
             selections[name] = [*options(tag=tags, shard=part), *patterns]
+        before += count
     if not selections:
         raise UsageError(f"the shard {request.shard} has no scenario", hint="lower `shards`, and generate the pipelines again")
     return selections

@@ -66,7 +66,7 @@ def ci_command(context: click.Context) -> None:
 @_HOLDS_SECRETS
 @_ENVIRONMENT
 @_CLUSTER
-@job_input("--shard", metavar="I/N", help="Run only part I of N of each file's scenarios.")
+@job_input("--shard", metavar="I/N", help="Run only part I of N of the scenarios.")
 @job_input("--scenarios", metavar="IDS", default="", help="Run only these scenarios: ids or globs, separated by spaces.")
 @job_input("--repeat", type=click.IntRange(1, MAX_REPEAT), help="Run each scenario up to this many times.")
 @job_input("--seed", type=click.IntRange(0, MAX_SEED), help="The seed for all random choices.")

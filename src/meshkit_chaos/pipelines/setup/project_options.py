@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -54,10 +55,18 @@ def updated_project_text(folder: Path, platform: CiPlatform, given: Mapping[str,
             values |= _narrow_scenario_files(folder, text)
     old, new = (keys.get("history") or DEFAULT_REMOTE for keys in (present, present | values))
     if earlier and old != new:
-        logger.warning(f"warning: the results in {old} are not moved; copy them with `history pull` and `history push`")
+        logger.warning(f"warning: the results in {old} are not moved; to copy them, run {_copy_commands(str(old), str(new))}")
     if is_remote(values.get("history") or ""):
         values.setdefault("artifacts", "")
     return set_keys(text, values)
+
+
+def _copy_commands(old: str, new: str) -> str:
+    """Return the commands that copy a history to the project's new location."""
+    pull = f"`history pull {shlex.quote(old)}`"
+    if not is_remote(old):
+        pull = f"`history push DIR --history {shlex.quote(old)} --artifacts …`, then `history pull DIR`"
+    return f"{pull}, then `history push`" if is_remote(new) else pull
 
 
 def _read_project_text(folder: Path, *, adopt: bool) -> str:
