@@ -48,6 +48,15 @@ def test_each_project_environment_needs_a_pass(team, gate, ran):
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 
+def test_each_project_cluster_needs_a_pass(team, gate):
+    """The policy does not repeat the list."""
+    team.add_settings("clusters: [{id: eu, environment: big.yaml}, {id: us, environment: big.yaml}]")
+    team.push()
+    for cluster, opens in (("eu", False), ("us", True)):
+        record(f"{NIGHT} --env=big.yaml --subject=cluster={cluster}")
+        assert gate()["open"] is opens
+
+
 def test_an_older_build_needs_no_pass_in_a_new_environment(team, gate):
     """The build has no such file."""
     record(NIGHT)

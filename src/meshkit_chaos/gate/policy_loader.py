@@ -87,14 +87,18 @@ def load_policy(
 
 
 def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
-    """Fill in the protected branches, the environments and the nightly schedule, which the project file states in UTC."""
+    """Fill in the protected branches, the environments or clusters, and the nightly schedule, which is in UTC."""
     nightly = policy.nightly
     if nightly is not None and not nightly.cron:
         nightly = structs.replace(nightly, cron=project.schedule, timezone="UTC")
+    requirements, clusters = policy.requirements, tuple(cluster.id for cluster in project.clusters)
+    if not any(one.clusters for one in requirements):  # some clusters may have another class than a requirement accepts
+        requirements = tuple(one if one.environment_class else structs.replace(one, clusters=clusters) for one in requirements)
     environments = tuple(str(project.folder / one) if is_file_name(one) else one for one in project.environments)
     return structs.replace(
         policy,
         nightly=nightly,
+        requirements=requirements,
         branches=policy.branches or project.branches,
         environments=environments if len(environments) > 1 else (),
         project_files=tuple(str(project.folder / one) for one in project.scenarios),
