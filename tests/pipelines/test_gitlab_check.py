@@ -89,3 +89,18 @@ def test_init_never_overwrites_the_files_of_the_user(capsys) -> None:
     assert {file.read_text() for file in own} == {"mine: {script: x}\n"}
     assert "- local: .gitlab/chaos.yml" in capsys.readouterr().err
     assert run(["pipelines", "init", "gitlab", "--force", "--pages"]) == 4
+
+
+@pytest.mark.parametrize(
+    ("text", "rule"),
+    [
+        (".chaos-release: {rules: [{if: $CI_COMMIT_TAG, when: always}]}", "MP104"),
+        (".chaos-release: {extends: .mine}\n.mine: {when: on_failure}", "MP104"),
+        (".chaos-defaults: {allow_failure: true}", "MP101"),
+        (".chaos-check: {rules: [{allow_failure: true}]}", "MP101"),
+        ("chaos-run: {allow_failure: {exit_codes: 1}}", "MP101"),
+    ],
+)
+def test_settings_that_generated_jobs_inherit_are_checked(text, rule):
+    """The jobs themselves are in another file."""
+    assert find_rules(text, ".gitlab/chaos-prepare.yml") == [rule]

@@ -18,7 +18,7 @@ from meshkit_chaos.input_files import load_scenarios_alone
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.project.lookup import current_project
-from meshkit_chaos.project.settings import ProjectSettings, is_remote, require_shared_storage
+from meshkit_chaos.project.settings import ProjectSettings, require_shared_storage
 
 
 def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
@@ -30,8 +30,9 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
     read_policy(project.policy_file, None)  # as the gate does, because `lint` guesses each file's type and skips unlisted files
     _warn_about_unknown_objectives(project, read_overrides_at(None, None))
     select_by_file(project, RunRequest(shard=Shard(project.shards, project.shards)))  # fails if a nightly job would be empty
-    if is_remote(project.history):
-        require_shared_storage(project.history, "", source_branches=(job.trusted_branch or "main", *project.branches))
+    require_shared_storage(
+        project.history, project.artifacts, source_branches=(job.trusted_branch or "main", *project.branches)
+    )
     if any(next(Path().glob(pattern), None) for platform in PLATFORMS.values() for pattern in platform.file_patterns):
         steps.run("pipelines", "check", *form, tolerate=2)  # 2: those files are for something else
     if any(map(Path.exists, project.test_files)):

@@ -98,6 +98,8 @@ class GitLab(CiPlatform):
         yield from (_variable_note(name, "chaos-trusted/*") for name in settings.history_secrets)
         yield from (_variable_note(name, "chaos-trusted/notify") for name in settings.secrets)
         yield from (_variable_note(name, "chaos-run") for name in settings.run_secrets if not project.clusters)
+        if "GITHUB_TOKEN" in settings.secrets:
+            yield "outside GitHub Actions, a `github` channel in the routes file needs `repository: OWNER/NAME`"
         schedules = {"nightly": project.schedule, "recover": settings.recover_cron}
         for name, cron in (schedules | ({"watch": settings.watch_cron} if project.routes else {})).items():
             yield f'create a pipeline schedule with the description chaos-{name}: "{cron}", UTC, branch {settings.branch}'

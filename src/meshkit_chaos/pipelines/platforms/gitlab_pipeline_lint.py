@@ -13,6 +13,15 @@ from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 GENERATED_FILE: Final = ".gitlab/chaos.yml"
 _GATE_JOB, _RELEASE_RULES = "chaos-release-gate", ".chaos-release"
+_EXTENDED_JOBS: Final = (
+    _RELEASE_RULES,
+    ".chaos-defaults",
+    ".chaos-prepare",
+    ".chaos-check",
+    "chaos-check",
+    "chaos-run",
+    "chaos-report",
+)
 _GATE_COMMANDS: Final = ("ci gate", "gate check")
 
 
@@ -21,7 +30,7 @@ def find_gitlab_problems(definition: PipelineDefinition) -> Iterator[Problem]:
     gates = {job.id for job in definition.jobs if runs_command(job, *_GATE_COMMANDS)}
     if any(name in line.partition("#")[0] for line in definition.lines for name in (GENERATED_FILE, _GATE_JOB, _RELEASE_RULES)):
         gates.add(_GATE_JOB)
-    yield from _find_allowed_failures(definition, definition.root.child(_RELEASE_RULES), skip_own=True)
+    yield from _find_inherited_problems(definition)
     for job in definition.jobs:
         if job.id in gates:
             yield from _find_weak_gate(definition, job)
@@ -36,23 +45,36 @@ def find_gitlab_problems(definition: PipelineDefinition) -> Iterator[Problem]:
             yield problem_at(definition, node_position(retry), "failure-tolerated", message, "retry: 0")
 
 
+def _find_inherited_problems(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find settings that weaken the generated jobs from another file: in the jobs that they extend, or under their own name."""
+    root = definition.root
+    for name in _EXTENDED_JOBS:
+        for job in filter(None, map(root.child, {name, *ancestors(root, name)})):
+            if job.child("script") is None:  # a job with a script is checked like any other
+                yield from _find_allowed_failures(definition, job)
+            for when in job_and_rule_values(root, job, "when") if name == _RELEASE_RULES else ():
+                if when.data in ("always", "on_failure"):
+                    message = f"the release job inherits `when: {when.data}`, so it runs although the gate is closed"
+                    yield problem_at(definition, node_position(when), "gate-ignored", message, "remove it")
+
+
 def job_and_rule_values(root: YamlNode, job: YamlNode | None, key: str) -> list[YamlNode]:
     """Return the values of a key that a job or any of its ``rules`` can set."""
     found = (node_at(one, key) for one in (job, *flatten(root, node_at(job, "rules"))))
     return [one for one in found if one is not None]
 
 
-def _find_allowed_failures(definition: PipelineDefinition, job: YamlNode | None, *, skip_own: bool) -> Iterator[Problem]:
-    """Find ``allow_failure`` in a gate's rules and, unless ``skip_own`` is set, in the job itself."""
+def _find_allowed_failures(definition: PipelineDefinition, job: YamlNode | None) -> Iterator[Problem]:
+    """Find ``allow_failure`` in a job or its rules."""
     for flag in job_and_rule_values(definition.root, job, "allow_failure"):
-        if flag.data and not (skip_own and flag is node_at(job, "allow_failure")):
-            message = "`allow_failure` lets the release run although the gate is closed"
+        if flag.data:
+            message = "`allow_failure` hides the failure of a job that runs scenarios or the gate"
             yield problem_at(definition, node_position(flag), "failure-tolerated", message, "remove it")
 
 
 def _find_weak_gate(definition: PipelineDefinition, gate: Job) -> Iterator[Problem]:
     """Find the settings with which a gate job does not block later jobs."""
-    yield from _find_allowed_failures(definition, gate.node, skip_own=False)
+    yield from _find_allowed_failures(definition, gate.node)
     when, script = gate.node.child("when"), gate.node.child("script")
     if when is not None and when.data == "manual" and gate.node.child("allow_failure") is None and gate.id != _GATE_JOB:
         message = "a manual job may fail by default, so later stages do not wait for the gate"
