@@ -45,6 +45,7 @@ from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.script_injection_checks import find_untrusted_code
 from meshkit_chaos.pipelines.swallowed_exit_codes import find_swallowed_failures
 
+_ONLY_AFTER_SUCCESS: Final = re.compile(r"&&\s*(?:success\(\)|!\s*failure\(\)|job\.status\s*==\s*'success')")
 _UPLOAD_STEPS: Final = ("actions/upload-artifact", "PublishPipelineArtifact", "PublishBuildArtifacts", "PublishTestResults")
 
 
@@ -208,6 +209,9 @@ def _find_ignored_gates(definition: PipelineDefinition) -> Iterator[Problem]:
         ):
             message = f"{job.id} also runs when {min(needed_gates)} did not reach a decision"
             yield problem_at(definition, node_position(job.condition), "gate-ignored", message, hint)
+        elif any(re.search(rf"needs\.{re.escape(gate)}\.outputs\.open(?:\w|\s*==\s*true)", text) for gate in needed_gates):
+            message = f"{job.id} never runs, because the gate's output is named open and has the text 'true'"
+            yield problem_at(definition, node_position(job.condition), "release-skipped", message, hint)
 
 
 def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
@@ -231,7 +235,7 @@ def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
                 f"a step with `{always}` that runs `meshkit-chaos {recover}`",
             )
         for step in later:
-            if _is_cleanup_step(step) and not ALWAYS.search(step.text(key)):
+            if _is_cleanup_step(step) and (not ALWAYS.search(step.text(key)) or _ONLY_AFTER_SUCCESS.search(step.text(key))):
                 what = (
                     "undoing"
                     if any(call.is_command("recover", "ci recover") for call in tool_calls(step))
@@ -273,9 +277,11 @@ def _find_skipped_reports(definition: PipelineDefinition) -> Iterator[Problem]:
 
 
 def _requires_success(definition: PipelineDefinition, condition: str) -> bool:
-    """Return whether a condition holds only if a job that runs scenarios succeeded."""
+    """Return whether a condition holds only if a job that runs scenarios or the gate succeeded."""
     names = re.findall(r"\.([\w-]+)\.result\s*(?:==\s*'success'|!=\s*'failure')", condition)
-    return "||" not in condition and any(job.id in names and runs_command(job, *RUN_COMMANDS) for job in definition.jobs)
+    return "||" not in condition and any(
+        job.id in names and (runs_command(job, *RUN_COMMANDS) or is_gate(job)) for job in definition.jobs
+    )
 
 
 def _find_skipped_notifications(definition: PipelineDefinition) -> Iterator[Problem]:
@@ -303,6 +309,10 @@ def _find_skipped_notify_steps(definition: PipelineDefinition, job: Job, conditi
     can_have_failed = False
     for step in job.steps:
         step_calls = tool_calls(step)
+        reports = "download-artifact" in step.text("uses") or any(call.is_command("ci") for call in step_calls)
+        if reports and runs_command(job, "ci") and _requires_success(definition, step.text(condition_key)):
+            position, message = node_position(step.child(condition_key) or step.node), "this step reports only successes"
+            yield problem_at(definition, position, "not-always", message, "remove it")
         if (
             can_have_failed
             and any(call.is_command(*NOTIFY_COMMANDS, "ci report") for call in step_calls)

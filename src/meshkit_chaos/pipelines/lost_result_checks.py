@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from fnmatch import fnmatchcase
 
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.pipelines.job_classification import node_position, problem_at, runs_command, transitive_needs
+from meshkit_chaos.pipelines.job_classification import file_name, node_position, problem_at, runs_command, transitive_needs
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition
 
 
@@ -15,6 +15,9 @@ def find_lost_results(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find uploaded results that no report job waits for, or downloads from every attempt."""
     reports = [job for job in definition.jobs if runs_command(job, "ci report")]
     for job in definition.jobs:
+        if not reports and file_name(definition.path) == "chaos-nightly.yml" and runs_command(job, "ci run"):
+            hint = f"restore the job with `meshkit-chaos pipelines init {definition.platform} --force`"
+            yield problem_at(definition, job.position, "missing-results-tolerated", "no job runs `ci report`", hint)
         if not reports or job in reports or not runs_command(job, "ci run"):
             continue
         later = [one for one in reports if job.id in transitive_needs(definition, one)]
