@@ -57,6 +57,38 @@ def test_each_project_cluster_needs_a_pass(team, gate):
         assert gate()["open"] is opens
 
 
+@pytest.mark.parametrize("branch", ["feature", "release/1"])
+def test_an_unreviewed_branch_cannot_remove_an_environment(team, gate, branch):
+    """The gate opens once the removal is merged."""
+    team.add_settings("environments: [big.yaml, simulated-mesh.yaml]")
+    team.push()
+    team.git("rm", "big.yaml")
+    team.edit("chaos-project.yaml", "big.yaml, ", "")
+    team.push(branch)
+    record(MANUAL.replace("main", branch))
+    assert not gate()["open"]
+    team.push()
+    assert gate("HEAD~1")["open"]
+
+
+@pytest.mark.parametrize("change", ["renamed", "harder", "fixed-offset"])
+def test_each_environment_needs_a_strict_pass_under_any_name(team, gate, change):
+    """The other environment has the newest result, and that result is sufficient."""
+    team.add_settings("environments: [big.yaml, simulated-mesh.yaml]")
+    build = team.push()
+    if change == "renamed":
+        team.git("mv", "big.yaml", "large.yaml")
+        team.edit("chaos-project.yaml", "big.yaml", "large.yaml")
+    else:
+        record(f"{MANUAL} --env=big.yaml {'--moment=0s' if change == 'fixed-offset' else ''}")
+        team.edit("chaos-scenarios.yaml", "hold: 6s", "hold: 8s" if change == "harder" else "hold: 6s")
+    team.push()
+    team.git("checkout", "--quiet", build)
+    team.git("restore", "--source=main", "chaos-scenarios.yaml")
+    record(NIGHT)
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
 def test_an_older_build_needs_no_pass_in_a_new_environment(team, gate):
     """The build has no such file."""
     record(NIGHT)

@@ -6,8 +6,6 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import cache
 
-from msgspec import structs
-
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.companion_programs import with_companions
 from meshkit_chaos.gate.decision_data_model import Decision
@@ -23,6 +21,7 @@ from meshkit_chaos.gate.recorded_run_details import with_environment_files, with
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, add_relaxations
 from meshkit_chaos.gate.renamed_scenario_results import merge_renamed_results, with_merged_ids
 from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
+from meshkit_chaos.gate.separate_environments import with_build_environments
 from meshkit_chaos.gate.untimed_failures import mark_untimed_failures
 from meshkit_chaos.gate.weaker_run_reevaluation import reevaluate_weaker_runs
 from meshkit_chaos.history.data_model import HistoryReader
@@ -58,8 +57,7 @@ def evaluate_gate(
         evidence = restrict_to_branch(evidence, reader, policy, subject, sources)
         evidence = merge_renamed_results(evidence, reader, policy, subject, sources)
         sources = with_merged_ids(sources, evidence.merged_ids)
-        usable = (evidence.environment_paths.get(path, path) for path in policy.environments)
-        policy = structs.replace(policy, environments=tuple(path for path in usable if sources.in_build(path) is not False))
+        policy = with_build_environments(policy, sources, branch=branch)
         evidence = with_moved_files(evidence, sources)
         evidence = reevaluate_weaker_runs(evidence, subject, sources, branch=branch)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)

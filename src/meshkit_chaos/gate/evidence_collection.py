@@ -89,6 +89,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     seen_failing: frozenset[str]
     set_aside: dict[str, tuple[PastScenario, ...]] = {}
     simulated: frozenset[str] = frozenset()
+    eased_results: dict[tuple[str, str], RelaxedScenario] = {}
+    """By invocation and scenario, how the newest result from each of several environments was less strict than required."""
     eased: dict[str, RelaxedScenario] = {}
     weaker: frozenset[tuple[str, str]] = frozenset()
     """The invocation and scenario of each result that was less strict than required. Their runs are not counted."""

@@ -82,6 +82,11 @@ class GitScenarios:
             return True
         return False if git_output(Path(), "log", "-1", "--all", "--format=%H", "--", f":(literal){path}") else None
 
+    def build_inherited_file(self, path: str, branch: str) -> bool:
+        """Return whether a file existed where the build left the commits that may set its limits."""
+        base = git_output(Path(), "merge-base", self._commit, self._source(branch).commit)
+        return bool(base and git_output(Path(), "ls-tree", base, "--", path))
+
     def script_in_build(self, path: str) -> str:
         """Return the text of a script in the build, or an empty string if the file is missing or is not a script."""
         data = read_committed_file(Path(), self._commit, f"./{path}") if self._commit else None

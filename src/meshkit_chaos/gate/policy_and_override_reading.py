@@ -210,6 +210,7 @@ def build_scenario_sources(
         of_build,
         committed=in_git.find_committed,
         reevaluated=partial(reevaluate_records, history, history.store),
+        inherited=in_git.build_inherited_file,
         holds=in_git.branch_has_scenario,
         files=in_git.files,
         later_labels=in_git.later_labels,

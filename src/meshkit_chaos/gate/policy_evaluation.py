@@ -323,8 +323,17 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
         remedy = "; ".join(filter(None, (f"fetch it and check the gate again: {unknown.command}", unknown.others)))
         item = _policy_item("too-few-scenarios", f"{unknown.cause}, so its scenarios and limits are not known", remedy=remedy)
         yield structs.replace(item, commands=(unknown.command,))
+    if policy.removed_environments:
+        sentence = f"the project requires a pass in {format_list(policy.removed_environments)}, which this build removed"
+        remedy = f"merge that change into {policy.own_branch or 'the default branch'}, or undo it and test the new build"
+        yield _policy_item("too-few-scenarios", sentence, remedy=remedy)
     if policy.nightly is not None and (evidence.nightly_silent or not evidence.nightly_arrived):
         yield _missing_nightly_item(policy, policy.nightly, evidence)
+    yield from _check_exercised_modules(policy, evidence, now=now)
+
+
+def _check_exercised_modules(policy: Policy, evidence: Evidence, *, now: int) -> Iterable[Item]:
+    """Yield a blocking check result for each module that no fault has tested within its period."""
     for module, within in policy.exercised_within.items():
         at = evidence.exercised.get(module)
         if at is None:

@@ -79,6 +79,8 @@ class ScenarioSources:
     committed: Callable[[RecordedScenarios, str, str], CommittedScenario | None] = no_committed_scenario
     holds: Callable[[str, str, str], bool | None] = no_branch_lookup
     files: Callable[[str], ScenarioFiles | None] = no_scenario_files
+    inherited: Callable[[str, str], bool] = lambda _path, _branch: False
+    """Whether a file existed at the last reviewed commit that the build contains, given the build's branch."""
     in_build: Callable[[str], bool | None] = lambda _: True
     changed_files: Callable[[str, str], tuple[str, ...] | None] = lambda _one, _other: None
     named_environments: Callable[[str], frozenset[str]] = lambda _: frozenset()
@@ -150,6 +152,7 @@ def add_relaxations(
     return structs.replace(
         evidence,
         eased=found,
+        eased_results=dict(_relaxations_by_environment(evidence, checker)) if held_to_git else {},
         weaker=weaker,
         unread=unread,
         held_to_git=held_to_git,
@@ -277,6 +280,20 @@ def _relaxations_in_other_results(
             for file, results in group_by_file(counting, files).items():
                 relaxed = checker.find_relaxed_in_cluster(results) if _may_count(results[0]) else None
                 yield name, relaxed and structs.replace(relaxed, file=file)
+
+
+def _relaxations_by_environment(
+    evidence: Evidence, checker: _StrictnessChecker
+) -> Iterator[tuple[tuple[str, str], RelaxedScenario]]:
+    """Yield the entries of ``Evidence.eased_results``."""
+    clustered = all(selection.requirement.clusters for selection in evidence.selections)
+    for results in () if clustered else evidence.tested.values():
+        groups: dict[tuple[str, str], list[PastScenario]] = {}
+        for result in filter(lambda one: one.runs, results):
+            groups.setdefault((result.context.environment, result.environment_class), []).append(result)
+        for group in groups.values() if len(groups) > 1 else ():
+            if _may_count(group[0]) and (relaxed := checker.find_relaxed_in_cluster(tuple(group))):
+                yield (group[0].invocation, group[0].scenario), relaxed
 
 
 def _merge_relaxations(first: RelaxedScenario, second: RelaxedScenario) -> RelaxedScenario:

@@ -51,6 +51,7 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import explicit_scenarios, group_by_file, in_required_class, is_simulated_result
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario, find_relaxations
 from meshkit_chaos.gate.separate_environments import split_by_environment
+from meshkit_chaos.gate.tested_digests import deployed_digests
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.history.injection_window_grouping import filter_by_window
 from meshkit_chaos.history.rerun_command_line import subject_options
@@ -69,7 +70,7 @@ def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy
     """Run all of the release gate's checks on one required scenario, and return the outcome with its explanation."""
     item = (_check_failures(case) if case.attributed else None) or _check_missing_result(case) or _check_failures(case)
     unpassed = _find_clusters_without_pass(case) if case.own else {}
-    item = item or _check_each_environment(case, policy)
+    item = item or _check_each_environment(case, evidence, policy)
     if item is None and (item := _check_newest_result(case) or _check_age_and_run_count(case)):
         cluster = cluster_of(case.own[0])
         if cluster in unpassed:  # each cluster needs its own number of runs
@@ -334,6 +335,8 @@ def _check_failures(case: RequiredScenario) -> Item | None:
         scenario_failed = result.verdict == "fail" and not case.requirement.objectives and not is_failure_accepted(case, result)
         if bad or scenario_failed:
             sentence = prefix_with_cluster(result, f"{why}{_describe_failure(result, bad)}")
+            if not cluster_of(result) and result.context.environment and len(set(map(case.environment_of, case.own))) > 1:
+                sentence = f"{result.context.environment}: {sentence}"
             others = {cluster_of(one) for one in case.every if one.verdict == "fail"} - {"", cluster_of(result)}
             sentence += f"; it also failed in {format_list(sorted(others))}" if others else ""
             if bad and (
@@ -556,20 +559,36 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
     return with_environment_step(_replace_item(item, notes=(note,)), variant)
 
 
-def _check_each_environment(case: RequiredScenario, policy: Policy) -> Item | None:
-    """Return a blocking gate check if one of several environments that need their own pass has none."""
-    for part in split_by_environment(case, policy):
-        if part.own == case.own:  # the other checks cover a single environment
-            continue
-        if part.own:
-            item = _check_newest_result(part) or _check_age_and_run_count(part)
-        else:
-            command = restore_and_run_command(part)
-            item = make_item(part, "missing", "no result for this build", remedy=_RERUN_REMEDY, commands=[command])
-        if item is not None:
-            name = part.environment or (case.defined.environment if case.defined else "the scenario's own environment")
-            return with_environment_step(_replace_item(item, sentence=f"{name}: {item.sentence}"), part)
-    return None
+def _check_each_environment(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item | None:
+    """Return a blocking gate check, with all necessary runs, if environments that need their own pass have none."""
+    parts = (part for part in split_by_environment(case, policy) if part.own != case.own)  # else the other checks suffice
+    items = [item for part in parts if (item := _check_environment(part, evidence))]
+    if not items:
+        return None
+    remedy = "; and ".join(dict.fromkeys(item.remedy for item in items))
+    sentence = "; ".join(item.sentence for item in items)
+    commands = tuple(dict.fromkeys(line for item in items for line in item.commands))
+    return _replace_item(items[0], sentence=sentence, remedy=remedy, commands=commands)
+
+
+def _check_environment(case: RequiredScenario, evidence: Evidence) -> Item | None:
+    """Return a blocking gate check if a scenario, restricted to one environment, has no recent and sufficiently strict pass."""
+    if (newest := case.newest) is not None:
+        case = replace(case, relaxed=evidence.eased_results.get((newest.invocation, newest.scenario)))
+        item = _check_newest_result(case) or _check_age_and_run_count(case) or _check_strictness(case) or _check_each_file(case)
+    else:
+        remedy, command = _other_binaries_advice(case) + _RERUN_REMEDY, restore_and_run_command(case)
+        item = make_item(case, "missing", "no result for this build", remedy=remedy, commands=[command])
+    name = case.environment or (case.defined.environment if case.defined else "the scenario's own environment")
+    return item and with_environment_step(_replace_item(item, sentence=f"{name}: {item.sentence}"), case)
+
+
+def _other_binaries_advice(case: RequiredScenario) -> str:
+    """Return the start of the remedy if an environment tested the build's commit with binaries whose digests were not given."""
+    of_commit = (one for one in case.command_templates if case.by_digest and case.subject.tested_by(one, "commit"))
+    others = sorted(next(filter(None, map(deployed_digests, of_commit)), set[str]()).difference(case.subject.all_digests))
+    options = " ".join(f"--digest {digest}" for digest in others)
+    return f"if that environment has binaries of its own, check the gate again with {options}; otherwise " if others else ""
 
 
 def _check_each_file(case: RequiredScenario) -> Item | None:

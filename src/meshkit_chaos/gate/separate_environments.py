@@ -8,11 +8,27 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from msgspec import structs
+
 from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
 from meshkit_chaos.gate.usual_run_options import is_nightly
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+
+
+def with_build_environments(policy: Policy, sources: ScenarioSources, *, branch: str) -> Policy:
+    """Return the policy with the environments that the build has, and with those that it removed without a review."""
+    paths = [own.path if (own := sources.before_rename(path)) else path for path in policy.environments]
+    moved = files.moved if (files := sources.files(branch)) else {}
+    lacking = [path for path in paths if sources.in_build(path) is False]
+    return structs.replace(
+        policy,
+        environments=tuple(path for path in paths if path not in lacking),
+        project_files=(*policy.project_files, *(old for old, new in moved.items() if new in policy.project_files)),
+        removed_environments=tuple(path for path in lacking if sources.inherited(path, branch)),
+    )
 
 
 def split_by_environment(case: RequiredScenario, policy: Policy) -> list[RequiredScenario]:
@@ -40,7 +56,7 @@ def split_by_failing_environment(
 
 def _listed(case: RequiredScenario, policy: Policy) -> set[str]:
     """Return the project's environments, if CI runs the scenario's file in them."""
-    runs_in_ci = case.defined is not None and case.defined.file in policy.project_files
+    runs_in_ci = any(one.file in policy.project_files for one in case.variants)
     return {case.environment_name(path) for path in policy.environments if runs_in_ci}
 
 

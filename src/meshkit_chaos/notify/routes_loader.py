@@ -45,12 +45,12 @@ def load_routing(data: bytes, *, path: str, labels: ScenarioLabels | None = None
     text, problems = (
         validate_against_model(grammar, composed.root.data, root=composed.root, path=path) if grammar else (None, [])
     )
+    if not project and isinstance(composed.root.data, dict) and "project" not in composed.root.data:
+        hint = "write project: MeshKit, or set `name` in chaos-project.yaml"
+        Location(findings, ()).report("MC012", "the key 'project' is missing", hint=hint)
     value = None
     if text is not None:
         value = _build_routing(text, path=path, digest=hashlib.sha256(data).hexdigest(), project=project)
-        if not value.project:
-            hint = "add `project: NAME`, or set `name` in chaos-project.yaml"
-            Location(findings, ()).report("MC012", "the key `project` is missing", hint=hint)
         lint_routing(text, value, at=Location(findings, ()))
         lint_labels(value, labels or ScenarioLabels(), at=Location(findings, ()))
     masked = (_hide_possible_secret(problem, composed.root) for problem in problems)
