@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import shlex
+import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -89,6 +91,17 @@ def test_each_environment_needs_a_strict_pass_under_any_name(team, gate, change)
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 
+def test_two_files_with_one_id_must_both_run_in_each_environment(team, gate):
+    """Three of the four results are not enough."""
+    Path("other.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("fault: kill", "fault: pause"))
+    team.edit("chaos-project.yaml", "[chaos-scenarios.yaml]", "[chaos-scenarios.yaml, other.yaml]")
+    team.add_settings("environments: [big.yaml, simulated-mesh.yaml]")
+    team.push()
+    for options in ("", "--env=big.yaml", "--file=other.yaml"):
+        record(f"{NIGHT} {options}")
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
 def test_an_older_build_needs_no_pass_in_a_new_environment(team, gate):
     """The build has no such file."""
     record(NIGHT)
@@ -140,3 +153,18 @@ def test_the_command_for_an_untested_module_names_its_build_and_environment(team
     team.push()
     record(f"{NIGHT} --env=big.yaml")
     assert gate()["items"][-1]["remedy"].endswith("run leader-killed --env big.yaml --subject commit=HEAD")
+
+
+def test_summary_does_not_report_a_recovery_while_the_failing_environment_is_missing(team, gate, capsys):
+    """The second night has a result only from the environment that had passed."""
+    team.edit("big.yaml", "1500ms", "5600ms")
+    assert run(["notify", "init"]) == 0
+    team.push()
+    for number, option in enumerate(("--env=big.yaml", "--env=simulated-mesh.yaml")):
+        command = ["faketime", "-f", "-1d", sys.executable, "-m", "meshkit_chaos", *NIGHT.split(), option, f"--out={number}"]
+        assert subprocess.run(command, check=False).returncode == 1 - number
+    assert run(["history", "import", "0", "1"]) == run([*NIGHT.split(), "--env=simulated-mesh.yaml", "--out=2"]) == 0
+    capsys.readouterr()
+    assert run(["notify", "preview", "2"]) == 0
+    printed = capsys.readouterr().out
+    assert ("no result from environment big.yaml" in printed, "passed again" in printed) == (True, False)

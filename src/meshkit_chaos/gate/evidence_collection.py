@@ -63,8 +63,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     marked as invalid. ``simulated``: the build's invocations with simulated members. ``against``: further failures that count
     against the build.
 
-    ``trail``: the newest results of any build, for scenarios that may block. It affects no outcome, and only shows when a
-    problem began. ``baseline``: the candidates for a comparison, newest first. ``nights``: recent nightly results of scenarios
+    ``trail``: the newest results of any build, for scenarios that may block. It shows when a problem began, and how nightly
+    runs start. ``baseline``: the candidates for a comparison, newest first. ``nights``: recent nightly results of scenarios
     with a limit on failures. ``seen_failing``: the scenarios that have failed at least once. ``names``: the other ids of
     renamed scenarios.
 
@@ -183,7 +183,9 @@ def gather_evidence(
         tested=tested,
         set_aside=_group_by_scenario(one for one in found if not one.counts),
         vanished=_find_vanished_results(reader, subject, recent, found=found),
-        trail=_load_preceding_results(reader, _scenarios_to_explain(scenarios, tested, against), tested, selections, names),
+        trail=_load_preceding_results(
+            reader, _scenarios_to_explain(scenarios, tested, against, policy), tested, selections, names
+        ),
         baseline=_load_baseline(reader, policy, subject, selections=selections, renamed=renamed, now=now),
         exercised=_last_exercised_times(reader, policy, known, now=now),
         nightly_expected=at,
@@ -203,16 +205,19 @@ def gather_evidence(
 
 
 def _scenarios_to_explain(
-    scenarios: Iterable[str], tested: Mapping[str, tuple[PastScenario, ...]], against: Container[str]
+    scenarios: Iterable[str], tested: Mapping[str, tuple[PastScenario, ...]], against: Container[str], policy: Policy
 ) -> tuple[str, ...]:
     """Return the scenarios whose earlier results are needed: those that may block, and those that ran with variables.
 
-    Advice copies a run's variables only if earlier runs show that they are usual.
+    Advice copies a run's variables only if earlier runs show that they are usual. With several environments or a comparison,
+    a scenario may block although all of its results pass.
     """
     return tuple(
         name
         for name in scenarios
-        if name in against
+        if policy.environments
+        or policy.regression
+        or name in against
         or not _all_real_results_pass(own := tested.get(name, ()))
         or any(one.context.variables for one in own)
     )

@@ -288,9 +288,9 @@ def _relaxations_by_environment(
     """Yield the entries of ``Evidence.eased_results``."""
     clustered = all(selection.requirement.clusters for selection in evidence.selections)
     for results in () if clustered else evidence.tested.values():
-        groups: dict[tuple[str, str], list[PastScenario]] = {}
+        groups: dict[tuple[str, str, str], list[PastScenario]] = {}
         for result in filter(lambda one: one.runs, results):
-            groups.setdefault((result.context.environment, result.environment_class), []).append(result)
+            groups.setdefault((result.context.file, result.context.environment, result.environment_class), []).append(result)
         for group in groups.values() if len(groups) > 1 else ():
             if _may_count(group[0]) and (relaxed := checker.find_relaxed_in_cluster(tuple(group))):
                 yield (group[0].invocation, group[0].scenario), relaxed

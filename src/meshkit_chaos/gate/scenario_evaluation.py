@@ -51,7 +51,6 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import explicit_scenarios, group_by_file, in_required_class, is_simulated_result
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario, find_relaxations
 from meshkit_chaos.gate.separate_environments import split_by_environment
-from meshkit_chaos.gate.tested_digests import deployed_digests
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.history.injection_window_grouping import filter_by_window
 from meshkit_chaos.history.rerun_command_line import subject_options
@@ -562,7 +561,7 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
 def _check_each_environment(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item | None:
     """Return a blocking gate check, with all necessary runs, if environments that need their own pass have none."""
     parts = (part for part in split_by_environment(case, policy) if part.own != case.own)  # else the other checks suffice
-    items = [item for part in parts if (item := _check_environment(part, evidence))]
+    items = [item for part in parts if (item := _check_environment(part, evidence, policy))]
     if not items:
         return None
     remedy = "; and ".join(dict.fromkeys(item.remedy for item in items))
@@ -571,24 +570,26 @@ def _check_each_environment(case: RequiredScenario, evidence: Evidence, policy: 
     return _replace_item(items[0], sentence=sentence, remedy=remedy, commands=commands)
 
 
-def _check_environment(case: RequiredScenario, evidence: Evidence) -> Item | None:
+def _check_environment(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item | None:
     """Return a blocking gate check if a scenario, restricted to one environment, has no recent and sufficiently strict pass."""
-    if (newest := case.newest) is not None:
-        case = replace(case, relaxed=evidence.eased_results.get((newest.invocation, newest.scenario)))
-        item = _check_newest_result(case) or _check_age_and_run_count(case) or _check_strictness(case) or _check_each_file(case)
+    if case.own:
+        variants = {one.file: one for one in case.variants}
+        files = [replace(case, own=own, defined=variants[file]) for file, own in group_by_file(case.own, case.variants).items()]
+        item = None
+        for part in files if files and case.scenario not in explicit_scenarios(case.requirement) else [case]:
+            one = replace(part, relaxed=evidence.eased_results.get((part.own[0].invocation, part.own[0].scenario)))
+            item = item or _check_newest_result(one) or _check_age_and_run_count(one) or _check_strictness(one)
+        if policy.environments:  # CI runs each of the project's files in each environment
+            listed = tuple(one for one in case.variants if one.file in policy.project_files)
+            item = item or _check_untested_variant(replace(case, variants=listed))
     else:
-        remedy, command = _other_binaries_advice(case) + _RERUN_REMEDY, restore_and_run_command(case)
-        item = make_item(case, "missing", "no result for this build", remedy=remedy, commands=[command])
+        command = restore_and_run_command(case)
+        item = make_item(case, "missing", "no result for this build", remedy=_RERUN_REMEDY, commands=[command])
+        if case.by_digest:
+            advice = "; if that environment has binaries of its own, check the gate again with their --digest too"
+            item = _replace_item(item, sentence=item.sentence + advice)
     name = case.environment or (case.defined.environment if case.defined else "the scenario's own environment")
     return item and with_environment_step(_replace_item(item, sentence=f"{name}: {item.sentence}"), case)
-
-
-def _other_binaries_advice(case: RequiredScenario) -> str:
-    """Return the start of the remedy if an environment tested the build's commit with binaries whose digests were not given."""
-    of_commit = (one for one in case.command_templates if case.by_digest and case.subject.tested_by(one, "commit"))
-    others = sorted(next(filter(None, map(deployed_digests, of_commit)), set[str]()).difference(case.subject.all_digests))
-    options = " ".join(f"--digest {digest}" for digest in others)
-    return f"if that environment has binaries of its own, check the gate again with {options}; otherwise " if others else ""
 
 
 def _check_each_file(case: RequiredScenario) -> Item | None:

@@ -118,8 +118,11 @@ def build_summary_message(
     tally = count_verdicts(night.verdicts.values())
     bad = [name for name, verdict in night.verdicts.items() if verdict != "pass"]
     awaited = sorted({cluster for name in night.verdicts for cluster in _awaited_clusters(name, night, previous)})
+    environments = sorted({path for name in night.verdicts for path in _awaited_environments(name, night, previous)})
     lacking = [
-        f"{noun} {format_list(names)}" for noun, names in (("shard", night.missing_shards), ("cluster", awaited)) if names
+        f"{noun} {format_list(names)}"
+        for noun, names in (("shard", night.missing_shards), ("cluster", awaited), ("environment", environments))
+        if names
     ]
     total = format_count(len(night.verdicts), "scenario")
     if not night.verdicts:
@@ -233,14 +236,26 @@ def _failure_point(results: Sequence[PastScenario], night: NightResults, previou
 def _find_passing_again(night: NightResults, previous: PreviousNight) -> Iterable[str]:
     """Return the scenarios that pass in this nightly run but did not in the previous one.
 
-    A scenario is left out while a cluster in which it did not pass has yet to report.
+    A scenario is left out while a cluster or environment in which it did not pass has yet to report.
     """
     passed = (name for name, verdict in night.verdicts.items() if verdict == "pass")
     return (
         name
         for name in passed
-        if _previous_verdict(previous, name) not in (None, "pass") and not _awaited_clusters(name, night, previous)
+        if _previous_verdict(previous, name) not in (None, "pass")
+        and not _awaited_clusters(name, night, previous)
+        and not _awaited_environments(name, night, previous)
     )
+
+
+def _awaited_environments(scenario: str, night: NightResults, previous: PreviousNight) -> set[str]:
+    """Like ``_awaited_clusters``, for a scenario that the previous nightly run tested in several environment files."""
+    before = [one for one in previous.get(scenario, ()) if not cluster_of(one)]
+    reported = {one.context.environment for one in night.valid_results if one.scenario == scenario}
+    if not reported < {one.context.environment for one in before}:
+        return set()
+    awaited = (one for one in before if one.verdict != "pass" and one.context.environment not in reported)
+    return {one.context.environment or one.environment_class for one in awaited}
 
 
 def _awaited_clusters(scenario: str, night: NightResults, previous: PreviousNight) -> set[str]:
