@@ -123,6 +123,19 @@ def test_a_job_with_secrets_reads_the_project_from_the_trusted_branch(team):
     assert set(scenario_verdicts()) == {"leader-killed"}
 
 
+@pytest.mark.parametrize(("branches", "ran"), [("main", {"leader-killed"}), ("main, release/*", {"leader-killed", "second"})])
+def test_a_job_with_secrets_runs_a_release_branch_after_main_has_moved_its_files(team, branches, ran):
+    """Only a protected branch can list further files."""
+    add_second_file(team)
+    team.push("release/1")
+    team.git("checkout", "--quiet", "main")
+    team.git("mv", "simulated-mesh.yaml", "big.yaml")
+    team.add_settings(f"environments: [big.yaml]\nbranches: [{branches}]")
+    team.push()
+    team.start_job("release/1")
+    assert (team.ci("run", "--holds-secrets"), set(scenario_verdicts())) == (0, ran)
+
+
 def test_secret_files_are_private_and_temporary(monkeypatch):
     """The commands see only the path, and only their own cluster's file."""
     monkeypatch.setenv("CHAOS_FILE_MESH_KEY", "line 1\nline 2")

@@ -6,10 +6,9 @@ import contextlib
 import os
 import tempfile
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
-
-from msgspec import structs
 
 from meshkit_chaos.ci.job_context import JobContext
 from meshkit_chaos.ci.job_variables import GIT_TOKEN, git_variables, job_token
@@ -17,9 +16,10 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.git import GitUnavailable, call_git, git_output, safe_directory_hint, without_password
 from meshkit_chaos.history.git_branch_store import DEFAULT_BRANCH
 from meshkit_chaos.logs import logger
-from meshkit_chaos.project.lookup import current_project, find_project
-from meshkit_chaos.project.settings import ProjectSettings
+from meshkit_chaos.project.lookup import current_project, find_project, project_or_defaults
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 
+_ORIGIN: Final = "refs/remotes/origin/"
 _TIMEOUT_S: Final = 1800
 _FETCH: Final = ("fetch", "--quiet", "--no-recurse-submodules", "--no-tags")
 _FETCH_HINT: Final = f"check --trusted-branch, and that {GIT_TOKEN} holds a token for the repository"
@@ -49,20 +49,34 @@ def fetch_trusted_project(job: JobContext) -> ProjectSettings:
 
 
 def read_job_project(job: JobContext, *, holds_secrets: bool) -> ProjectSettings:
-    """Return the project for a job that runs the commit under test. With secrets, it comes from the trusted branch."""
+    """Return the project for a job that runs the commit under test. With secrets, only a reviewed version applies.
+
+    That is the trusted branch's version, unless that version protects a branch with the commit, or needs files that the commit
+    is too old to have.
+    """
     if not holds_secrets or job.branch == job.require_trusted_branch():
         return current_project()
-    ref = f"refs/remotes/origin/{job.trusted_branch}"
+    ref = f"{_ORIGIN}{job.trusted_branch}"
     try:
-        project = fetch_trusted_project(job)
+        fetch_source_history(fetch_trusted_project(job).history)
     except CannotRun:
+        # Without a token, the checkout may have fetched the branches and then removed its credentials.
         if job_token() or not git_output(Path(), "rev-parse", "--verify", "--quiet", ref):
             raise
-        project = find_project(Path(), ref)  # the checkout fetched the branch, and then removed its credentials
-    present = tuple(name for name in project.scenarios if (project.folder / name).exists())
-    for name in sorted(set(project.scenarios).difference(present)):
-        logger.warning(f"warning: origin/{job.trusted_branch} lists {name}, which this commit does not have")
-    return structs.replace(project, scenarios=present or project.scenarios)
+    project = find_project(Path(), ref)
+    containing = git_output(Path(), "for-each-ref", "--format=%(refname)", "--contains=HEAD", _ORIGIN).split()
+    if any(fnmatchcase(name, _ORIGIN + pattern) for name in containing for pattern in (job.trusted_branch, *project.branches)):
+        own = current_project()
+        return own if own.found else project
+    if not all(map(Path.exists, project.listed_files)) and (fork := git_output(Path(), "merge-base", "HEAD", ref)):
+        earlier = find_project(Path(), fork)
+        project = earlier if earlier.found else project
+    for name in sorted(set(project_or_defaults().scenarios).difference(project.scenarios)):
+        logger.warning(
+            f"warning: {name} is not run, because only this branch lists it; merge the branch, or add it to `branches` in "
+            f"{PROJECT_FILE} on {job.trusted_branch}"
+        )
+    return project
 
 
 def fetch_source_history(history: str) -> None:
