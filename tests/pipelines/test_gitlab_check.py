@@ -96,6 +96,10 @@ def test_init_never_overwrites_the_files_of_the_user(capsys) -> None:
     [
         (".chaos-release: {rules: [{if: $CI_COMMIT_TAG, when: always}]}", "MP104"),
         (".chaos-release: {extends: .mine}\n.mine: {when: on_failure}", "MP104"),
+        (".chaos-prepare: {retry: 2}", "MP101"),
+        ("chaos-report: {when: on_success}", "MP105"),
+        ("chaos-run-2: {after_script: [echo done]}", "MP105"),
+        ("chaos-run: {artifacts: {when: on_success}, after_script: [!reference [.chaos-scenarios, after_script]]}", "MP105"),
         (".chaos-defaults: {allow_failure: true}", "MP101"),
         (".chaos-check: {rules: [{allow_failure: true}]}", "MP101"),
         ("chaos-run: {allow_failure: {exit_codes: 1}}", "MP101"),

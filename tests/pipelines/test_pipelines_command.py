@@ -388,3 +388,10 @@ def test_init_names_the_package_that_provides_the_members_program(own_state, cap
     assert run([*INIT[:4], "own.yaml", "--install", "pip install meshkit-chaos@git+https://git.invalid/x@v1"]) == 0
     printed = capsys.readouterr().err
     assert [one for one in ("meshkit-chaos[lab]", "etcd-server") if one in printed] == [advice]
+
+
+def test_init_warns_if_pull_requests_would_need_a_secret(own_state, capsys):
+    """Every comparison would fail."""
+    (own_state / "own.yaml").write_text(ATTACHED_ENVIRONMENT + "secrets: {TOKEN: {env: MESH_TOKEN}}\n")
+    assert run([*INIT, "--compare=own.yaml"]) == 0
+    assert "own.yaml reads MESH_TOKEN" in capsys.readouterr().err

@@ -8,20 +8,16 @@ from typing import Final
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.job_classification import node_position, problem_at, runs_command, tool_calls
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, node_at, scalar_or_list, scalar_text
-from meshkit_chaos.pipelines.platforms.gitlab_yaml import ancestors, flatten
+from meshkit_chaos.pipelines.platforms.gitlab_yaml import ancestors, entries, flatten
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 GENERATED_FILE: Final = ".gitlab/chaos.yml"
 _GATE_JOB, _RELEASE_RULES = "chaos-release-gate", ".chaos-release"
-_EXTENDED_JOBS: Final = (
-    _RELEASE_RULES,
-    ".chaos-defaults",
-    ".chaos-prepare",
-    ".chaos-check",
-    "chaos-check",
-    "chaos-run",
-    "chaos-report",
-)
+_SCENARIO_JOBS: Final = (".chaos-defaults", ".chaos-prepare", ".chaos-scenarios", "chaos-run", "chaos-on-demand")
+_REPORT_JOBS: Final = ("chaos-report", "chaos-store", "chaos-notify", "chaos-tell", ".chaos-notifying")
+_AMENDED_JOBS: Final = (*_SCENARIO_JOBS, *_REPORT_JOBS, _RELEASE_RULES, ".chaos-check", "chaos-check")
+"""The starts of the names under which another file can change the generated jobs."""
+_RETRY_MESSAGE: Final = "`retry` replaces the results of a failed attempt"
 _GATE_COMMANDS: Final = ("ci gate", "gate check")
 
 
@@ -40,22 +36,41 @@ def find_gitlab_problems(definition: PipelineDefinition) -> Iterator[Problem]:
                 definition, job.position, "gate-ignored", f"{job.id} can run although the gate has not opened", hint
             )
         retry = node_at(job.node, "retry", "max") or job.node.child("retry")
-        if retry is not None and retry.data and (runs_command(job, "run", "ci run") or job.id.startswith("chaos-run")):
-            message = "`retry` replaces the results of a failed attempt"
-            yield problem_at(definition, node_position(retry), "failure-tolerated", message, "retry: 0")
+        if retry is not None and retry.data and runs_command(job, "run", "ci run"):
+            yield problem_at(definition, node_position(retry), "failure-tolerated", _RETRY_MESSAGE, "retry: 0")
 
 
 def _find_inherited_problems(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find settings that weaken the generated jobs from another file: in the jobs that they extend, or under their own name."""
     root = definition.root
-    for name in _EXTENDED_JOBS:
+    for name in (name for name in entries(root) if name.startswith(_AMENDED_JOBS)):
         for job in filter(None, map(root.child, {name, *ancestors(root, name)})):
             if job.child("script") is None:  # a job with a script is checked like any other
                 yield from _find_allowed_failures(definition, job)
+                yield from _find_lost_failures(definition, name, job)
             for when in job_and_rule_values(root, job, "when") if name == _RELEASE_RULES else ():
                 if when.data in ("always", "on_failure"):
                     message = f"the release job inherits `when: {when.data}`, so it runs although the gate is closed"
                     yield problem_at(definition, node_position(when), "gate-ignored", message, "remove it")
+
+
+def _find_lost_failures(definition: PipelineDefinition, name: str, job: YamlNode) -> Iterator[Problem]:
+    """Find changes to the generated job ``name`` after which a failed run is not rolled back, uploaded or reported."""
+    root, runs = definition.root, name.startswith(_SCENARIO_JOBS)
+    retry = node_at(job, "retry", "max") or job.child("retry")
+    if runs and retry is not None and retry.data:
+        yield problem_at(definition, node_position(retry), "failure-tolerated", _RETRY_MESSAGE, "retry: 0")
+    if name in (".chaos-defaults", ".chaos-prepare"):  # the generated jobs replace the keys below
+        return
+    conditions = job_and_rule_values(root, job, "when") if name.startswith(_REPORT_JOBS) else []
+    for when in (*conditions, node_at(job, "artifacts", "when") if runs else None):
+        if when is not None and when.data == "on_success":
+            message = f"{name} does not pass on the results of a failed run"
+            yield problem_at(definition, node_position(when), "not-always", message, "when: always")
+    after = job.child("after_script") if runs else None
+    if after is not None and not any(word in str(after.data) for word in ("ci recover", ".chaos-scenarios")):
+        hint = "start it with `!reference [.chaos-scenarios, after_script]`"
+        yield problem_at(definition, node_position(after), "not-always", "this `after_script` replaces the rollback", hint)
 
 
 def job_and_rule_values(root: YamlNode, job: YamlNode | None, key: str) -> list[YamlNode]:

@@ -14,6 +14,7 @@ from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, read_project_policy, unrequired_clusters
 from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.pipelines.setup.repository_settings import nightly_environments
+from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets
 from meshkit_chaos.pipelines.setup.unmet_environment_requirements import describe_unmet_needs
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment
@@ -71,6 +72,9 @@ def _secret_notes(platform: str, settings: PipelineSettings) -> Iterator[str]:
     ):
         if names:
             yield f"{readers} {', '.join(names)}: create secrets with these names in {PLATFORMS[platform].secrets_place}"
+    for name in filter(None, (settings.compare, settings.project.simulated)):
+        if needed := load_environment_secrets((settings.project.folder / name,), platform):
+            yield f"{name} reads {', '.join(needed)}, but pull request jobs get no secrets; use a copy with test values there"
     if settings.uses_s3:
         yield "set the CI variable AWS_REGION; for another S3 server, also AWS_ENDPOINT, and without TLS, AWS_ALLOW_HTTP=true"
 

@@ -4,7 +4,6 @@ inputs:
   name: {description: as the real one, default: ""}
   pattern: {description: as the real one, default: ""}
   path: {description: as the real one, default: "."}
-  merge-multiple: {description: as the real one, default: "false"}
   run-id: {description: as the real one, default: ""}
   github-token: {description: not used, default: ""}
 runs:
@@ -15,7 +14,6 @@ runs:
         NAME: ${{ inputs.name }}
         PATTERN: ${{ inputs.pattern }}
         TO: ${{ inputs.path }}
-        MERGE: ${{ inputs.merge-multiple }}
         RUN: ${{ inputs.run-id }}
       run: |
         mkdir -p "$TO"
@@ -25,5 +23,5 @@ runs:
         shopt -s nullglob
         found=("$store"/$PATTERN)
         for one in "${found[@]}"; do
-          if [ "${#found[@]}" = 1 ] || [ "$MERGE" = true ]; then cp -r "$one/." "$TO"; else cp -r "$one" "$TO/"; fi
+          if [ "${#found[@]}" = 1 ]; then cp -r "$one/." "$TO"; else cp -r "$one" "$TO/"; fi
         done
