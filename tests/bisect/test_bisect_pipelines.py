@@ -117,7 +117,7 @@ def test_failed_night_gets_one_bisect_comment_on_its_ticket(written: MadeUpRepos
         assert "has no open ticket" in run_pipeline_step(nightly, "ci comment", variables)
     (comment,) = github.issues[1].comments
     seed = json.loads(next(Path("chaos-results").glob("*/verdict.json")).read_text())["runs"][0]["seed"]
-    for part in (culprit[:10], "李明", " certain", f"leader-killed --seed {seed} "):
+    for part in (culprit[:10], "Jürgen Weiß", " certain", f"leader-killed --seed {seed} "):
         assert part in comment.body
         assert part in Path("chaos-bisect/1/bisect.html").read_text()
     assert not github.wrong

@@ -14,7 +14,7 @@ from meshkit_chaos.errors import UsageError
 SHA = "4f" * 20
 GITHUB = f"GITHUB_ACTIONS=true GITHUB_SHA={SHA} GITHUB_SERVER_URL=https://ci.test GITHUB_REPOSITORY=a/b GITHUB_RUN_ID=7"
 AZURE = f"TF_BUILD=True BUILD_SOURCEVERSION={SHA} SYSTEM_COLLECTIONURI=https://ci.test/ SYSTEM_TEAMPROJECTID=p BUILD_BUILDID=7"
-GITLAB = f"GITLAB_CI=true CI_COMMIT_SHA={SHA} CI_JOB_URL=https://ci.test/jobs/7"
+GITLAB = f"GITLAB_CI=true CI_COMMIT_SHA={SHA} CI_PIPELINE_URL=https://ci.test/pipelines/7"
 JENKINS = f"JENKINS_URL=https://ci.test GIT_COMMIT={SHA} BUILD_URL=https://ci.test/job/7"
 
 

@@ -191,3 +191,18 @@ def test_a_rebuild_does_not_clear_a_failure_of_the_tested_binaries(team):
         Path("election.h").write_text(f"#define SILENCE_MS {silence}\n")
         assert (team.ci("run", "--native"), team.ci("report")) == (code, 1), team.log
     assert team.ci("gate", "--digest=tested") == 1
+
+
+@pytest.mark.lab
+def test_gate_names_a_run_that_built_the_binaries_of_all_environments(team, monkeypatch):
+    """A later run of one environment has only some of them."""
+    shutil.copytree(ROOT / "tests/bisect/tiny_mesh", ".", dirs_exist_ok=True)
+    shutil.copy("mesh.yaml", "other.yaml")
+    for header in ("election.h", "retries.h", "version.h"):
+        Path(header).write_text("#define SILENCE_MS 300\n#define RETRY_PERCENT 0\n#define RETRY_MS 0\n#define VERSION 0\n")
+    team.add_settings("environments: [mesh.yaml, other.yaml]")
+    team.push()
+    for number, options in enumerate(((), ("--env=other.yaml",)), 1):
+        monkeypatch.setenv("BUILD_URL", f"https://ci.test/job/{number}/")
+        assert team.ci("run", "--native", *options) == 0
+    assert (team.ci("report"), team.ci("gate"), team.result["outputs"]["run"]) == (0, 0, "1")

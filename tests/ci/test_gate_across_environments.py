@@ -103,9 +103,9 @@ def test_two_files_with_one_id_must_both_run_in_each_environment(team, gate):
 
 
 def test_an_older_build_needs_no_pass_in_a_new_environment(team, gate):
-    """The build has no such file."""
+    """The build has no such file. The id of a running environment is not required either."""
     record(NIGHT)
-    team.add_settings("environments: [big.yaml, simulated-mesh.yaml]")
+    team.add_settings("environments: [big.yaml, staging, simulated-mesh.yaml]")
     team.push()
     assert gate("HEAD~1")["open"]
 

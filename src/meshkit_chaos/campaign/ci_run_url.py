@@ -20,7 +20,7 @@ def ci_run_url(variables: Mapping[str, str]) -> str:
     )
     if server and project and build:
         return f"{server.rstrip('/')}/{quote(project)}{_AZURE}{build}"
-    return variables.get("CI_JOB_URL") or variables.get("BUILD_URL", "")
+    return variables.get("CI_PIPELINE_URL") or variables.get("CI_JOB_URL") or variables.get("BUILD_URL", "")
 
 
 def artifacts_url(run_url: str) -> str:

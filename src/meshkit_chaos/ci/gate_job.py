@@ -20,6 +20,7 @@ from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, r
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.gate.tested_digests import TESTED, deployed_digests
 from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.report.gate_junit import decision_junit
@@ -137,13 +138,28 @@ def _commit_override(job: TrustedJob, request: OverrideRequest, commit: str) -> 
 
 
 def _describe_binaries(job: TrustedJob, decision: Decision) -> dict[str, str]:
-    """Return the digests of the binaries whose results opened the gate, and the id of the CI run that last built them."""
+    """Return the digests of the binaries whose results opened the gate, and the id of the newest CI run that built them all."""
     used = {item.invocation for item in decision.items}
     with open_history(job.history, artifacts=job.artifacts) as history:
-        found = (history.invocation(name) for name in used if name)
-        results = [result for one in found if one is not None for result in one[1] if not result.simulated]
-    built = max((one for one in results if one.context.built_from), key=lambda one: one.at, default=None)
-    run = re.search(r"(\d+)/?$", built.context.ci_run) if built else None
-    tested = set[str]().union(*map(deployed_digests, results))
-    digests = set(decision.digests.values()) if decision.match == "digest" else tested
-    return {"digest": ",".join(sorted(digests)), "run": run[1] if run else ""}
+        commits = {one.subject.get("commit", "") for one in history.invocations() if one.invocation in used}
+        results = [one for commit in commits for one in history.results(ResultQuery(subject={"commit": commit}))]
+    results = sorted((one for one in results if not one.simulated), key=lambda one: one.at, reverse=True)
+    passed = (deployed_digests(one) for one in results if one.verdict == "pass" or one.invocation in used)
+    digests = set(decision.digests.values()) if decision.match == "digest" else set[str]().union(*passed)
+    return {"digest": ",".join(sorted(digests)), "run": _find_building_run(results, digests)}
+
+
+def _find_building_run(results: list[PastScenario], digests: set[str]) -> str:
+    """Return the id of the first CI run in ``results`` that has accepted binaries for every environment, or else ""."""
+    environments: dict[str, set[str]] = {}
+    for result in results:
+        run = re.search(r"(\d+)/?$", result.context.ci_run)
+        if run and result.context.built_from and set() < deployed_digests(result) <= digests:
+            environments.setdefault(run[1], set()).add(result.context.built_from)
+    needed = set[str]().union(*environments.values())
+    found = next((run for run, built in environments.items() if built == needed), "")
+    if environments and not found:
+        logger.warning(
+            "warning: no single pipeline run has all tested binaries; to download them, run the nightly pipeline again"
+        )
+    return found

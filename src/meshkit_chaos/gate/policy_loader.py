@@ -94,13 +94,13 @@ def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
     requirements, clusters = policy.requirements, tuple(cluster.id for cluster in project.clusters)
     if not any(one.clusters for one in requirements):  # some clusters may have another class than a requirement accepts
         requirements = tuple(one if one.environment_class else structs.replace(one, clusters=clusters) for one in requirements)
-    environments = tuple(str(project.folder / one) if is_file_name(one) else one for one in project.environments)
+    environments = tuple(str(project.folder / one) for one in project.environments if is_file_name(one))
     return structs.replace(
         policy,
         nightly=nightly,
         requirements=requirements,
         branches=policy.branches or project.branches,
-        environments=environments if len(environments) > 1 else (),
+        environments=environments if len(project.environments) > 1 else (),
         project_files=tuple(str(project.folder / one) for one in project.scenarios),
     )
 

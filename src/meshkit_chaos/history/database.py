@@ -403,6 +403,8 @@ def _to_history_problem(name: str, error: SQLAlchemyError) -> HistoryProblem:
         )
     if "locked" in cause or "busy" in cause:
         hint = f"another process has locked it for {_BUSY_TIMEOUT_MS // 1000} s; try again when that process has finished"
+    elif "password" in cause:
+        hint = "check the user in its address, and the password in PGPASSWORD"
     elif "not a database" in cause or "malformed" in cause:
         hint = "to recreate the index, move it away and run `meshkit-chaos history rebuild`"
     else:

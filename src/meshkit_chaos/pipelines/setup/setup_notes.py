@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from msgspec import structs
 
+from meshkit_chaos.git import git_output
 from meshkit_chaos.pipelines.generator import render_pipeline_files
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, read_project_policy, unrequired_clusters
@@ -25,6 +26,9 @@ def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]
     project, folder = settings.project, settings.project.folder
     if not settings.install:
         yield "no command to install meshkit-chaos was given, so every job will fail; use --install"
+    branches = git_output(folder, "for-each-ref", "--format=%(refname)", "refs/heads", "refs/remotes").split()
+    if branches and not any(name.endswith(f"/{settings.branch}") for name in branches):
+        yield f"this repository has no branch {settings.branch}; name your protected branch with --branch"
     yield from PLATFORMS[platform].repository_notes(folder)
     for file in dict.fromkeys((*project.listed_files, project.policy_file)):
         if not file.exists():
