@@ -15,7 +15,7 @@ jobs:
           - {id: '1', shard: 1/2}
           - {id: '2', shard: 2/2}
     runs-on: ubuntu-24.04
-    concurrency: {group: 'chaos-run-${{ matrix.id }}', queue: max}
+    concurrency: {group: 'chaos-run-${{ matrix.shard }}', queue: max}
     permissions: {contents: read}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1

@@ -56,6 +56,7 @@ def updated_project_text(folder: Path, platform: CiPlatform, given: Mapping[str,
     old, new = (keys.get("history") or DEFAULT_REMOTE for keys in (present, present | values))
     if earlier and old != new:
         logger.warning(f"warning: the results in {old} are not moved; to copy them, run {_copy_commands(str(old), str(new))}")
+        logger.warning("warning: run this command on each release branch too, because its jobs need the new credentials")
     if is_remote(values.get("history") or ""):
         values.setdefault("artifacts", "")
     return set_keys(text, values)
