@@ -15,10 +15,7 @@ from meshkit_chaos.project.settings import Cluster
 from meshkit_chaos.slo import Duration
 
 NATIVE = """\
-version: 1
-name: mesh
 kind: process
-members: {count: 1, name: a}
 command: ["${binary.mesh}"]
 binaries: {mesh: {path: mesh, build: [cc, -o, mesh, mesh.c]}}
 """
@@ -182,11 +179,20 @@ def test_pull_request_fails_if_a_nightly_job_would_have_no_scenario(team, settin
     assert team.ci("check") in (2, 4)
 
 
+def test_pull_request_fails_if_a_scenario_does_not_fit_a_nightly_environment(team):
+    """Each file is valid by itself."""
+    Path("big.yaml").write_text(Path("simulated-mesh.yaml").read_text().replace("  leader:", "  primary:"))
+    team.add_settings("environments: [big.yaml]")
+    assert team.ci("check") == 4
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("source", "code"), [("int main(void) { return 0; }", 0), ("int main(void) {", 1)])
 def test_pull_request_fails_if_it_breaks_the_native_build(team, source, code):
     """Build commands run only with --native."""
-    Path("mesh.yaml").write_text(NATIVE)
+    Path("mesh.yaml").write_text(
+        Path("simulated-mesh.yaml").read_text().replace("kind: simulated", NATIVE).partition("\nsimulated:")[0]
+    )
     Path("mesh.c").write_text(source)
     team.add_settings("environments: [mesh.yaml]")
     assert (team.ci("check"), Path("mesh").exists()) == (0, False)

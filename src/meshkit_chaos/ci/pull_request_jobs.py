@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from pathlib import Path
 
 from meshkit_chaos.campaign.shards import Shard
@@ -14,11 +15,11 @@ from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
-from meshkit_chaos.input_files import load_scenarios_alone
+from meshkit_chaos.input_files import load_scenarios_alone, load_scenarios_and_environment
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.project.lookup import current_project
-from meshkit_chaos.project.settings import ProjectSettings, require_shared_storage
+from meshkit_chaos.project.settings import ProjectSettings, is_file_name, require_shared_storage
 
 
 def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
@@ -33,6 +34,8 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
     require_shared_storage(
         project.history, project.artifacts, source_branches=(job.trusted_branch or "main", *project.branches)
     )
+    for file, environment in product(project.scenarios, filter(is_file_name, project.all_environments)):
+        load_scenarios_and_environment(Path(file), Path(environment))
     if any(next(Path().glob(pattern), None) for platform in PLATFORMS.values() for pattern in platform.file_patterns):
         steps.run("pipelines", "check", *form, tolerate=2)  # 2: those files are for something else
     if any(map(Path.exists, project.test_files)):
