@@ -102,6 +102,21 @@ def test_two_files_with_one_id_must_both_run_in_each_environment(team, gate):
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 
+def test_a_fix_is_confirmed_in_the_failing_environment_after_a_rename(team, gate):
+    """The first advice covers both environments at once."""
+    team.add_settings("environments: [big.yaml, simulated-mesh.yaml]")
+    team.edit("big.yaml", "1500ms", "5600ms")
+    team.push()
+    assert record(f"{NIGHT} --env=big.yaml") == 1
+    team.edit("big.yaml", "5600ms", "1500ms")
+    team.git("mv", "big.yaml", "large.yaml")
+    team.edit("chaos-project.yaml", "big.yaml", "large.yaml")
+    team.push()
+    assert list(map(record, gate()["items"][0]["commands"])) == [0, 0]
+    record(f"{MANUAL} --repeat=11")
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
 def test_an_older_build_needs_no_pass_in_a_new_environment(team, gate):
     """The build has no such file. The id of a running environment is not required either."""
     record(NIGHT)

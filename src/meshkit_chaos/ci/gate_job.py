@@ -101,6 +101,8 @@ def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *,
         logger.info(
             "hint: to test a commit in CI, start the nightly pipeline on it, or the on-demand one with `repeats` and `keep`"
         )
+        if job.remote:
+            logger.info("hint: if you run it on your own machine, follow `history import` with `history push`")
     return decision if code == decision.exit_code else None
 
 

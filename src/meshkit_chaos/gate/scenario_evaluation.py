@@ -12,6 +12,7 @@ import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from functools import reduce
 from typing import Final
 
 from msgspec import structs
@@ -68,6 +69,8 @@ _RERUN_REMEDY: Final = "run it for this build, and import the results"
 def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
     """Run all of the release gate's checks on one required scenario, and return the outcome with its explanation."""
     item = (_check_failures(case) if case.attributed else None) or _check_missing_result(case) or _check_failures(case)
+    if item is not None and item.code in ("missing", "other-subject") and item.commands and not case.own:
+        item = _with_run_in_each_environment(item, case, policy)
     unpassed = _find_clusters_without_pass(case) if case.own else {}
     item = item or _check_each_environment(case, evidence, policy)
     if item is None and (item := _check_newest_result(case) or _check_age_and_run_count(case)):
@@ -556,6 +559,16 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
     item = make_item(case, "missing", sentence, remedy=_RERUN_REMEDY, commands=commands)
     note = f"if {lacking.file} is not meant for releases, list only the other files in the policy's `files`"
     return with_environment_step(_replace_item(item, notes=(note,)), variant)
+
+
+def _with_run_in_each_environment(item: Item, case: RequiredScenario, policy: Policy) -> Item:
+    """Replace the suggested first run of a build with one for each of the project's environments, if it has several."""
+    parts = [] if case.requirement.environment_class else split_by_environment(case, policy)
+    if not parts:
+        return item
+    commands = tuple(map(restore_and_run_command, parts))
+    item = _replace_item(item, remedy=f"{_RERUN_REMEDY}: {'; and '.join(commands)}", commands=commands)
+    return reduce(with_environment_step, parts, item)
 
 
 def _check_each_environment(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item | None:

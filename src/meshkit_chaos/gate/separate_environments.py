@@ -49,9 +49,22 @@ def split_by_failing_environment(
     The scenario itself is included if it also failed elsewhere.
     """
     failed = list(failed)
+    case = _with_renamed_files(case, policy, failed)
     failing = set(map(case.environment_of, failed))
     separate = set() if case.requirement.clusters else failing & {*_listed(case, policy), *_of_nightly_runs(case, failed)}
     return [*(_in_environment(case, name) for name in sorted(separate)), *([case] if failing - separate or not failed else [])]
+
+
+def _with_renamed_files(case: RequiredScenario, policy: Policy, failed: Iterable[PastScenario]) -> RequiredScenario:
+    """Attribute each failure in a file that the project no longer lists to the listed environment of the same class."""
+    listed = _listed(case, policy)
+    by_class = {one.environment_class: one.context.environment for one in case.own if case.environment_of(one) in listed}
+    unlisted = (one for one in failed if one.context.environment and case.environment_of(one) not in listed)
+    renamed = {
+        one.context.environment: by_class[one.environment_class] for one in unlisted if one.environment_class in by_class
+    }
+    gone = {old: new for old, new in renamed.items() if old in case.foreign_environments}
+    return replace(case, environment_paths=case.environment_paths | gone)
 
 
 def _listed(case: RequiredScenario, policy: Policy) -> set[str]:
