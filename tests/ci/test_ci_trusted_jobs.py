@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -16,6 +17,7 @@ from git_http_server import serve_git
 from threaded_server import serve_in_thread
 
 from meshkit_chaos.ci.job_variables import git_variables
+from meshkit_chaos.cli.app import run
 
 pytestmark = pytest.mark.slow
 OVERRIDE = (
@@ -130,7 +132,15 @@ def test_an_override_needs_another_approver_and_lasts_one_run(team, monkeypatch)
 
 
 @pytest.mark.parametrize(
-    "option", ["--history=chaos-history", "--history=git:origin#main", "--digest=" + "a" * 64, OVERRIDE[0], OVERRIDE[3]]
+    "option",
+    [
+        "--history=chaos-history",
+        "--subject=tag=v1",
+        "--history=git:origin#main",
+        "--digest=" + "a" * 64,
+        OVERRIDE[0],
+        OVERRIDE[3],
+    ],
 )
 def test_gate_rejects_options_that_it_could_not_honour(team, option):
     """A history inside the checkout is lost, `match: commit` checks no digest, and an override needs all its inputs."""
@@ -191,6 +201,12 @@ def test_a_rebuild_does_not_clear_a_failure_of_the_tested_binaries(team):
         Path("election.h").write_text(f"#define SILENCE_MS {silence}\n")
         assert (team.ci("run", "--native"), team.ci("report")) == (code, 1), team.log
     assert team.ci("gate", "--digest=tested") == 1
+    build = f"--subject=commit={team.git('rev-parse', 'HEAD')}"
+    approval = ("--failing-runs=1", "--reason=known", "--ticket=MESH-1", "--author=kim", "--approver=lee")
+    assert run(["gate", "override", "leader-killed", "converge-one-leader", build, *approval]) == 0
+    team.push()
+    assert team.ci("gate", "--digest=tested", build) == 0, team.log
+    assert len(json.loads(Path("chaos-gate/chaos-gate-log.jsonl").read_text())["body"]["accepted"]) == 1
 
 
 @pytest.mark.lab

@@ -117,6 +117,33 @@ def test_a_fix_is_confirmed_in_the_failing_environment_after_a_rename(team, gate
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 
+@pytest.mark.parametrize(
+    ("file", "old", "new"), [("large.yaml", "count: 5", "count: 3"), ("big.yaml", "simulated-big", "other")]
+)
+def test_a_branch_cannot_weaken_an_environment_by_renaming_its_file_or_class(team, gate, file, old, new):
+    """The other environment has the newest result."""
+    team.edit("big.yaml", "count: 3", "count: 5")
+    team.edit("big.yaml", "name: big", "name: simulated-big")
+    team.edit("chaos-gate.yaml", "match:", "environment_class: simulated-*\nmatch:")
+    team.add_settings("environments: [big.yaml, simulated-mesh.yaml]")
+    team.push()
+    Path("big.yaml").rename(file)
+    team.edit(file, old, new)
+    team.push("feature")
+    for option in (f"--env={file}", ""):
+        assert record(f"{MANUAL.replace('main', 'feature')} {option}") == 0
+    assert not gate()["open"]
+
+
+def test_advice_uses_the_projects_environment_for_a_cluster(team, gate):
+    """The cluster's last run used another file."""
+    record(f"{NIGHT} --subject=cluster=us")
+    team.edit("big.yaml", "1500ms", "5600ms")
+    team.add_settings("clusters: [{id: us, environment: big.yaml}]")
+    team.push()
+    assert (follow(gate()), gate()["open"]) == (1, False)
+
+
 def test_an_older_build_needs_no_pass_in_a_new_environment(team, gate):
     """The build has no such file. The id of a running environment is not required either."""
     record(NIGHT)

@@ -161,7 +161,11 @@ class GitScenarios:
         named = self._environment(definition.environment, definition.commit) if definition.environment else None
         if recorded.default_environment and of_repository and named is not None:
             return structs.replace(named, path=used.path)
-        return self._environment(used.path, definition.commit)
+        if (same_path := self._environment(used.path, definition.commit)) is not None:
+            return same_path
+        renamed = (later.path for own, later in self.environment_changes() if own and later and own.path == used.path)
+        required = next((self._environment(path, definition.commit) for path in renamed), None)
+        return required and structs.replace(required, path=used.path)
 
     def find_deleted(self, scenario: str, file: str) -> DefinedScenario | None:
         """Return the last version of a scenario that ``file`` once had, with the files that a rerun needs.

@@ -146,6 +146,7 @@ class Policy(Struct, frozen=True, kw_only=True):
     environments: tuple[str, ...] = ()
     """The project's environments, if it has several. The scenarios of ``project_files`` must pass in each."""
     project_files: tuple[str, ...] = ()
+    cluster_environments: dict[str, str] = {}
     removed_environments: tuple[str, ...] = ()
 
     def with_location(self, *, folder: str, own_branch: str) -> Policy:

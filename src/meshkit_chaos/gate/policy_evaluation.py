@@ -262,6 +262,8 @@ def _evaluate_requirement(
     for scenario in selection.scenarios:
         required = build_required_scenario(requirement, scenario, evidence, now=now, subject=tracker.subject)
         required = replace(required, by_digest=policy.match == "digest")
+        if required.defined is not None and required.defined.file in policy.project_files:
+            required = replace(required, cluster_environments=policy.cluster_environments)
         item = evaluate_scenario(tracker.apply(required, policy), evidence, policy)
         tracker.used |= set(item.overrides)
         if (

@@ -97,6 +97,7 @@ def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
     environments = tuple(str(project.folder / one) for one in project.environments if is_file_name(one))
     return structs.replace(
         policy,
+        cluster_environments={one.id: str(project.folder / one.environment) for one in project.clusters},
         nightly=nightly,
         requirements=requirements,
         branches=policy.branches or project.branches,

@@ -198,7 +198,17 @@ def _decide_for_tested_binaries(
             f"no result with the label commit={commit} recorded a binary",
             hint="use `match: commit` for an environment that deploys no binaries",
         )
-    return gate.decide(history, history, structs.replace(policy, match="digest"), build, now, overrides)
+    of_digests = gate.decide(history, history, structs.replace(policy, match="digest"), build, now, overrides)
+    if not of_digests.open or not of_commit.accepted:
+        return of_digests
+    # Every override that either check needed is reported, and counts as a renewal.
+    uses = zip(of_commit.overrides, of_digests.overrides, strict=True)
+    return structs.replace(
+        of_commit,
+        match="digest",
+        overrides=tuple(second if first.refusal else first for first, second in uses),
+        accepted=(*of_commit.accepted, *(one for one in of_digests.accepted if one not in of_commit.accepted)),
+    )
 
 
 def try_store_decision(store: Store, decision: Decision) -> None:

@@ -224,8 +224,8 @@ def _manual_steps(defined: DefinedScenario) -> Iterator[str]:
 
 
 def was_run_in(case: RequiredScenario, cluster: str) -> bool:
-    """Return whether the history has a run in this cluster whose options a suggested rerun command can copy."""
-    return any(cluster_of(one) == cluster for one in case.command_templates)
+    """Return whether the project file or an earlier run shows which options a suggested command needs for this cluster."""
+    return cluster in case.cluster_environments or any(cluster_of(one) == cluster for one in case.command_templates)
 
 
 def _restore_plan_for(case: RequiredScenario, cluster: str) -> DefinedScenario | None:
@@ -246,6 +246,10 @@ def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
         context = context.with_paths(case.environment_paths)
     elif case.environment:
         context = RunContext(options=("--env", case.environment))
+    listed = case.cluster_environments.get(cluster or (cluster_of(template) if template else ""))
+    if listed and case.environment_name(listed) != case.environment_name(context.environment):
+        options = (*context.without_environment().options, "--env", listed)
+        context = structs.replace(context, options=options, built_from=context.built_from and listed)
     if (defined := case.defined) is None:
         return context
     of_other_file = context.environment in {other.environment for other in case.variants} - {defined.environment}

@@ -88,6 +88,8 @@ class RequiredScenario:
     """Whether the policy has ``match: digest``."""
     sharing: tuple[PastScenario, ...] = ()
     """See ``Evidence``."""
+    cluster_environments: dict[str, str] = field(default_factory=dict)
+    """The project's environment file for each cluster, if the build has that file."""
     environment: str | None = None
     """The ``--env`` that suggested commands must use, if the scenario is checked for one environment."""
 

@@ -573,6 +573,9 @@ def _with_run_in_each_environment(item: Item, case: RequiredScenario, policy: Po
 
 def _check_each_environment(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item | None:
     """Return a blocking gate check, with all necessary runs, if environments that need their own pass have none."""
+    # A run whose environment file differs from the required one cannot show that the environment has another class.
+    unchanged = tuple(one for one in case.other_class if (one.invocation, one.scenario) not in evidence.eased_results)
+    case = replace(case, other_class=unchanged)
     parts = (part for part in split_by_environment(case, policy) if part.own != case.own)  # else the other checks suffice
     items = [item for part in parts if (item := _check_environment(part, evidence, policy))]
     if not items:

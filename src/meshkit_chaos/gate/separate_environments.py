@@ -27,6 +27,7 @@ def with_build_environments(policy: Policy, sources: ScenarioSources, *, branch:
         policy,
         environments=tuple(path for path in paths if path not in lacking),
         project_files=(*policy.project_files, *(old for old, new in moved.items() if new in policy.project_files)),
+        cluster_environments={name: path for name, path in policy.cluster_environments.items() if sources.in_build(path)},
         removed_environments=tuple(path for path in lacking if sources.inherited(path, branch)),
     )
 
