@@ -409,6 +409,8 @@ CHECKOUT = f"steps:\n      - {{uses: 'actions/checkout@{'a' * 40}', with: {{ref:
         (NIGHTLY, "(download-artifact.*)", r"\1\n        if: needs.chaos.result != 'failure'", ["error MP105"]),
         (NIGHTLY, r"always\(\)", "always() && job.status == 'success'", ["error MP105"]),
         (NIGHTLY, "meshkit-chaos ci report", "echo", ["error MP102"]),
+        (NIGHTLY, "jobs:", "concurrency: nightly\njobs:", ["error MP112"]),
+        (NIGHTLY, "chaos-tell, queue: max", "chaos-tell, cancel-in-progress: true", ["error MP112"]),
         (NIGHTLY, "    needs: chaos\n", "", ["error MP102"]),
         (NIGHTLY, 'name: "chaos-results', 'name: "results', ["error MP102"]),
         (NIGHTLY, r"pattern: chaos-results-\*", "pattern: '*-${{ github.run_attempt }}'", ["error MP102"]),

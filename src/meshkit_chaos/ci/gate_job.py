@@ -8,12 +8,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from msgspec import structs
+
 from meshkit_chaos.ci.job_page import set_outputs, show_summary
 from meshkit_chaos.ci.override_approval import look_up_approval
 from meshkit_chaos.ci.steps import options
 from meshkit_chaos.ci.trusted_checkout import run_git_step
 from meshkit_chaos.ci.trusted_job import TrustedJob
 from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.gate.audit_log import verify_log
 from meshkit_chaos.gate.commit_name_resolution import full_hash
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_policy
@@ -46,7 +49,7 @@ class OverrideRequest:
 
 @dataclass(frozen=True, kw_only=True)
 class GateRequest:
-    """The build to release. Without a ``commit`` label, it is the commit of the pipeline run."""
+    """The build to release. Without labels, it is the commit of the pipeline run."""
 
     labels: dict[str, str] = field(default_factory=dict)
     digests: tuple[str, ...] = ()
@@ -62,6 +65,8 @@ def remove_earlier_decision() -> None:
 
 def gate_release(job: TrustedJob, request: GateRequest) -> dict[str, str]:
     """Decide on a release. Return the outputs, which are set only after the gate has opened and its decision is stored."""
+    if request.labels and "commit" not in request.labels and request.digests in ((), (TESTED,)):
+        raise UsageError("the subject names no commit", hint="add commit=HASH or commit=TAG, or pass no subject")
     given = request.labels.get("commit", job.context.commit)
     labels = request.labels | {"commit": full_hash(given, job.workspace) or given}
     _check_digest_option(job, request.digests)
@@ -93,7 +98,7 @@ def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *,
     code = job.steps.run("gate", "check", *options(policy_ref=job.ref, overrides_ref=overrides_ref), *build, *options(log=log))
     if not log.exists():
         return None
-    decision = read_decision_file(log, detect_project())
+    decision = structs.replace(read_decision_file(log, detect_project()), log_head=verify_log(log.read_bytes()).head)
     (job.workspace / _SUMMARY).write_text(decision_markdown(decision), encoding="utf-8")
     (job.workspace / _JUNIT).write_bytes(decision_junit(decision))
     show_summary(job.steps, job.context, job.workspace / _SUMMARY)

@@ -63,7 +63,10 @@ def select_targets(project: ProjectSettings, environment: str | None, cluster: s
     clusters = [Target(environment=one.environment, cluster=one) for one in project.clusters if cluster in (None, one.id)]
     if cluster and not clusters:
         known = ", ".join(one.id for one in project.clusters) or "none"
-        raise UsageError(f"the project has no cluster {cluster!r}", hint=f"available: {known}")
+        raise UsageError(
+            f"the project has no cluster {cluster!r}",
+            hint=f"available: {known}; a release branch needs a copy of a newer cluster's entry and environment file",
+        )
     if len(clusters) > 1 and any(one.secrets or one.secret_files for one in project.clusters):
         raise UsageError("each cluster has its own secrets, so it needs its own job", hint="add --cluster ID")
     return clusters or [Target(environment=one) for one in project.environments] or [Target()]

@@ -67,7 +67,8 @@ class ProjectText(StrictModel):
         "The number of parallel CI jobs that share the scenarios of each environment.", ProjectSettings.shards
     )
     spread: DurationOrZero | None = optional_key(
-        "In CI, delay the first fault by up to this duration, unless the scenario has its own `spread`.", ProjectSettings.spread
+        "In CI, delay the first fault by up to this duration, unless the scenario has its own `spread` above zero.",
+        ProjectSettings.spread,
     )
     control: bool | None = optional_key(
         "In nightly runs, also run each scenario without its faults, as a control.", ProjectSettings.control

@@ -108,14 +108,20 @@ def _find_gates_without_output(definition: PipelineDefinition) -> Iterator[Probl
 def _find_dropped_runs(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find GitHub jobs that run scenarios or notify, and that their concurrency group can cancel while they wait."""
     for job in definition.jobs:
-        group = job.node.child("concurrency")
-        if group is None or not runs_command(job, *RUN_COMMANDS, *NOTIFY_COMMANDS, "notify watch", "ci report"):
+        if not runs_command(job, *RUN_COMMANDS, *NOTIFY_COMMANDS, "notify watch", "ci report"):
             continue
-        if scalar_text(group.child("cancel-in-progress")) != "true" and scalar_text(group.child("queue")) != "max":
-            message = f"if two {job.id} jobs are waiting for a third, the first of them is cancelled"
-            yield problem_at(
-                definition, node_position(group), "waiting-run-dropped", message, "set `queue: max` under `concurrency`"
-            )
+        # Cancelling is a valid choice for a pull request, but not where it loses the results of a nightly run.
+        stores = any(runs_command(one, "ci report") for one in definition.jobs)
+        for group in filter(None, (job.node.child("concurrency"), definition.root.child("concurrency") if stores else None)):
+            cancels = scalar_text(group.child("cancel-in-progress")) == "true"
+            if cancels and stores:
+                message, hint = "a newer run cancels this one, which then stores no results", "use `queue: max` instead"
+            elif not cancels and scalar_text(group.child("queue")) != "max":
+                message = f"if two {job.id} jobs are waiting for a third, the first of them is cancelled"
+                hint = "set `queue: max` under `concurrency`"
+            else:
+                continue
+            yield problem_at(definition, node_position(group), "waiting-run-dropped", message, hint)
 
 
 def _find_write_permissions(definition: PipelineDefinition) -> Iterator[Problem]:
