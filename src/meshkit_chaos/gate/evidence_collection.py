@@ -178,14 +178,13 @@ def gather_evidence(
     failed = {one.scenario for one in (*failing, *pruned)}
     at = last_due_time(policy.nightly, now=now) if policy.nightly else None
     nightlies = _load_nightly_invocations(reader, policy, at, now=now)
+    explained = _scenarios_to_explain(scenarios, tested, against, policy)
     return Evidence(
         selections=selections,
         tested=tested,
         set_aside=_group_by_scenario(one for one in found if not one.counts),
         vanished=_find_vanished_results(reader, subject, recent, found=found),
-        trail=_load_preceding_results(
-            reader, _scenarios_to_explain(scenarios, tested, against, policy), tested, selections, names
-        ),
+        trail=_load_preceding_results(reader, explained, tested, selections, names),
         baseline=_load_baseline(reader, policy, subject, selections=selections, renamed=renamed, now=now),
         exercised=_last_exercised_times(reader, policy, known, now=now),
         nightly_expected=at,
