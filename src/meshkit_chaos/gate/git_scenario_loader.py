@@ -164,7 +164,8 @@ class GitScenarios:
         if (same_path := self._environment(used.path, definition.commit)) is not None:
             return same_path
         renamed = (later.path for own, later in self.environment_changes() if own and later and own.path == used.path)
-        required = next((self._environment(path, definition.commit) for path in renamed), None)
+        listed = (*self._policy.environments, *self._policy.cluster_environments.values())
+        required = next((self._environment(path, definition.commit) for path in renamed if path in listed), None)
         return required and structs.replace(required, path=used.path)
 
     def find_deleted(self, scenario: str, file: str) -> DefinedScenario | None:

@@ -129,7 +129,7 @@ def build_summary_message(
         title = "no scenario was evaluated"
     elif bad:
         title = f"{len(bad)} of {total} did not pass"
-    elif lacking or (night.verdict == "pass" and len(night.verdicts) == 1):
+    elif lacking:
         title = f"{total} passed"
     else:
         title = f"all {total} passed" if night.verdict == "pass" else f"{total} passed, but the run is incomplete"
