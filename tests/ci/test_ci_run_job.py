@@ -144,6 +144,13 @@ def test_secret_files_are_private_and_temporary(monkeypatch):
     assert not file.exists()
 
 
+def test_recover_removes_the_secret_files_of_a_killed_job(team, monkeypatch):
+    """The job never leaves the block that would remove them."""
+    monkeypatch.setenv("CHAOS_FILE_MESH_KEY", "key")
+    with secret_files(None):
+        assert (team.ci("recover"), Path(os.environ["MESH_KEY"]).exists()) == (0, False)
+
+
 def test_an_empty_secret_file_does_not_fall_back_to_the_runners_own(team, monkeypatch):
     """The runner's credentials may be for another cluster."""
     team.add_settings("clusters: [{id: eu-1, environment: simulated-mesh.yaml, secret_files: [MESH_KEY]}]")

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import os
+import shutil
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext
@@ -85,7 +87,7 @@ def secret_files(cluster: Cluster | None) -> Iterator[None]:
                 hint = f"add it to the CI secrets of chaos-cluster-{cluster.id}"
                 raise CannotRun(f"the secret file {name} is not set", hint=hint)
     changes: dict[str, str | None] = {_FILE_PREFIX + name: None for name in contents}
-    with tempfile.TemporaryDirectory(prefix="meshkit-chaos-secrets-") if contents else nullcontext("") as scratch:
+    with tempfile.TemporaryDirectory(prefix=_secrets_prefix()) if contents else nullcontext("") as scratch:
         folder = Path(os.environ.get("RUNNER_TEMP") or scratch)  # GitHub's directory lasts until the recover step has run
         for name, content in contents.items():
             if content and (cluster is None or name in cluster.secret_files):
@@ -94,3 +96,14 @@ def secret_files(cluster: Cluster | None) -> Iterator[None]:
                 changes[name] = str(folder / name)
         with changed_variables(changes):
             yield
+
+
+def remove_secret_files() -> None:
+    """Delete the secret files that a killed job in this workspace left behind."""
+    for folder in Path(tempfile.gettempdir()).glob(f"{_secrets_prefix()}*"):
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def _secrets_prefix() -> str:
+    """Return the start of the name of this workspace's temporary directories for secret files."""
+    return f"meshkit-chaos-secrets-{hashlib.sha256(os.fsencode(Path.cwd())).hexdigest()[:12]}-"

@@ -13,7 +13,7 @@ from typing import Final
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.job_context import JobContext, with_tested_commit
-from meshkit_chaos.ci.job_variables import GIT_TOKEN, changed_variables, secret_files
+from meshkit_chaos.ci.job_variables import GIT_TOKEN, changed_variables, remove_secret_files, secret_files
 from meshkit_chaos.ci.results_directory import find_unfinished, finish_results, start_results
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.tested_binaries import build_and_keep
@@ -112,6 +112,7 @@ def recover_job(steps: Steps, job: JobContext, *, allow_commands: bool) -> None:
     for out in unfinished:
         with secret_files(None):
             finish_results(steps, job, out, allow_commands=allow_commands)
+    remove_secret_files()
 
 
 def recover_environments(steps: Steps, project: ProjectSettings, targets: list[Target], *, allow_commands: bool) -> None:
