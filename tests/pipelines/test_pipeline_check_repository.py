@@ -411,6 +411,8 @@ CHECKOUT = f"steps:\n      - {{uses: 'actions/checkout@{'a' * 40}', with: {{ref:
         (NIGHTLY, "meshkit-chaos ci report", "echo", ["error MP102"]),
         (NIGHTLY, "jobs:", "concurrency: nightly\njobs:", ["error MP112"]),
         (NIGHTLY, "chaos-tell, queue: max", "chaos-tell, cancel-in-progress: true", ["error MP112"]),
+        (NIGHTLY, r"pattern: chaos-results-\*", "name: chaos-results-1-1", ["error MP102"]),
+        (RELEASE, "(?s)(  release:.*)steps:", r"    with: {digest: tested}\n\1" + CHECKOUT % "main", ["error MP122"]),
         (NIGHTLY, "    needs: chaos\n", "", ["error MP102"]),
         (NIGHTLY, 'name: "chaos-results', 'name: "results', ["error MP102"]),
         (NIGHTLY, r"pattern: chaos-results-\*", "pattern: '*-${{ github.run_attempt }}'", ["error MP102"]),

@@ -24,11 +24,11 @@ def find_lost_results(definition: PipelineDefinition) -> Iterator[Problem]:
         for step in job.steps:
             if not step.text("uses").startswith("actions/upload-artifact@") or "chaos-results" not in step.text("with", "path"):
                 continue
-            name = re.sub(r"\$\{\{.*?\}\}", "1", step.text("with", "name"))
+            names = [re.sub(r"\$\{\{.*?\}\}", number, step.text("with", "name")) for number in "12"]
             if not later:
                 message, hint = f"{reports[0].id} does not wait for the results of {job.id}", f"add `{job.id}` to its `needs`"
                 yield problem_at(definition, reports[0].position, "missing-results-tolerated", message, hint)
-            elif not any(_downloads(one, name) for one in later):
+            elif not all(any(_downloads(one, name) for one in later) for name in names):
                 message = f"{later[0].id} does not download this artifact from every attempt"
                 hint = "start its name with `chaos-results-`, and download it with `pattern: chaos-results-*`"
                 yield problem_at(definition, node_position(step.node), "missing-results-tolerated", message, hint)

@@ -84,7 +84,8 @@ def _find_other_checkouts(definition: PipelineDefinition, job: Job) -> Iterator[
     gate = next((one for one in definition.jobs if one.id in job.needs and GATE_FILE.search(called_file(one))), None)
     checkouts = (step for step in job.steps if step.text("uses").startswith("actions/checkout@"))
     step = next((one for one in checkouts if not one.text("with", "repository")), None)
-    if gate is None or step is None or node_at(gate.node, "with", "digest") is not None:
+    downloads = any("download-artifact" in one.text("uses") for one in job.steps)
+    if gate is None or step is None or (downloads and node_at(gate.node, "with", "digest") is not None):
         return
     ref, subject = step.text("with", "ref") or "${{ github.sha }}", scalar_text(node_at(gate.node, "with", "subject"))
     names_commit = "commit=" in subject or subject.startswith("${{")
