@@ -34,6 +34,8 @@ services:
     image: local/prometheus
     command: [prometheus, --config.file=/scraping.yml, --storage.tsdb.path=/data]
     volumes: [./scraping.yml:/scraping.yml]
+    # This Engine cannot reach a DNS server, so each lookup of a stopped member would delay its scrapes for 10 s.
+    dns_opt: ["timeout:1", "attempts:1"]
 """
 SCRAPE_CONFIG = """
 global: {scrape_interval: 500ms}
