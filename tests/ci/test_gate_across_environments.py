@@ -144,6 +144,70 @@ def test_advice_uses_the_projects_environment_for_a_cluster(team, gate):
     assert (follow(gate()), gate()["open"]) == (1, False)
 
 
+ONLY_BIG = ["environments: [big.yaml]", "clusters: [{id: us, environment: big.yaml}]"]
+BOTH = [
+    "environments: [big.yaml, simulated-mesh.yaml]",
+    "clusters: [{id: us, environment: big.yaml}, {id: eu, environment: simulated-mesh.yaml}]",
+]
+
+
+@pytest.mark.parametrize("settings", ONLY_BIG)
+def test_a_pass_in_another_file_does_not_replace_the_only_environment(team, gate, settings):
+    """The run has the cluster's label, but forgot its --env."""
+    team.edit("big.yaml", "1500ms", "5600ms")
+    team.add_settings(settings)
+    team.push()
+    assert record(f"{MANUAL} --subject=cluster=us") == 0
+    assert (follow(gate()), gate()["open"]) == (1, False)
+
+
+@pytest.mark.parametrize("settings", BOTH)
+@pytest.mark.parametrize(("wanted", "opens"), [("simulated-*", True), ("'*i*'", False)])
+def test_only_environments_of_the_required_class_need_a_pass(team, gate, settings, wanted, opens):
+    """The class comes from git, so no run is needed to learn it."""
+    team.edit("chaos-gate.yaml", "match:", f"environment_class: {wanted}\nmatch:")
+    team.add_settings(settings)
+    team.push()
+    record(f"{MANUAL} --subject=cluster=eu")
+    assert gate()["open"] is opens
+
+
+@pytest.mark.parametrize("settings", BOTH)
+def test_a_branch_must_pass_in_the_environments_that_it_adds(team, gate, settings):
+    """Main lists none."""
+    team.push()
+    team.add_settings(settings)
+    team.push("feature")
+    record(f"{MANUAL.replace('main', 'feature')} --subject=cluster=eu")
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
+@pytest.mark.parametrize("settings", ONLY_BIG)
+def test_a_release_branch_can_adopt_a_renamed_class(team, gate, settings):
+    """The policy accepts only the new name."""
+    team.add_settings(settings)
+    team.push()
+    build = team.push("release/1")
+    team.git("checkout", "--quiet", "--detach", "origin/main")
+    team.edit("big.yaml", "name: big", "name: big\nclass: prod")
+    team.edit("chaos-gate.yaml", "match:", "environment_class: prod-*\nmatch:")
+    team.push()
+    team.git("checkout", "--quiet", build)
+    record(f"{MANUAL.replace('main', 'release/1')} --env=big.yaml --subject=cluster=us")
+    assert "set `class: prod` in big.yaml" in gate()["items"][0]["remedy"]
+    team.edit("big.yaml", "name: big", "name: big\nclass: prod")
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
+def test_an_older_build_needs_no_pass_in_a_new_cluster(team, gate):
+    """The decision names the cluster."""
+    record(f"{NIGHT} --subject=cluster=eu")
+    team.add_settings(BOTH[1])
+    team.push()
+    decision = gate("HEAD~1")
+    assert (decision["open"], any(note.endswith("cluster us") for note in decision["notes"])) == (True, True)
+
+
 def test_an_older_build_needs_no_pass_in_a_new_environment(team, gate):
     """The build has no such file. The id of a running environment is not required either."""
     record(NIGHT)

@@ -99,6 +99,8 @@ def write_files(commit: Commit) -> None:
 class Repository:
     """A git repository in the working directory that random events act on. ``origin/*`` are plain refs, so pushing is free."""
 
+    advice_steps = MAX_ADVICE_STEPS
+
     def __init__(self, seed: int, findings: Findings, *, echo: bool, advice: bool) -> None:
         self.seed, self.findings, self.echo, self.advice = seed, findings, echo, advice
         self.rng = Random(f"life/{seed}")
@@ -112,7 +114,10 @@ class Repository:
         Path("chaos-gate.yaml").write_text(POLICY + 'branches: [main, "release/*"]\n' * self.life.listed)
         Path("chaos-notify.yaml").write_text(ROUTES % "alpha")
         Path("slow-cluster.yaml").write_text((MESH % SLOW).replace("count: 3", "count: 5"))
-        self.save(Commit((), (self.new_scenario(), self.new_scenario()), FAST))
+        self.save(self.first_commit())
+
+    def first_commit(self) -> Commit:
+        return Commit((), (self.new_scenario(), self.new_scenario()), FAST)
 
     def start(self) -> None:
         self.run(self.tip, "run", "--subject", f"commit={self.tip}", "--subject", "branch=main")
@@ -312,7 +317,7 @@ class Repository:
         """Follow the gate's advice until it opens, and record a finding if it never does."""
         home, stated = self.branch, ()
         self.findings.counts["followed"] += 1
-        for _ in range(MAX_ADVICE_STEPS):
+        for _ in range(self.advice_steps):
             item = next(one for one in decision["items"] if one["code"] not in {"passed", "waived"})
             if item["remedy"].startswith("release commit "):
                 commit = item["remedy"].split()[2]

@@ -30,6 +30,18 @@ class Layout:
 
 
 @dataclass(frozen=True)
+class Site:
+    """One of several environment files, and whether the project lists it."""
+
+    lineage: int
+    file: str
+    class_name: str
+    members: int
+    takes: int
+    listed: bool = True
+
+
+@dataclass(frozen=True)
 class Commit:
     """A commit in the model. ``takes`` is the time that its system needs to recover, and ``sources`` versions two programs."""
 
@@ -38,6 +50,7 @@ class Commit:
     takes: int
     layout: Layout = Layout()
     sources: tuple[int, int] = (0, 0)
+    sites: tuple[Site, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -49,6 +62,8 @@ class Measurement:
     took: int
     limit: int
     hold: int
+    site: int = 0
+    members: int = 0
 
 
 @dataclass
@@ -102,4 +117,20 @@ class RepositoryModel:
     def _proved(self, commit: str, required: Scenario) -> bool:
         runs = [one for one in self.measured if (one.commit, one.lineage) == (commit, required.lineage)]
         in_time = all(one.took < min(one.limit, required.limit) for one in runs)
-        return any(one.hold >= required.hold for one in runs) and (in_time or (commit, required.lineage) in self.accepted)
+        full = [one for one in runs if one.hold >= required.hold]
+        sites = self._required_sites(commit).items()
+        everywhere = all(any(one.site == site and one.members >= members for one in full) for site, members in sites)
+        return bool(full) and everywhere and (in_time or (commit, required.lineage) in self.accepted)
+
+    def _required_sites(self, commit: str) -> dict[int, int]:
+        """Return the number of members that a run needs in each environment that main lists, or that only the build has.
+
+        An environment that the build lacks is not required. A release branch may keep a smaller one.
+        """
+        tip = self.branches["main"]
+        own = {one.lineage: one for one in self.commits[commit].sites}
+        known = {site.lineage for one in self.ancestors(tip) for site in self.commits[one].sites}
+        has_releases = any(name.startswith("release") for name in self.branches)
+        listed = [one for one in self.commits[tip].sites if one.listed and one.lineage in own]
+        added = [one for one in own.values() if one.listed and one.lineage not in known]
+        return {one.lineage: 0 if has_releases else one.members for one in (*listed, *added)}

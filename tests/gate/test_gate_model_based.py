@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from digest_model import HELPERS, DigestRepository
+from environments_model import EnvironmentsRepository
 from life_model import FAST, MESH, SLOW, check_seeds
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
@@ -35,6 +36,14 @@ def test_the_gate_agrees_with_the_oracle_and_has_no_dead_end(seeds):
 def test_matching_by_digest_agrees_with_its_oracle_and_has_no_dead_end(seeds):
     """The same holds for builds that are identified by their binaries."""
     findings = check_seeds(seeds, model=DigestRepository)
+    assert findings.wrong == []
+    assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts
+
+
+@pytest.mark.parametrize("seeds", [*seed_batches(16, 22, pytest.mark.slow), *seed_batches(22, 322, pytest.mark.nightly)])
+def test_several_environments_agree_with_the_oracle_and_have_no_dead_end(seeds):
+    """The same holds for a project whose environments or clusters change."""
+    findings = check_seeds(seeds, model=EnvironmentsRepository)
     assert findings.wrong == []
     assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts
 

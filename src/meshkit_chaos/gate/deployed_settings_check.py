@@ -59,7 +59,9 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
                     f"settings in {source}, which differ from this build's {run.own.path} in: {format_list(run.changed)}"
                 )
             else:
-                for difference in (*run.describe_differences(), *_describe_other_file(evidence, sources, sample, run.own)):
+                is_listed = run.own.path in policy.environments.paths
+                other_file = () if is_listed else _describe_other_file(evidence, sources, sample, run.own)
+                for difference in (*run.describe_differences(), *other_file):
                     notes.setdefault(difference, []).append(name)
     return structs.replace(
         evidence,

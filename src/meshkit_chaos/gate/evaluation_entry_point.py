@@ -21,7 +21,7 @@ from meshkit_chaos.gate.recorded_run_details import with_environment_files, with
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, add_relaxations
 from meshkit_chaos.gate.renamed_scenario_results import merge_renamed_results, with_merged_ids
 from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
-from meshkit_chaos.gate.separate_environments import with_build_environments
+from meshkit_chaos.gate.separate_environments import with_listed_environments
 from meshkit_chaos.gate.untimed_failures import mark_untimed_failures
 from meshkit_chaos.gate.weaker_run_reevaluation import reevaluate_weaker_runs
 from meshkit_chaos.history.data_model import HistoryReader
@@ -47,6 +47,7 @@ def evaluate_gate(
     if sources is not None:
         sources = replace(sources, recorded=cache(sources.recorded), findings=cache(sources.findings))
         branch = next(iter(candidate_branches(evidence, policy, subject)), "")
+        policy = policy.with_environments(sources.environments(branch) or policy.environments)
         subject = with_companions(subject, evidence, sources) if evidence.sharing else subject
         if (files := sources.files(branch)) is not None or subject.companions:
             # The first pass found the build's branch, and the programs that ran beside it.
@@ -57,8 +58,8 @@ def evaluate_gate(
         evidence = restrict_to_branch(evidence, reader, policy, subject, sources)
         evidence = merge_renamed_results(evidence, reader, policy, subject, sources)
         sources = with_merged_ids(sources, evidence.merged_ids)
-        policy = with_build_environments(policy, sources, branch=branch)
         evidence = with_moved_files(evidence, sources)
+        evidence = with_listed_environments(evidence, policy.environments, sources)
         evidence = reevaluate_weaker_runs(evidence, subject, sources, branch=branch)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
         evidence = add_identical_build_failures(evidence, reader, policy, subject, sources, overrides_file=overrides.source)

@@ -214,7 +214,7 @@ def _scenarios_to_explain(
     return tuple(
         name
         for name in scenarios
-        if policy.environments
+        if policy.environments.required
         or policy.regression
         or name in against
         or not _all_real_results_pass(own := tested.get(name, ()))

@@ -15,7 +15,9 @@ from msgspec import structs
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.committed_scripts import required_script_digests
 from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
-from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.environment_versions import EnvironmentVersions
+from meshkit_chaos.gate.policy_data_model import Policy, ProjectEnvironments
+from meshkit_chaos.gate.project_environments import ProjectVersions
 from meshkit_chaos.gate.recorded_path_resolution import RecordedPathResolver
 from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario
 from meshkit_chaos.gate.retest_file_restore_plan import RestorePlanner
@@ -57,7 +59,8 @@ class GitScenarios:
         self._policy, self._ref, self._commit, self._folder = policy, ref, commit, Path(policy.folder)
         self._source = cache(self._find_limit_source)
         self._loaded = cache(self._load_scenario_files)
-        self._environment = cache(_load_environment_at)
+        self._versions = EnvironmentVersions()
+        self._environment = self._versions.load
         self._restores = cache(lambda: RestorePlanner(commit, self._scenarios_at(commit), self._environment))
         self._trunk_renames = cache(self._find_trunk_renames)
         self.files = cache(self._collect_scenario_files)
@@ -82,10 +85,23 @@ class GitScenarios:
             return True
         return False if git_output(Path(), "log", "-1", "--all", "--format=%H", "--", f":(literal){path}") else None
 
-    def build_inherited_file(self, path: str, branch: str) -> bool:
-        """Return whether a file existed where the build left the commits that may set its limits."""
-        base = git_output(Path(), "merge-base", self._commit, self._source(branch).commit)
-        return bool(base and git_output(Path(), "ls-tree", base, "--", path))
+    def project_environments(self, branch: str) -> ProjectEnvironments:
+        """Return the project's environments and clusters in which a build on ``branch`` must pass."""
+        current, limits = self._policy.environments, self._source(branch).commit
+        if not current.file or not limits:
+            return current
+        return ProjectVersions(
+            current=current,
+            build=self._commit or limits,
+            trunk=self._source("").commit,
+            limits=limits,
+            files=self._versions,
+            in_build=self.build_has_file,
+        ).resolve()
+
+    def path_in_build(self, path: str, commit: str) -> str:
+        """Return the build's path of another commit's environment file."""
+        return self._versions.path_at(path, full_hash(commit, self._folder), self._commit)
 
     def script_in_build(self, path: str) -> str:
         """Return the text of a script in the build, or an empty string if the file is missing or is not a script."""
@@ -105,21 +121,11 @@ class GitScenarios:
 
     def environment_changes(self) -> tuple[EnvironmentChange, ...]:
         """Return the environment files that the policy's branch has edited, renamed, added or deleted since the build."""
-        if not self._commit:
-            return ()
-        options = ("--name-status", "--find-renames=40%", "--relative", "-z", "--end-of-options")
-        words = iter(git_output(Path(), "diff", *options, self._commit, self._ref).split("\0"))
-        changes = []
-        for status in filter(None, words):
-            old = next(words)
-            new = next(words) if status.startswith(("R", "C")) else old
-            if new.lower().endswith((".yaml", ".yml", ".json")):
-                changes.append(EnvironmentChange(self._environment(old, self._commit), self._environment(new, self._ref)))
-        return tuple(one for one in changes if any(one))
+        return self._versions.changes(self._commit, self._ref)
 
     def with_env_option(self, defined: DefinedScenario, path: str) -> DefinedScenario:
         """Return a required scenario with the list of files to restore from git before it is rerun with ``--env path``."""
-        return self._restores().with_env_option(defined, path)
+        return self._restores().with_env_option(defined, path, self._listed_path(path, defined.commit))
 
     def find_committed(self, recorded: RecordedScenarios, scenario: str, branch: str) -> CommittedScenario | None:
         """Return how a git branch defines a scenario that was run, and its environment, or None if the branch lacks it."""
@@ -141,7 +147,8 @@ class GitScenarios:
         self, recorded: RecordedScenarios, used: EnvironmentDescription | None, definition: DefinedScenario
     ) -> dict[str, str]:
         """Return the digests that a run's scripts must have. Scripts are found from the directory of an environment file."""
-        chosen = None if recorded.default_environment or used is None else self._environment(used.path, definition.commit)
+        path = "" if recorded.default_environment or used is None else self._listed_path(used.path, definition.commit)
+        chosen = self._environment(path, definition.commit)
         environment = chosen or self._environment(definition.environment, definition.commit) or used
         if environment is None:
             return {}
@@ -160,13 +167,18 @@ class GitScenarios:
         of_repository = file == definition.file or (self._commit and file in self._loaded(self._commit))
         named = self._environment(definition.environment, definition.commit) if definition.environment else None
         if recorded.default_environment and of_repository and named is not None:
-            return structs.replace(named, path=used.path)
-        if (same_path := self._environment(used.path, definition.commit)) is not None:
-            return same_path
-        renamed = (later.path for own, later in self.environment_changes() if own and later and own.path == used.path)
-        listed = (*self._policy.environments, *self._policy.cluster_environments.values())
-        required = next((self._environment(path, definition.commit) for path in renamed if path in listed), None)
+            required: EnvironmentDescription | None = named
+        else:
+            required = self._environment(self._listed_path(used.path, definition.commit), definition.commit)
+        if required is not None and self._policy.environments.required:  # a release branch may adopt the policy's class name
+            current = self._environment(self._listed_path(used.path, self._ref), self._ref)
+            if current is not None and current.class_name == used.class_name and definition.commit != self._source("").commit:
+                required = structs.replace(required, class_name=used.class_name)
         return required and structs.replace(required, path=used.path)
+
+    def _listed_path(self, path: str, commit: str) -> str:
+        """Return the path that the build's environment file has in a commit. Only projects that list files follow renames."""
+        return self._versions.path_at(path, self._commit, commit) if self._policy.environments.required else path
 
     def find_deleted(self, scenario: str, file: str) -> DefinedScenario | None:
         """Return the last version of a scenario that ``file`` once had, with the files that a rerun needs.
@@ -468,13 +480,3 @@ def _scenario_ids(defined: Iterable[DefinedScenario]) -> set[str]:
 def _exclude_known(defined: Iterable[DefinedScenario], known_ids: set[str]) -> list[DefinedScenario]:
     """Return the scenarios whose current and former ids are both missing from ``known_ids``."""
     return [one for one in defined if known_ids.isdisjoint((one.scenario.id, one.was))]
-
-
-def _load_environment_at(path: str, commit: str) -> EnvironmentDescription | None:
-    """Load an environment file at a commit, or return None if it is missing or invalid."""
-    from meshkit_chaos.scenario.yaml_file_loaders import load_environment  # noqa: PLC0415  # only with a ref
-
-    if not path or not commit or Path(path).is_absolute():
-        return None
-    data = read_committed_file(Path(), commit, f"./{path}")  # the checkout may lack the file's directory
-    return load_environment(data, path=path).value if data is not None else None

@@ -121,7 +121,7 @@ def _unconfirmed_by_file(
 ) -> list[tuple[int, int, str, RequiredScenario]]:
     """Return the entries of ``_unconfirmed_fixes`` for each scenario file and environment that failed, with its scenario."""
     files = _split_by_failing_file(case, failed)
-    parts = (part for one in files for part in split_by_failing_environment(one, policy, _recent_failures(one, policy)))
+    parts = (part for one in files for part in split_by_failing_environment(one, _recent_failures(one, policy)))
     return [(*found, one) for one in parts for found in _unconfirmed_fixes(one, policy, DEFAULT_FAILURE_LIMIT)]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from fnmatch import fnmatchcase
 from typing import Final, Literal
@@ -119,6 +120,54 @@ class Requirement(Struct, frozen=True, kw_only=True):
     simulated: bool = False
     failures: FailureLimit | None = None
     clusters: tuple[str, ...] = ()
+    has_project_clusters: bool = False
+    """Whether ``clusters`` come from the project file."""
+
+    def accepts_class(self, name: str) -> bool:
+        """Return whether an environment file's ``class`` can match, whichever hash a run appends to it."""
+        pinned = re.search(r"-[0-9a-f]{8}$", self.environment_class)
+        return fnmatchcase(name + (pinned[0] if pinned else "-00000000"), self.environment_class or "*")
+
+
+class ListedEnvironment(Struct, frozen=True, kw_only=True):
+    """An environment or cluster of the project file. ``path`` is empty if a cluster uses a running environment.
+
+    ``classes``: the file's ``class`` in the commit that sets the build's limits, and on the policy's branch. Empty if git does
+    not have the file.
+    """
+
+    path: str
+    cluster: str = ""
+    classes: tuple[str, ...] = ()
+    simulated: bool = False
+
+    @property
+    def label(self) -> str:
+        """The name of the entry in messages."""
+        return f"cluster {self.cluster}" if self.cluster else self.path
+
+
+class ProjectEnvironments(Struct, frozen=True, kw_only=True):
+    """The environments in which the scenarios of ``scenario_files`` must pass, according to the project ``file``.
+
+    ``removed``: files that the build deleted without a review. ``newer``: entries whose file was created after the build.
+    """
+
+    file: str = ""
+    scenario_files: tuple[str, ...] = ()
+    required: tuple[ListedEnvironment, ...] = ()
+    removed: tuple[str, ...] = ()
+    newer: tuple[str, ...] = ()
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        """The files of the required environments."""
+        return tuple(one.path for one in self.required if one.path)
+
+    def accepted_by(self, requirement: Requirement) -> tuple[ListedEnvironment, ...]:
+        """Return the required environments, except those whose results cannot count for a requirement."""
+        real = (one for one in self.required if requirement.simulated or not one.simulated)
+        return tuple(one for one in real if not one.classes or any(map(requirement.accepts_class, one.classes)))
 
 
 class Policy(Struct, frozen=True, kw_only=True):
@@ -143,11 +192,18 @@ class Policy(Struct, frozen=True, kw_only=True):
     files: tuple[str, ...] = ()
     own_branch: str = ""
     folder: str = "."
-    environments: tuple[str, ...] = ()
-    """The project's environments, if it has several. The scenarios of ``project_files`` must pass in each."""
-    project_files: tuple[str, ...] = ()
-    cluster_environments: dict[str, str] = {}
-    removed_environments: tuple[str, ...] = ()
+    environments: ProjectEnvironments = ProjectEnvironments()
+
+    def with_environments(self, environments: ProjectEnvironments) -> Policy:
+        """Return the policy with a project's environments. Requirements that list no clusters get the project's."""
+
+        def complete(requirement: Requirement) -> Requirement:
+            if requirement.clusters and not requirement.has_project_clusters:
+                return requirement
+            clusters = tuple(one.cluster for one in environments.accepted_by(requirement) if one.cluster)
+            return structs.replace(requirement, clusters=clusters, has_project_clusters=bool(clusters))
+
+        return structs.replace(self, environments=environments, requirements=tuple(map(complete, self.requirements)))
 
     def with_location(self, *, folder: str, own_branch: str) -> Policy:
         """Return the policy with the directory and branch that it was read from."""

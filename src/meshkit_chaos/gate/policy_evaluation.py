@@ -111,7 +111,7 @@ def decide(
             *evidence.other_settings,
             *_other_commit_notes(policy, evidence, subject),
             *_rebuild_notes(policy, evidence, subject),
-            *_skipped_check_notes(evidence),
+            *_skipped_check_notes(policy, evidence),
             *_unselected_failure_notes(policy, evidence, subject),
             *_false_alarm_notes(policy, items),
         ),
@@ -259,11 +259,12 @@ def _evaluate_requirement(
             remedy += ", or correct the policy"
             remedy += evidence.files.unlisted_branch_advice(policy.own_branch or "main")
         yield _requirement_item(requirement, "too-few-scenarios", sentence, remedy=remedy)
+    listed, project_files = policy.environments.accepted_by(requirement), policy.environments.scenario_files
     for scenario in selection.scenarios:
         required = build_required_scenario(requirement, scenario, evidence, now=now, subject=tracker.subject)
         required = replace(required, by_digest=policy.match == "digest")
-        if required.defined is not None and required.defined.file in policy.project_files:
-            required = replace(required, cluster_environments=policy.cluster_environments)
+        if listed and any(one.file in project_files for one in required.variants):
+            required = replace(required, listed=listed, project_files=project_files)
         item = evaluate_scenario(tracker.apply(required, policy), evidence, policy)
         tracker.used |= set(item.overrides)
         if (
@@ -325,8 +326,8 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
         remedy = "; ".join(filter(None, (f"fetch it and check the gate again: {unknown.command}", unknown.others)))
         item = _policy_item("too-few-scenarios", f"{unknown.cause}, so its scenarios and limits are not known", remedy=remedy)
         yield structs.replace(item, commands=(unknown.command,))
-    if policy.removed_environments:
-        sentence = f"the project requires a pass in {format_list(policy.removed_environments)}, which this build removed"
+    if policy.environments.removed:
+        sentence = f"the project requires a pass in {format_list(policy.environments.removed)}, which this build removed"
         remedy = f"merge that change into {policy.own_branch or 'the default branch'}, or undo it and test the new build"
         yield _policy_item("too-few-scenarios", sentence, remedy=remedy)
     if policy.nightly is not None and (evidence.nightly_silent or not evidence.nightly_arrived):
@@ -540,10 +541,13 @@ def _rebuild_notes(policy: Policy, evidence: Evidence, subject: Subject) -> Iter
         yield f"{format_list(names)} failed at the same commit with other binaries, which does not count with `match: digest`"
 
 
-def _skipped_check_notes(evidence: Evidence) -> Iterable[str]:
+def _skipped_check_notes(policy: Policy, evidence: Evidence) -> Iterable[str]:
     """Yield remarks for the gate decision about the scenarios that it did not require or could not check."""
     if evidence.absent_from_branch and not (evidence.files and evidence.files.invalid):
         yield f"not required, because {evidence.belongs} does not have it: {format_list(evidence.absent_from_branch)}"
+    explicit = {f"cluster {name}" for requirement in policy.requirements for name in requirement.clusters}
+    if newer := [label for label in policy.environments.newer if label not in explicit]:
+        yield f"not required, because the build is older than its environment file: {format_list(newer)}"
     if evidence.unread:
         names = format_list(evidence.unread)
         yield (

@@ -48,8 +48,9 @@ from meshkit_chaos.gate.policy_overrides_yaml_schema import (
     RegressionText,
     RequirementText,
 )
+from meshkit_chaos.gate.project_environments import list_environments
 from meshkit_chaos.project.loader import lint_cron
-from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings, is_file_name
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels, lint_similar_name
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
@@ -91,19 +92,8 @@ def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
     nightly = policy.nightly
     if nightly is not None and not nightly.cron:
         nightly = structs.replace(nightly, cron=project.schedule, timezone="UTC")
-    requirements, clusters = policy.requirements, tuple(cluster.id for cluster in project.clusters)
-    if not any(one.clusters for one in requirements):  # some clusters may have another class than a requirement accepts
-        requirements = tuple(one if one.environment_class else structs.replace(one, clusters=clusters) for one in requirements)
-    environments = tuple(str(project.folder / one) for one in project.environments if is_file_name(one))
-    return structs.replace(
-        policy,
-        cluster_environments={one.id: str(project.folder / one.environment) for one in project.clusters},
-        nightly=nightly,
-        requirements=requirements,
-        branches=policy.branches or project.branches,
-        environments=environments if len(project.environments) > 1 else (),
-        project_files=tuple(str(project.folder / one) for one in project.scenarios),
-    )
+    policy = structs.replace(policy, nightly=nightly, branches=policy.branches or project.branches)
+    return policy.with_environments(list_environments(project))
 
 
 def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:

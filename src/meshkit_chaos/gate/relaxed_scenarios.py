@@ -18,7 +18,7 @@ from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
 from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS, Evidence, SelectedScenarios
 from meshkit_chaos.gate.hidden_failure_detection import results_under_id
 from meshkit_chaos.gate.intermittent_fix_confirmation import results_with_offsets
-from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.policy_data_model import Policy, ProjectEnvironments
 from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
 from meshkit_chaos.gate.scenario_label_changes import LaterLabels, no_later_labels
@@ -79,8 +79,8 @@ class ScenarioSources:
     committed: Callable[[RecordedScenarios, str, str], CommittedScenario | None] = no_committed_scenario
     holds: Callable[[str, str, str], bool | None] = no_branch_lookup
     files: Callable[[str], ScenarioFiles | None] = no_scenario_files
-    inherited: Callable[[str, str], bool] = lambda _path, _branch: False
-    """Whether a file existed at the last reviewed commit that the build contains, given the build's branch."""
+    environments: Callable[[str], ProjectEnvironments | None] = lambda _branch: None
+    path_in_build: Callable[[str, str], str] = lambda path, _commit: path
     in_build: Callable[[str], bool | None] = lambda _: True
     changed_files: Callable[[str, str], tuple[str, ...] | None] = lambda _one, _other: None
     named_environments: Callable[[str], frozenset[str]] = lambda _: frozenset()
@@ -147,7 +147,7 @@ def add_relaxations(
     evidence = structs.replace(
         evidence,
         deleted=_find_deleted_scenarios(evidence, sources),
-        environment_paths=_find_environment_paths(evidence, sources),
+        environment_paths=_find_environment_paths(evidence, sources) | evidence.environment_paths,
     )
     return structs.replace(
         evidence,
@@ -157,7 +157,7 @@ def add_relaxations(
         unread=unread,
         held_to_git=held_to_git,
         foreign_environments=foreign,
-        with_env_option=_plan_env_options(evidence, sources),
+        with_env_option=_plan_env_options(evidence, policy, sources),
     )
 
 
@@ -187,13 +187,16 @@ def _find_environment_paths(evidence: Evidence, sources: ScenarioSources) -> dic
     return found
 
 
-def _plan_env_options(evidence: Evidence, sources: ScenarioSources) -> dict[tuple[str, str], dict[str, DefinedScenario]]:
+def _plan_env_options(
+    evidence: Evidence, policy: Policy, sources: ScenarioSources
+) -> dict[tuple[str, str], dict[str, DefinedScenario]]:
     """Work out which files a suggested rerun must restore from git, for each scenario and each ``--env`` file used.
 
     The result is keyed by scenario file and id, and then by the ``--env`` value.
     """
     results = chain.from_iterable((*evidence.tested.values(), *evidence.trail.values()))
     paths = dict.fromkeys(filter(None, (one.context.with_paths(evidence.environment_paths).environment for one in results)))
+    paths |= dict.fromkeys(policy.environments.paths)
     defined = (*evidence.files.defined, *evidence.deleted.values()) if evidence.files and paths else ()
     return {(one.file, one.scenario.id): {path: sources.with_env_option(one, path) for path in paths} for one in defined}
 
@@ -287,6 +290,7 @@ def _relaxations_by_environment(
 ) -> Iterator[tuple[tuple[str, str], RelaxedScenario]]:
     """Yield the entries of ``Evidence.eased_results``."""
     clustered = all(selection.requirement.clusters for selection in evidence.selections)
+    clustered = clustered and all(one.cluster for one in checker.policy.environments.required)
     for results in () if clustered else evidence.tested.values():
         groups: dict[tuple[str, str, str], list[PastScenario]] = {}
         for result in filter(lambda one: one.runs, results):

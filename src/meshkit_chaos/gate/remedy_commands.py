@@ -160,18 +160,27 @@ def _run_target(command: str) -> frozenset[str] | None:
     return frozenset(value for option, value in pairs if option == "--file" or value.startswith("cluster="))
 
 
-def with_environment_step(item: Item, case: RequiredScenario) -> Item:
+def with_environment_step(item: Item, *cases: RequiredScenario) -> Item:
     """Prefix a gate check's remedy with the manual edits that the build's checkout needs before the suggested rerun.
 
     They are needed if the build's own environment file or scripts lack something that the scenario needs.
     """
-    planned = (_restore_plan_for(case, cluster) for cluster in ("", *case.requirement.clusters))
+    planned = (_restore_plan_for(case, cluster) for case in cases for cluster in ("", *case.requirement.clusters))
     restored = (one for one in planned if one and any(line.startswith(tuple(restore_commands(one))) for line in item.commands))
     steps = dict.fromkeys(step for one in restored for step in _manual_steps(one))
+    steps |= dict.fromkeys(step for case in cases for step in _class_steps(case, item.commands))
     if not steps or item.remedy.startswith(_MANUAL_STEPS_PREFIX):
         return item
     remedy = f"{_MANUAL_STEPS_PREFIX}{', and '.join(steps)}, without committing; then {item.remedy}"
     return structs.replace(item, remedy=remedy)
+
+
+def _class_steps(case: RequiredScenario, commands: Iterable[str]) -> Iterator[str]:
+    """Describe the edit of each environment file in these commands whose class the policy accepts only by a later name."""
+    words = {word for line in commands for word in shlex.split(line)}
+    for one in case.listed:
+        if one.path in words and one.classes and not case.requirement.accepts_class(one.classes[0]):
+            yield f"set `class: {one.classes[-1]}` in {one.path}"
 
 
 def with_digest_steps(item: Item, case: RequiredScenario) -> Item:
@@ -225,7 +234,7 @@ def _manual_steps(defined: DefinedScenario) -> Iterator[str]:
 
 def was_run_in(case: RequiredScenario, cluster: str) -> bool:
     """Return whether the project file or an earlier run shows which options a suggested command needs for this cluster."""
-    return cluster in case.cluster_environments or any(cluster_of(one) == cluster for one in case.command_templates)
+    return bool(case.cluster_file(cluster)) or any(cluster_of(one) == cluster for one in case.command_templates)
 
 
 def _restore_plan_for(case: RequiredScenario, cluster: str) -> DefinedScenario | None:
@@ -244,14 +253,12 @@ def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
     if template is not None:
         context = usual_options(template, (*same_build, *case.trail), same_build=template in same_build)
         context = context.with_paths(case.environment_paths)
-    elif case.environment:
-        context = RunContext(options=("--env", case.environment))
-    listed = case.cluster_environments.get(cluster or (cluster_of(template) if template else ""))
-    if listed and case.environment_name(listed) != case.environment_name(context.environment):
-        options = (*context.without_environment().options, "--env", listed)
-        context = structs.replace(context, options=options, built_from=context.built_from and listed)
+    required = case.environment or case.cluster_file(cluster or (cluster_of(template) if template else ""))
+    context = context.with_environment(required) if required else context
     if (defined := case.defined) is None:
         return context
+    if required or any(one.path == context.environment for one in case.listed):
+        return context.with_file(defined.file)
     of_other_file = context.environment in {other.environment for other in case.variants} - {defined.environment}
     # The pass that does not count used no --env, so another scenario's --env may name the very file that was rejected.
     rejected = case.misplaced and template not in case.own and any(not one.context.environment for one in case.trail[:1])
@@ -282,7 +289,7 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
         context = structs.replace(context, built_from="")
     elif (context.built_from or builds) and defined is not None and not context.environment:  # build what the run will deploy
         context = structs.replace(context, built_from=defined.own_environment or defined.environment or "…")
-    elif builds and planned_run is not None and planned_run.environment == context.environment:
+    elif builds and planned_run is not None and (case.listed or planned_run.environment == context.environment):
         context = structs.replace(context, built_from=context.built_from or context.environment)
     pairs, template = dict(case.subject.pairs), _pick_template(case, cluster)
     branch = case.branch or next(iter(case.subject.branches), "" if "tag" in pairs else case.subject.feature_branch)
@@ -297,7 +304,11 @@ def _pick_template(case: RequiredScenario, cluster: str) -> PastScenario | None:
     That is the first candidate in the cluster, unless only another environment is known to produce a pass or fail verdict.
     """
     templates = [one for one in case.command_templates if cluster in ("", cluster_of(one))]
-    if not templates or templates[0] not in case.own:
+    if (
+        not templates
+        or templates[0] not in case.own
+        or any(one.path == templates[0].context.environment for one in case.listed if one.path)
+    ):
         return next(iter(templates), None)
     alike = (one for one in templates if one.scenario == templates[0].scenario and cluster_of(one) == cluster_of(templates[0]))
     decided = [one for one in alike if one.verdict in ("pass", "fail") and in_required_class(case.requirement, one)]

@@ -13,7 +13,7 @@ from meshkit_chaos.gate.decision_data_model import Item, ItemCode
 from meshkit_chaos.gate.evidence_collection import Evidence
 from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure
 from meshkit_chaos.gate.override_data_model import Override
-from meshkit_chaos.gate.policy_data_model import Requirement
+from meshkit_chaos.gate.policy_data_model import ListedEnvironment, Requirement
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
@@ -88,20 +88,28 @@ class RequiredScenario:
     """Whether the policy has ``match: digest``."""
     sharing: tuple[PastScenario, ...] = ()
     """See ``Evidence``."""
-    cluster_environments: dict[str, str] = field(default_factory=dict)
-    """The project's environment file for each cluster, if the build has that file."""
+    listed: tuple[ListedEnvironment, ...] = ()
+    """The project's environments and clusters in which the scenario must pass."""
+    project_files: tuple[str, ...] = ()
+    """The scenario files that CI runs in each of those, instead of in the environment that they name."""
     environment: str | None = None
     """The ``--env`` that suggested commands must use, if the scenario is checked for one environment."""
 
-    def environment_name(self, path: str) -> str:
-        """Return a value of ``--env`` as the build spells it. The environment that the scenario's file names is ""."""
-        path = self.environment_paths.get(path, path)
+    def environment_of(self, result: PastScenario) -> str:
+        """Return the build's path of the environment in which a result ran.
+
+        Unless the project lists environments, the one that the scenario's file names is "".
+        """
+        path = self.environment_paths.get(result.context.environment, result.context.environment)
+        if self.listed:
+            named = (one.built_environment for one in self.variants if one.produced(result) and result not in self.own)
+            return path or next(named, "")
         own = (name for one in self.variants for name in (one.environment, one.own_environment, one.built_environment))
         return "" if path in own else path
 
-    def environment_of(self, result: PastScenario) -> str:
-        """Return the ``environment_name`` of the environment in which a result ran."""
-        return self.environment_name(result.context.environment)
+    def cluster_file(self, cluster: str) -> str:
+        """Return the environment file that the project lists for a cluster, or an empty string."""
+        return next((one.path for one in self.listed if cluster and one.cluster == cluster), "")
 
     @property
     def option_window(self) -> int:

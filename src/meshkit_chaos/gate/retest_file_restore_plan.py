@@ -75,23 +75,29 @@ class RestorePlanner:
 
         return tuple(map(plan, defined))
 
-    def with_env_option(self, defined: DefinedScenario, path: str) -> DefinedScenario:
-        """Return a required scenario with the files to restore from git before it is run with ``--env path``."""
-        required, own = (self._environment(path, commit) for commit in (defined.commit, self._build))
+    def with_env_option(self, defined: DefinedScenario, path: str, required_path: str) -> DefinedScenario:
+        """Return a required scenario with the files to restore from git before it is run with ``--env path``.
+
+        ``required_path`` is that file's path in the scenario's commit.
+        """
+        required, own = self._environment(required_path, defined.commit), self._environment(path, self._build)
         weaker = required is not None and own is not None and bool(find_environment_relaxations(required, own))
         weaker = weaker or bool(self._outdated_scripts(defined, required, path))
         if required is None and own is not None and path == defined.own_environment:  # the file has moved since the build
             return defined
-        defined = structs.replace(defined, environment=path, needs=(), copies=(), own_environment="", lacks=(), copy_of="")
+        defined = structs.replace(
+            defined, environment=required_path, needs=(), copies=(), own_environment="", lacks=(), copy_of=""
+        )
         defined = structs.replace(
             defined, builds=_declares_build(own or required), runs_commands=_runs_commands(defined, required)
         )
         defined = structs.replace(
             defined, broken_environment="", restore=defined.restore or weaker, stricter=defined.stricter or weaker
         )
-        return self._with_link_targets(
-            self._with_scripts(self._with_environment_needs(defined, path if own is not None else ""))
-        )
+        defined = self._with_scripts(self._with_environment_needs(defined, path if own is not None else ""))
+        if required_path != path and required_path in defined.needs:
+            defined = structs.replace(defined, copies=(*defined.copies, (required_path, path)))
+        return self._with_link_targets(defined)
 
     def _outdated_scripts(
         self, defined: DefinedScenario, required: EnvironmentDescription | None, used_path: str

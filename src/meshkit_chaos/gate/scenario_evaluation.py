@@ -12,7 +12,6 @@ import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from functools import reduce
 from typing import Final
 
 from msgspec import structs
@@ -69,10 +68,8 @@ _RERUN_REMEDY: Final = "run it for this build, and import the results"
 def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
     """Run all of the release gate's checks on one required scenario, and return the outcome with its explanation."""
     item = (_check_failures(case) if case.attributed else None) or _check_missing_result(case) or _check_failures(case)
-    if item is not None and item.code in ("missing", "other-subject") and item.commands and not case.own:
-        item = _with_run_in_each_environment(item, case, policy)
     unpassed = _find_clusters_without_pass(case) if case.own else {}
-    item = item or _check_each_environment(case, evidence, policy)
+    item = item or _check_each_environment(case, evidence)
     if item is None and (item := _check_newest_result(case) or _check_age_and_run_count(case)):
         cluster = cluster_of(case.own[0])
         if cluster in unpassed:  # each cluster needs its own number of runs
@@ -240,13 +237,15 @@ def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
         return None
     name = case.unpinned.subject["commit"]
     sentence = f"its pass is stored as commit={name}, and that name may have pointed to another commit then"
-    if case.requirement.clusters:
+    if case.requirement.clusters or case.listed:
         return _first_run_item(case, "other-subject", sentence, _RERUN_REMEDY)
     return _rerun_item(case, "other-subject", sentence)
 
 
 def _has_required_class(case: RequiredScenario) -> bool:
-    """Return whether the environment that the scenario file names has the class that the policy requires."""
+    """Return whether a listed environment, or the one that the scenario file names, has the class that the policy requires."""
+    if any(one.classes for one in case.listed):
+        return True
     default = case.defined.environment_class if case.defined is not None else ""
     return bool(default) and fnmatchcase(f"{default}-0", case.requirement.environment_class)
 
@@ -281,6 +280,8 @@ def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remed
     if case.branch_remedy:
         return make_item(case, code, sentence, remedy=case.branch_remedy)
     commands = [restore_and_run_command(case, name) for name in case.requirement.clusters if was_run_in(case, name)]
+    parts = split_by_environment(case)
+    commands += map(restore_and_run_command, parts)
     if new := [name for name in case.requirement.clusters if not was_run_in(case, name)]:
         remedy = f"run it for this build {_in_new_clusters(new)}{_repeat_advice(case)}"
         remedy += ", and import the results"
@@ -289,6 +290,7 @@ def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remed
     item = make_item(
         case, code, sentence, remedy=remedy, commands=commands if commands or new else [restore_and_run_command(case)]
     )
+    item = with_environment_step(item, *parts)
     if case.defined is None or case.trail or case.defined.was:
         return item
     return _replace_item(
@@ -322,6 +324,8 @@ def _simulated_only_item(case: RequiredScenario, simulated: tuple[PastScenario, 
         "it ran only in a simulated environment, which is no evidence about a real build",
         remedy="run it in a real environment; or, to try the gate out, set `simulated: accepted` in the policy",
     )
+    if any(one.classes for one in case.listed):
+        item = _first_run_item(case, item.code, item.sentence, _RERUN_REMEDY)
     return _replace_item(item, notes=(note,), simulated=True)
 
 
@@ -350,7 +354,8 @@ def _check_failures(case: RequiredScenario) -> Item | None:
                 return make_item(case, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
             if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs a result for this build, first {_RERUN_REMEDY}"
-                return make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
+                item = make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
+                return with_environment_step(item, *split_by_environment(case))
             return _override_item(case, result, sentence, objectives=bad)
     return None
 
@@ -541,6 +546,7 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
         named = {one.environment for one in case.variants}
         own = {wanted.environment} | ({wanted.built_environment} - named)  # the build may have the file under an older path
         others = (named | {one.built_environment for one in case.variants if one.built_environment}) - own
+        others -= {one.path for one in case.listed if wanted.file in case.project_files}
         alike = (one for one, context in ran if (context.environment or one.environment) not in others)
         return any(not find_relaxations(wanted.scenario, one.scenario) for one in alike)
 
@@ -561,32 +567,20 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
     return with_environment_step(_replace_item(item, notes=(note,)), variant)
 
 
-def _with_run_in_each_environment(item: Item, case: RequiredScenario, policy: Policy) -> Item:
-    """Replace the suggested first run of a build with one for each of the project's environments, if it has several."""
-    parts = [] if case.requirement.environment_class else split_by_environment(case, policy)
-    if not parts:
-        return item
-    commands = tuple(map(restore_and_run_command, parts))
-    item = _replace_item(item, remedy=f"{_RERUN_REMEDY}: {'; and '.join(commands)}", commands=commands)
-    return reduce(with_environment_step, parts, item)
-
-
-def _check_each_environment(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item | None:
+def _check_each_environment(case: RequiredScenario, evidence: Evidence) -> Item | None:
     """Return a blocking gate check, with all necessary runs, if environments that need their own pass have none."""
-    # A run whose environment file differs from the required one cannot show that the environment has another class.
-    unchanged = tuple(one for one in case.other_class if (one.invocation, one.scenario) not in evidence.eased_results)
-    case = replace(case, other_class=unchanged)
-    parts = (part for part in split_by_environment(case, policy) if part.own != case.own)  # else the other checks suffice
-    items = [item for part in parts if (item := _check_environment(part, evidence, policy))]
+    parts = (part for part in split_by_environment(case) if part.own != case.own)  # else the other checks suffice
+    checks = [(part, item) for part in parts if (item := _check_environment(part, evidence))]
+    blocked, items = [part for part, _ in checks], [item for _, item in checks]
     if not items:
         return None
     remedy = "; and ".join(dict.fromkeys(item.remedy for item in items))
     sentence = "; ".join(item.sentence for item in items)
     commands = tuple(dict.fromkeys(line for item in items for line in item.commands))
-    return _replace_item(items[0], sentence=sentence, remedy=remedy, commands=commands)
+    return with_environment_step(_replace_item(items[0], sentence=sentence, remedy=remedy, commands=commands), *blocked)
 
 
-def _check_environment(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item | None:
+def _check_environment(case: RequiredScenario, evidence: Evidence) -> Item | None:
     """Return a blocking gate check if a scenario, restricted to one environment, has no recent and sufficiently strict pass."""
     if case.own:
         variants = {one.file: one for one in case.variants}
@@ -595,8 +589,8 @@ def _check_environment(case: RequiredScenario, evidence: Evidence, policy: Polic
         for part in files if files and case.scenario not in explicit_scenarios(case.requirement) else [case]:
             one = replace(part, relaxed=evidence.eased_results.get((part.own[0].invocation, part.own[0].scenario)))
             item = item or _check_newest_result(one) or _check_age_and_run_count(one) or _check_strictness(one)
-        if policy.environments:  # CI runs each of the project's files in each environment
-            listed = tuple(one for one in case.variants if one.file in policy.project_files)
+        if case.listed:  # CI runs each of the project's files in each environment
+            listed = tuple(one for one in case.variants if one.file in case.project_files)
             item = item or _check_untested_variant(replace(case, variants=listed))
     else:
         command = restore_and_run_command(case)
@@ -605,7 +599,7 @@ def _check_environment(case: RequiredScenario, evidence: Evidence, policy: Polic
             advice = "; if that environment has binaries of its own, check the gate again with their --digest too"
             item = _replace_item(item, sentence=item.sentence + advice)
     name = case.environment or (case.defined.environment if case.defined else "the scenario's own environment")
-    return item and with_environment_step(_replace_item(item, sentence=f"{name}: {item.sentence}"), case)
+    return item and _replace_item(item, sentence=f"{name}: {item.sentence}")
 
 
 def _check_each_file(case: RequiredScenario) -> Item | None:
@@ -639,7 +633,7 @@ def _check_each_file_per_cluster(case: RequiredScenario) -> Iterator[Item]:
             of_file = replace(case, own=own, defined=variants[file])
             if own and (item := _check_newest_result(of_file) or _check_age_and_run_count(of_file)):
                 yield _replace_item(item, sentence=f"cluster {cluster}: {file}: {item.sentence}")
-            alike = [one for one in ran if one.environment == variants[file].environment]
+            alike = [one for one in ran if file in case.project_files or one.environment == variants[file].environment]
             if alike and all(find_relaxations(variants[file].scenario, one.scenario) for one in alike):
                 sentence = f"cluster {cluster}: {file} has a different scenario with this id, which did not run there"
                 variant, remedy = replace(case, defined=variants[file]), "run it there, and import the results"

@@ -5,12 +5,14 @@ They are the project's ``environments``, and those that nightly runs use. Cluste
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable
 from dataclasses import replace
 
 from msgspec import structs
 
-from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.evidence_collection import Evidence
+from meshkit_chaos.gate.policy_data_model import ProjectEnvironments
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
 from meshkit_chaos.gate.usual_run_options import is_nightly
@@ -18,47 +20,79 @@ from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 
 
-def with_build_environments(policy: Policy, sources: ScenarioSources, *, branch: str) -> Policy:
-    """Return the policy with the environments that the build has, and with those that it removed without a review."""
-    paths = [own.path if (own := sources.before_rename(path)) else path for path in policy.environments]
-    moved = files.moved if (files := sources.files(branch)) else {}
-    lacking = [path for path in paths if sources.in_build(path) is False]
+def with_listed_environments(evidence: Evidence, project: ProjectEnvironments, sources: ScenarioSources) -> Evidence:
+    """Name in each of the build's results the environment file that it really deployed, whichever options selected that file.
+
+    A result loses its cluster label if the project lists another file for that cluster.
+    """
+    if not project.paths:
+        return evidence
+    cluster_files = {one.cluster: one.path for one in project.required if one.cluster and one.classes}
+    defined = [one for one in (evidence.files.defined if evidence.files else ()) if one.file in project.scenario_files]
+    notes: dict[str, None] = {}
+
+    def resolve(result: PastScenario) -> PastScenario:
+        """Return one of the build's results with its real environment file."""
+        path, cluster = _deployed_file(result, sources), cluster_of(result)
+        if not path or not (result.context.file in project.scenario_files or any(one.produced(result) for one in defined)):
+            return result
+        result = structs.replace(result, context=result.context.with_environment(path))
+        if cluster_files.get(cluster, path) == path:
+            return result
+        notes[f"a run in {path} is no pass for cluster {cluster}, whose environment is {cluster_files[cluster]}"] = None
+        return structs.replace(result, subject={key: value for key, value in result.subject.items() if key != "cluster"})
+
+    tested = {name: tuple(map(resolve, results)) for name, results in evidence.tested.items()}
+    own = {(one.invocation, one.scenario): one for results in tested.values() for one in results}
+    nights = {
+        name: tuple(own.get((one.invocation, one.scenario), one) for one in ones) for name, ones in evidence.nights.items()
+    }
+    commits = {one.context.environment: one.subject.get("commit", "") for results in nights.values() for one in results}
+    paths = {path: sources.path_in_build(path, commit) for path, commit in commits.items() if path}
     return structs.replace(
-        policy,
-        environments=tuple(path for path in paths if path not in lacking),
-        project_files=(*policy.project_files, *(old for old, new in moved.items() if new in policy.project_files)),
-        cluster_environments={name: path for name, path in policy.cluster_environments.items() if sources.in_build(path)},
-        removed_environments=tuple(path for path in lacking if sources.inherited(path, branch)),
+        evidence,
+        tested=tested,
+        nights=nights,
+        environment_paths={old: new for old, new in paths.items() if old != new},
+        other_settings=(*evidence.other_settings, *notes),
     )
 
 
-def split_by_environment(case: RequiredScenario, policy: Policy) -> list[RequiredScenario]:
+def _deployed_file(result: PastScenario, sources: ScenarioSources) -> str:
+    """Return the build's path of the environment file that a result used, or an empty string if it is unknown."""
+    path = result.context.environment
+    if (not path or not sources.in_build(path)) and (record := sources.recorded(result.invocation)):
+        path = used.path if (used := record.environments.get(result.scenario)) else path
+    path = path and os.path.normpath(path)
+    return own.path if (own := sources.before_rename(path)) else path
+
+
+def split_by_environment(case: RequiredScenario) -> list[RequiredScenario]:
     """Return a copy of a required scenario for each environment that needs its own pass.
 
-    An environment is exempt once a run of the build has shown that the requirement does not accept its class.
+    If git does not have an environment's file, a run of the build can show that the requirement does not accept its class.
     """
-    names = {*_listed(case, policy), *_of_nightly_runs(case, case.own)}
+    names = _listed(case) | _of_nightly_runs(case, case.own)
     exempt = set(map(case.environment_of, case.other_class)).difference(map(case.environment_of, case.own))
-    return [] if case.requirement.clusters else [_in_environment(case, name) for name in sorted(names - exempt)]
+    exempt -= {one.path for one in case.listed if one.classes}
+    return [_in_environment(case, name) for name in sorted(names - exempt)]
 
 
-def split_by_failing_environment(
-    case: RequiredScenario, policy: Policy, failed: Iterable[PastScenario]
-) -> list[RequiredScenario]:
+def split_by_failing_environment(case: RequiredScenario, failed: Iterable[PastScenario]) -> list[RequiredScenario]:
     """Return a copy of a required scenario for each such environment in which it failed. Only runs there can confirm a fix.
 
     The scenario itself is included if it also failed elsewhere.
     """
     failed = list(failed)
-    case = _with_renamed_files(case, policy, failed)
+    case = _with_renamed_files(case, failed)
     failing = set(map(case.environment_of, failed))
-    separate = set() if case.requirement.clusters else failing & {*_listed(case, policy), *_of_nightly_runs(case, failed)}
+    separate = failing & {*_listed(case), *_of_nightly_runs(case, failed)}
     return [*(_in_environment(case, name) for name in sorted(separate)), *([case] if failing - separate or not failed else [])]
 
 
-def _with_renamed_files(case: RequiredScenario, policy: Policy, failed: Iterable[PastScenario]) -> RequiredScenario:
+def _with_renamed_files(case: RequiredScenario, failed: Iterable[PastScenario]) -> RequiredScenario:
     """Attribute each failure in a file that the project no longer lists to the listed environment of the same class."""
-    listed = _listed(case, policy)
+    listed = _listed(case)
     by_class = {one.environment_class: one.context.environment for one in case.own if case.environment_of(one) in listed}
     unlisted = (one for one in failed if one.context.environment and case.environment_of(one) not in listed)
     renamed = {
@@ -68,14 +102,15 @@ def _with_renamed_files(case: RequiredScenario, policy: Policy, failed: Iterable
     return replace(case, environment_paths=case.environment_paths | gone)
 
 
-def _listed(case: RequiredScenario, policy: Policy) -> set[str]:
-    """Return the project's environments, if CI runs the scenario's file in them."""
-    runs_in_ci = any(one.file in policy.project_files for one in case.variants)
-    return {case.environment_name(path) for path in policy.environments if runs_in_ci}
+def _listed(case: RequiredScenario) -> set[str]:
+    """Return the files of the project's environments, except those in which a required cluster runs anyway."""
+    return {one.path for one in case.listed if not one.cluster}.difference(map(case.cluster_file, case.requirement.clusters))
 
 
 def _of_nightly_runs(case: RequiredScenario, results: Iterable[PastScenario]) -> set[str]:
     """Return the environment files of the nightly runs among these results, if a checkout of the build can use them."""
+    if case.requirement.clusters:
+        return set()
     nightly = (one for one in results if is_nightly(one) and not cluster_of(one) and not one.context.names_running_environment)
     return {case.environment_of(one) for one in nightly if one.context.environment not in case.foreign_environments}
 

@@ -126,6 +126,13 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
         pairs = zip(("", *self.options), self.options, strict=False)
         return structs.replace(self, options=tuple(word for before, word in pairs if "--env" not in (before, word)))
 
+    def with_environment(self, path: str) -> RunContext:
+        """Return these ``run`` command-line options with another ``--env`` file, from which any native build is made."""
+        if self.environment == path:
+            return self
+        options = (*self.without_environment().options, "--env", path)
+        return structs.replace(self, options=options, built_from=self.built_from and path)
+
     def with_paths(self, moved: dict[str, str]) -> RunContext:
         """Return these ``run`` command-line options with environment file paths replaced by their new paths in ``moved``."""
         pairs = zip(("", *self.options), self.options, strict=False)
