@@ -66,6 +66,7 @@ def run_pipeline(repository, *words, ref="main", scopes=SCOPES, folder=None, **v
         *(f"--variable={key}={one}" for key, one in variables.items()),
     ]
     done = subprocess.run(command, cwd=folder, env=repository.variables, capture_output=True, text=True, check=False)
+    assert not list(repository.folder.rglob("*chaos-venv*")), done.stdout
     return Pipeline(folder, done.stderr + done.stdout)
 
 
@@ -137,6 +138,20 @@ def test_a_merge_request_is_checked_unless_it_could_read_the_token(repository) -
     assert exposed.jobs == {"chaos-check": "FAIL"}, exposed.log
     assert "could read CHAOS_GIT_TOKEN" in exposed.log
     assert not re.search("own-step|secret-CHAOS", exposed.log)
+
+
+@pytest.mark.parametrize(("run", "recover"), [("true", "true"), ("kill -9 $$", "true"), ("false", "false")])
+def test_each_job_recovers_with_its_own_installation_and_removes_it(repository, run, recover) -> None:
+    """The installation lasts until the rollback, whichever command fails, and git does not list its files."""
+    tool = repository.work / "tool"
+    tool.write_text(f'#!/bin/sh\necho "$2 by $0"\ngit status --short\nif [ $2 = run ]; then {run}; else {recover}; fi\n')
+    tool.chmod(0o755)
+    repository.tool("pipelines", "init", "gitlab", "--shards=2", '--install=cp tool "$VIRTUAL_ENV/bin/meshkit-chaos"')
+    repository.push("Add chaos tests")
+    night = run_pipeline(repository, "chaos-run-1", "chaos-run-2", **NIGHT)
+    ran, recovered = (set(re.findall(rf"{name} by {night.folder}/(\S+)", night.log)) for name in ("run", "recover"))
+    assert (len(ran), recovered) == (2, ran), night.log
+    assert "?? .chaos-venv" not in night.log
 
 
 def test_a_retry_runs_nothing_and_missing_results_fail_the_report(repository) -> None:
