@@ -430,3 +430,20 @@ def test_policy_must_name_existing_scenarios(check, platform, name):
     """A typo would otherwise show only after the merge."""
     write({POLICY: ALL.replace("*", name)})
     assert summary(check()) == ["error MP134"]
+
+
+@pytest.mark.parametrize(
+    "keys", ["tags: [nope]", "modules: [nope]", 'scenarios: ["*"], tags: [a]', 'scenarios: ["*"], at_least: 9']
+)
+@pytest.mark.parametrize("system", ["github", "azure", "gitlab", None])
+def test_requirement_must_select_enough_scenarios(check, capsys, system, keys):
+    """`ci check` fails on any CI system, unless a comment silences the rule."""
+    assert run(["init", "--simulated"]) == 0
+    write({POLICY: ALL.replace('scenarios: ["*"]', keys)})
+    if system:
+        assert run(["pipelines", "init", system, "--install", INSTALL]) == 0
+        assert summary(check()) == ["error MP134"]
+    assert run(["ci", "check"]) == 4
+    assert "MP134" in capsys.readouterr().err
+    edit(POLICY, "}", "} # meshkit-chaos: ignore[MP134]")
+    assert run(["ci", "check"]) == 0

@@ -15,9 +15,10 @@ from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
-from meshkit_chaos.input_files import load_scenarios_alone, load_scenarios_and_environment
+from meshkit_chaos.input_files import build_document_error, load_scenarios_alone, load_scenarios_and_environment, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.pipelines.repository_checks import check_required_scenarios
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.project.settings import ProjectSettings, is_file_name, require_shared_storage
 
@@ -29,6 +30,8 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
         return
     project = current_project()
     read_policy(project.policy_file, None)  # as the gate does, because `lint` guesses each file's type and skips unlisted files
+    if problems := check_required_scenarios(project):
+        raise build_document_error(problems, {str(project.policy_file): read_document(project.policy_file)})
     _warn_about_unknown_objectives(project, read_overrides_at(None, None))
     select_by_file(project, RunRequest(shard=Shard(project.shards, project.shards)))  # fails if a nightly job would be empty
     require_shared_storage(

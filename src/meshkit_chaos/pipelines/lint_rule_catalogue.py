@@ -134,7 +134,7 @@ _TABLE: Final = (
         "scenario-not-run",
         "The gate requires a scenario that no nightly job runs.",
     ),
-    PipelineRule("MP134", "unknown-scenario", "The policy names a scenario that no scenario file defines."),
+    PipelineRule("MP134", "unknown-scenario", "The policy requires scenarios that no scenario file defines."),
 )
 RULES: Final = MappingProxyType({rule.name: rule for rule in _TABLE})
 """The rules by name."""

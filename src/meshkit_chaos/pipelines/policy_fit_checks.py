@@ -10,11 +10,12 @@ from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
-from meshkit_chaos.gate.policy_data_model import Nightly, Policy
+from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import select_scenarios
 from meshkit_chaos.git import git_output
+from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.input_files import read_document
 from meshkit_chaos.pipelines.job_classification import (
     GATE_COMMANDS,
@@ -38,7 +39,7 @@ from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
-from meshkit_chaos.text_formatting import format_list
+from meshkit_chaos.text_formatting import format_count, format_list
 from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
 _SAMPLE_START: Final = datetime(2028, 1, 1, tzinfo=UTC)
@@ -97,7 +98,7 @@ def find_policy_mismatches(
                 yield warning_at_key(project.policy_file, ("nightly", "subject", key), "policy-mismatch", message, hint)
     yield from _find_cluster_mismatches(policy, clusters)
     if pipelines.follows_project:
-        yield from _find_unrun_scenarios(project, policy)
+        yield from find_unrun_scenarios(project, policy)
 
 
 def _starts_between(schedules: Sequence[Schedule], earliest: datetime, end: datetime) -> bool:
@@ -178,13 +179,14 @@ def _find_digest_mismatches(definitions: Sequence[PipelineDefinition], policy: P
             yield as_warning(problem_at(definition, job.position, "policy-mismatch", message, f"{hint} in the policy"))
 
 
-def _find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[Problem]:
-    """Find required scenarios that ``ci run`` leaves out, because of the project's ``scenarios`` or ``tags``."""
+def find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[Problem]:
+    """Find required scenarios that ``ci run`` leaves out, or that no file defines."""
     found = git_output(project.folder, "grep", "--untracked", "-lzw", "objectives", "--", "*.yaml", "*.yml", "*.json").split(
         "\0"
     )
     counted = [name for name in found if any(fnmatchcase(name, one.removeprefix("./")) for one in policy.files or ("*",))]
     defined: set[str] = set()
+    labels: list[PastScenario] = []
     for name in dict.fromkeys((*project.scenarios, *counted)):
         path = project.folder / name
         file = load_scenarios(path.read_bytes(), path=str(path)).value if path.is_file() else None
@@ -192,10 +194,10 @@ def _find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[
             continue
         defined |= {*(one.id for one in file.scenarios), *file.was.values()}
         listed = name in project.scenarios
+        own = [DefinedScenario(scenario=one, file=name, commit="").labels for one in file.scenarios]
+        labels += own
         left_out = {
-            one.id: DefinedScenario(scenario=one, file=name, commit="").labels
-            for one in file.scenarios
-            if not listed or (project.tags and not have_common_name(project.tags, one.tags))
+            one.scenario: one for one in own if not listed or (project.tags and not have_common_name(project.tags, one.tags))
         }
         for number, requirement in enumerate(policy.requirements):
             missing = [one for one in select_scenarios(requirement, left_out.values()) if one in left_out]
@@ -206,7 +208,19 @@ def _find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[
                 )
                 yield warning_at_key(project.policy_file, ("requirements", number), "scenario-not-run", message, hint)
     for number, requirement in enumerate(policy.requirements if defined else ()):
-        for pattern in requirement.scenarios if requirement.mode == "blocking" else ():
-            if not any(fnmatchcase(name, pattern) for name in defined):
-                message, hint = f"no scenario matches {pattern!r}", f"available: {format_list(sorted(defined))}"
-                yield warning_at_key(project.policy_file, ("requirements", number), "unknown-scenario", message, hint)
+        for message, hint in _selection_problems(requirement, defined, labels) if requirement.mode == "blocking" else ():
+            yield warning_at_key(project.policy_file, ("requirements", number), "unknown-scenario", message, hint)
+
+
+def _selection_problems(requirement: Requirement, ids: set[str], labels: Sequence[PastScenario]) -> Iterator[tuple[str, str]]:
+    """Yield a message and a hint if a requirement names unknown scenarios or selects too few. ``ids`` includes former ids."""
+    unknown = [pattern for pattern in requirement.scenarios if not any(fnmatchcase(name, pattern) for name in ids)]
+    for pattern in unknown:
+        yield f"no scenario matches {pattern!r}", f"available: {format_list(sorted(ids))}"
+    count = len(select_scenarios(requirement, labels))
+    if not unknown and count < requirement.at_least:
+        keys = [f"`{key}`" for key in ("scenarios", "tags", "modules", "severity") if getattr(requirement, key)]
+        yield (
+            f"{requirement.id} selects {format_count(count, 'scenario')}, but the gate needs at least {requirement.at_least}",
+            f"correct the requirement's {format_list(keys)}, or add a scenario that matches",
+        )

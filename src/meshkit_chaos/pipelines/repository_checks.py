@@ -13,10 +13,11 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
 from meshkit_chaos.pipelines.job_classification import calls_of, link_definitions
 from meshkit_chaos.pipelines.parsed_workflow_model import PipelineDefinition
-from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, read_project_policy
+from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, find_unrun_scenarios, read_project_policy
 from meshkit_chaos.pipelines.project_fit_checks import find_project_mismatches
 from meshkit_chaos.pipelines.ungated_release_check import find_ungated_releases
 from meshkit_chaos.project.lookup import find_project
+from meshkit_chaos.project.settings import ProjectSettings
 
 _SILENCEABLE_ERRORS: Final = ("MP122", "MP134")
 _IGNORE: Final = re.compile(r"#\s*meshkit-chaos:\s*ignore\[([^\]]*)\]")
@@ -41,6 +42,13 @@ def check_pipelines(definitions: Sequence[PipelineDefinition]) -> list[Problem]:
             replace(problem, severity="error") if problem.rule.startswith(_SILENCEABLE_ERRORS) else problem for problem in kept
         ]
     return kept
+
+
+def check_required_scenarios(project: ProjectSettings) -> tuple[Problem, ...]:
+    """Return an error for each requirement that the scenario files cannot meet. This needs no pipeline file."""
+    policy = read_project_policy(project)
+    found = find_unrun_scenarios(project, policy) if policy else ()
+    return tuple(replace(one, severity="error") for one in found if one.rule.startswith("MP134") and not _is_silenced(one))
 
 
 def _is_silenced(problem: Problem) -> bool:
