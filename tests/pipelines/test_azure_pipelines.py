@@ -152,6 +152,18 @@ def test_jobs_that_run_user_code_get_no_token(settings) -> None:
     assert [job for job in running if re.search("AccessToken|CHAOS_GIT_TOKEN|PGPASSWORD|AWS_|SLACK_TOKEN", job)] == []
 
 
+@pytest.mark.parametrize("environment", ["", "./simulated-mesh.yaml", "other.yaml"])
+def test_environment_parameter_must_fit_the_cluster(agent: Agent, repository: StarterRepository, environment: str) -> None:
+    """A pipeline that requests another environment must not inject faults into the cluster's own."""
+    (repository.work / "clusters.yaml").write_text("version: 1\nclusters: [{id: eu, environment: simulated-mesh.yaml}]")
+    repository.tool("pipelines", "init", "azure", "--force", "--matrix=clusters.yaml")
+    step = {"template": "chaos-run-steps.yml", "parameters": {"cluster": {"CLUSTER": "eu"}, "environment": environment}}
+    (repository.work / "azure-pipelines/own.yml").write_text(json.dumps({"jobs": [{"job": "own", "steps": [step]}]}))
+    agent.variables["Build.SourceVersion"] = repository.push("Add a cluster")
+    rejected = "not other.yaml" in agent.run("own.yml")["own"].said
+    assert (rejected, published_verdicts(agent)) == ((True, []) if environment == "other.yaml" else (False, ["pass"]))
+
+
 OVERRIDE_PARAMETERS = {
     "overrideScenario": "leader-killed",
     "overrideObjective": "converge-one-leader",
