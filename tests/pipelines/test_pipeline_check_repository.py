@@ -447,3 +447,10 @@ def test_requirement_must_select_enough_scenarios(check, capsys, system, keys):
     assert "MP134" in capsys.readouterr().err
     edit(POLICY, "}", "} # meshkit-chaos: ignore[MP134]")
     assert run(["ci", "check"]) == 0
+
+
+def test_compare_job_uploads_all_results(check, platform):
+    """The artifact is the whole output directory."""
+    assert run(["pipelines", "init", platform, "--force", "--compare=simulated-mesh.yaml"]) == 0
+    assert re.search(r"(path|publish): chaos-compare[,\n]", next(Path().rglob("chaos-compare.yml")).read_text())
+    assert check() == []
