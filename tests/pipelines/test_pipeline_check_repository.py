@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from earlier_pipelines import RELEASES, render_earlier_pipelines
-from shipped_pipelines import INSTALL, render_pipelines
+from shipped_pipelines import INSTALL, ROOT, render_pipelines
 
 from meshkit_chaos.cli.app import run
 
@@ -358,8 +358,110 @@ def test_changed_project_needs_new_pipelines(check, platform):
 def test_removed_gate_is_restored_by_its_hint(check, platform):
     """The hint's command generates the gate again."""
     edit(GATE if platform == "github" else AZURE_GATE, "meshkit-chaos ci gate", "echo")
-    assert run(quoted(*check())[0].split()[1:]) == 0
+    assert run(quoted(check()[0])[0].split()[1:]) == 0
     assert check() == []
+
+
+def generate(system):
+    assert run(["init", "--simulated"]) == 0
+    write({"chaos-notify.yaml": (ROOT / "chaos-notify.yaml").read_text()})
+    assert (
+        run(["pipelines", "init", system, "--install", INSTALL, "--routes=chaos-notify.yaml", "--native", "--bisect=1h"]) == 0
+    )
+
+
+def system_of(file):
+    return re.search("[a-z]+", file)[0]
+
+
+GITLAB = ".gitlab/chaos.yml"
+BEFORE_REPORT = r"(?=- \w+: (exec )?meshkit-chaos ci report)"
+
+
+@pytest.mark.parametrize(
+    ("file", "pattern", "replacement", "named"),
+    [
+        (
+            NIGHTLY,
+            BEFORE_REPORT,
+            "- uses: ./.github/actions/chaos-prepare\n      ",
+            "report.steps[./.github/actions/chaos-prepare]",
+        ),
+        (NIGHTLY, BEFORE_REPORT, "- run: git switch -d $GITHUB_SHA\n      ", "report.steps[git switch"),
+        (NIGHTLY, "ref: main, ", "", "with.ref is missing"),
+        (GATE, "ref: main", "ref: dev", "with.ref was changed"),
+        (NIGHTLY, ", issues: write", "", "report.permissions.issues"),
+        (GATE, " +CHAOS_SUBJECT.*\n", "", "CHAOS_SUBJECT"),
+        (GATE, "steps.decision.outputs.commit", "github.sha", "outputs.commit"),
+        (NIGHTLY, "(ci run.*) --native", r"\1", "[ci run].run"),
+        (".github/workflows/chaos-pull-request.yml", "on: pull_request", "on: pull_request_target", "on was changed"),
+        (NIGHTLY, "path: chaos-results", "path: chaos-results/*/junit.xml", "with.path"),
+        (NIGHTLY, "jobs:", "env: {CHAOS_SEED: 1}\njobs:", "env.CHAOS_SEED was added"),
+        (AZURE_NIGHTLY, BEFORE_REPORT, "- template: chaos-prepare.yml\n      ", "jobs[report]"),
+        (AZURE_GATE, " +CHAOS_SUBJECT.*\n", "", "CHAOS_SUBJECT"),
+        (AZURE_STEPS, " --native", "", "[ci run].bash"),
+        (GITLAB, r"(?<=chaos-defaults)\]", ", .chaos-prepare]", ".chaos-trusted.extends"),
+        (GITLAB, " --subject commit=HEAD", "", "chaos-release-gate.script"),
+        (GITLAB, r"\[chaos-results", "[chaos-results/*/junit.xml", "artifacts.paths"),
+    ],
+)
+def test_unsupported_edit_is_named(check, file, pattern, replacement, named):
+    """The warning names the key. Both the hint's comment and its command give a clean check."""
+    generate(system_of(file))
+    edit(file, pattern, replacement)
+    (problem,) = check()
+    assert (summary([problem]), problem["path"]) == (["warning MP135"], file)
+    assert named in problem["message"]
+    command, comment = quoted(problem)[-2:]
+    edit(file, rf"(.*\n){{{problem['line'] - 1}}}", rf"\g<0>{comment}\n")
+    assert check() == []
+    assert run(command.split()[1:]) == 0
+    assert check() == []
+
+
+SUPPORTED_EDITS = {
+    NIGHTLY: {
+        "ubuntu-24.04": "[self-hosted, mesh]",
+        "minutes: 60": "minutes: 9\n    name: Chaos\n    env: {HTTPS_PROXY: proxy}",
+        r"checkout@\w+": f"checkout@{'a' * 40}",
+        "contents: read": "id-token: write, contents: 'read'",
+        "needs: chaos": "needs: [chaos]",
+        BEFORE_REPORT: "- run: ./vpn-up.sh\n      ",
+        r"\Z": "  own: {steps: [{run: ls}]}\n",
+    },
+    AZURE_NIGHTLY: {
+        "vmImage: ubuntu-24.04": "name: mesh",
+        '"60"': "9",
+        BEFORE_REPORT: "- bash: ./vpn-up.sh\n      ",
+        "jobs:": "jobs:\n  - {job: own, steps: [{bash: ls}]}",
+    },
+    GITLAB: {"timeout: 30m": "timeout: 1h\n  tags: [mesh]", "python:3.13": "own", r"\Z": "own: {script: ls}\n"},
+}
+
+
+@pytest.mark.parametrize("file", SUPPORTED_EDITS)
+def test_supported_edits_are_clean(check, file):
+    """Runners, timeouts, versions, layout, and a team's own variables, steps and jobs are no finding."""
+    generate(system_of(file))
+    for pattern, replacement in SUPPORTED_EDITS[file].items():
+        edit(file, pattern, replacement)
+    assert check() == []
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_earlier_pipelines_are_not_compared_with_the_templates(check, release):
+    """Adding a project file does not turn older pipelines into edited ones."""
+    assert run(["init", "--simulated"]) == 0
+    write_pipelines(release)
+    assert "warning MP135" not in summary(check())
+
+
+@pytest.mark.parametrize("option", ["--nope", "--bisect=x", "'"])
+def test_invalid_header_is_reported(platform, capsys, option):
+    """The other checks still run."""
+    edit(NIGHTLY if platform == "github" else AZURE_NIGHTLY, "# Options.*", rf"\g<0> {option}")
+    assert run(["pipelines", "check"]) == 0
+    assert "edits were not checked" in capsys.readouterr().err
 
 
 def test_channel_secret_in_a_scenario_job(check, platform):

@@ -363,7 +363,8 @@ def test_check_exit_codes_and_positions(own_state: Path, capsys: pytest.CaptureF
     assert run(["pipelines", "check"]) == 1
     assert "[MP101 failure-tolerated]" in capsys.readouterr().out
     assert run(["pipelines", "check", "--format", "json", ".github/workflows"]) == 1
-    (problem,) = json.loads(capsys.readouterr().out)
+    problem, edited = json.loads(capsys.readouterr().out)
+    assert edited["rule"] == "MP135 edited-pipeline"
     line = nightly.read_text().split("\n")[problem["line"] - 1]
     assert line[problem["column"] - 1 :].startswith("meshkit-chaos ci run")
     assert run(["pipelines", "check", "--format", "github"]) == 1

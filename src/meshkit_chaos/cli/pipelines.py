@@ -11,7 +11,7 @@ from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.options import format_json
-from meshkit_chaos.cli.pipelines_init import init_command
+from meshkit_chaos.cli.pipelines_init import init_command, regenerate_pipelines
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
@@ -66,7 +66,7 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
             continue
         read.append(definition)
     used = sum(map(uses_meshkit_chaos, link_definitions(read)))
-    problems += check_pipelines(read)
+    problems += check_pipelines(read, regenerate_pipelines)
     match form:
         case "json":
             click.echo(format_json([dataclasses.asdict(problem) for problem in problems]))

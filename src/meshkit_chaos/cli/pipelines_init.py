@@ -14,11 +14,17 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.generator import render_pipeline_files
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.setup.existing_files import describe_losses, format_difference, recorded_arguments
+from meshkit_chaos.pipelines.settings import PipelineSettings
+from meshkit_chaos.pipelines.setup.existing_files import (
+    describe_losses,
+    format_difference,
+    has_options_header,
+    recorded_arguments,
+)
 from meshkit_chaos.pipelines.setup.project_options import PROJECT_OPTIONS, updated_project_text
 from meshkit_chaos.pipelines.setup.repository_settings import build_settings
 from meshkit_chaos.project.lookup import parse_project
-from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE
+from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings
 
 
 @click.command("init", epilog="Example: meshkit-chaos pipelines init github --env etcd-lab.yaml --shards 2 --tag smoke")
@@ -213,6 +219,16 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **options:
         logger.warning(f"note: {note}")
     logger.info("next: commit these files, and run `meshkit-chaos pipelines check` after every edit")
     return 0
+
+
+def regenerate_pipelines(platform: str, project: ProjectSettings) -> dict[str, str]:
+    """Return the generated files for the recorded options, or nothing without an ``# Options:`` line. Raises ChaosError."""
+    ci = PLATFORMS[platform]
+    if not has_options_header(project.folder, ci):
+        return {}
+    options = _recorded_options(project.folder, ci, dict.fromkeys(PipelineSettings.__struct_fields__))
+    texts = render_pipeline_files(platform, build_settings(ci, project, options | {"command": "pipelines init"}))
+    return {name: text for name, text in texts.items() if name not in ci.user_templates.values()}
 
 
 def _review_changes(folder: Path, ci: CiPlatform, texts: dict[str, str], *, force: bool, on_stdout: bool) -> None:

@@ -135,6 +135,9 @@ _TABLE: Final = (
         "The gate requires a scenario that no nightly job runs.",
     ),
     PipelineRule("MP134", "unknown-scenario", "The policy requires scenarios that no scenario file defines."),
+    PipelineRule(
+        "MP135", "edited-pipeline", "An edit of a generated file can expose secrets, lose results or weaken the gate."
+    ),
 )
 RULES: Final = MappingProxyType({rule.name: rule for rule in _TABLE})
 """The rules by name."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -11,19 +11,23 @@ from typing import Final
 from meshkit_chaos.errors import ChaosError, Problem
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
+from meshkit_chaos.pipelines.generated_file_edits import find_unsupported_edits
 from meshkit_chaos.pipelines.job_classification import calls_of, link_definitions
 from meshkit_chaos.pipelines.parsed_workflow_model import PipelineDefinition
 from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, find_unrun_scenarios, read_project_policy
 from meshkit_chaos.pipelines.project_fit_checks import find_project_mismatches
 from meshkit_chaos.pipelines.ungated_release_check import find_ungated_releases
 from meshkit_chaos.project.lookup import find_project
-from meshkit_chaos.project.settings import ProjectSettings
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 
 _SILENCEABLE_ERRORS: Final = ("MP122", "MP134")
 _IGNORE: Final = re.compile(r"#\s*meshkit-chaos:\s*ignore\[([^\]]*)\]")
 
+Regenerate = Callable[[str, ProjectSettings], Mapping[str, str]]
+"""Returns the text of each file that ``pipelines init`` would overwrite, given a platform's name and the project."""
 
-def check_pipelines(definitions: Sequence[PipelineDefinition]) -> list[Problem]:
+
+def check_pipelines(definitions: Sequence[PipelineDefinition], regenerate: Regenerate) -> list[Problem]:
     """Return the problems within each file, between the files, and with the project of the working directory."""
     linked = link_definitions(definitions)
     problems = [problem for definition in linked for problem in find_pipeline_problems(definition)]
@@ -34,6 +38,9 @@ def check_pipelines(definitions: Sequence[PipelineDefinition]) -> list[Problem]:
         problems += find_project_mismatches(own, project)
         if policy := read_project_policy(project):
             problems += find_policy_mismatches(own, project, policy)
+        # Pipelines that lag behind the project file differ in many places, and already have the hint to generate them again.
+        if project.found and all(_is_silenced(one) for one in problems if Path(one.path).name == PROJECT_FILE):
+            problems += _find_edits(own, project, regenerate)
     except (ChaosError, OSError):
         logger.warning("the pipelines were not compared with the project, whose files have errors; run `meshkit-chaos lint`")
     kept = [problem for problem in dict.fromkeys(problems) if problem.severity == "error" or not _is_silenced(problem)]
@@ -42,6 +49,21 @@ def check_pipelines(definitions: Sequence[PipelineDefinition]) -> list[Problem]:
             replace(problem, severity="error") if problem.rule.startswith(_SILENCEABLE_ERRORS) else problem for problem in kept
         ]
     return kept
+
+
+def _find_edits(
+    definitions: Sequence[PipelineDefinition], project: ProjectSettings, regenerate: Regenerate
+) -> Iterator[Problem]:
+    """Find unsupported edits in those of the files that are generated."""
+    for platform in dict.fromkeys(one.platform for one in definitions):
+        try:
+            texts = {(project.folder / name).resolve(): text for name, text in regenerate(platform, project).items()}
+        except ChaosError as error:
+            logger.warning(f"edits were not checked, because `pipelines init {platform}` would fail: {error.message}")
+            continue
+        for definition in definitions:
+            if text := texts.get(Path(definition.path).resolve()):
+                yield from find_unsupported_edits(definition, text)
 
 
 def check_required_scenarios(project: ProjectSettings) -> tuple[Problem, ...]:

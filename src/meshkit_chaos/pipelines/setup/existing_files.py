@@ -34,6 +34,12 @@ def recorded_arguments(folder: Path, platform: CiPlatform) -> list[str]:
     return []
 
 
+def has_options_header(folder: Path, platform: CiPlatform) -> bool:
+    """Return whether the pipelines have an ``# Options:`` line. Those from before the project file have another header."""
+    header = f"# Options: meshkit-chaos pipelines init {platform.name}"
+    return any(header in _read_text(folder / name) for name in platform.templates.values())
+
+
 def format_difference(folder: Path, texts: Mapping[str, str]) -> str:
     """Return a unified diff from the files in ``folder`` to the new texts."""
     changes = (
