@@ -259,6 +259,10 @@ OWN = ".github/workflows/own.yml"
     [
         (OWN, "jobs: {a: {steps: [{run: cargo build --release}, {run: npm publish --dry-run}]}}", []),
         (OWN, "jobs: {deploy-docs: {steps: [{run: ./deploy.sh}]}, gate: {steps: [{run: ls}]}}", []),
+        (OWN, "jobs: {a: {steps: [{run: docker push x}]}}", ["error MP122"]),
+        (OWN, "jobs: {a: {steps: [{run: docker buildx build --push .}]}}", ["error MP122"]),
+        (OWN, "jobs: {a: {steps: [{run: docker build .}]}, staging: {steps: [{run: docker push x}]}}", []),
+        (AZURE_RELEASE, "jobs: [{job: build, steps: [{bash: podman image push x}]}]", ["error MP122"]),
         (OWN, "jobs: {a: {steps: [{run: twine upload x}]}}", ["error MP122"]),
         (OWN, "jobs: {a: {steps: [{run: npm publish}, {run: meshkit-chaos ci gate}]}}", ["error MP122"]),
         (OWN, "jobs: {a: {steps: [{run: echo x && cd y && meshkit-chaos ci gate}, {run: npm publish}]}}", []),
@@ -555,4 +559,30 @@ def test_compare_job_uploads_all_results(check, platform):
     """The artifact is the whole output directory."""
     assert run(["pipelines", "init", platform, "--force", "--compare=simulated-mesh.yaml"]) == 0
     assert re.search(r"(path|publish): chaos-compare[,\n]", next(Path().rglob("chaos-compare.yml")).read_text())
+    assert check() == []
+
+
+@pytest.mark.parametrize("file", [RELEASE, AZURE_RELEASE, ".gitlab-ci.yml"])
+def test_release_script_must_stay_on_the_gated_commit(check, file):
+    """A new branch, a restored file, a variable and a checkout after the release are no finding."""
+    generate(system_of(file))
+    text = CALLERS.get(file, "release:\n  needs: [chaos-release-gate]\n  script: ./release.sh\n")
+    moving = ("checkout main", "switch -q main", "checkout -B a origin/main", "reset --hard origin/main", "pull")
+    for command in (*moving, "checkout -b a", "checkout -- a", 'checkout "$COMMIT"', "reset --hard HEAD"):
+        write({file: text.replace("./release.sh", f"git {command} && ./release.sh && git checkout main")})
+        assert summary(check()) == (["error MP122"] if command in moving else []), command
+
+
+@pytest.mark.parametrize("release", ["current", *RELEASES])
+@pytest.mark.parametrize("called", [GATE, ".github/workflows/chaos-tell.yml"])
+def test_caller_must_grant_the_permissions_of_the_workflow(check, release, called):
+    """The hint has all the permissions that the called workflow needs."""
+    write_pipelines(release)
+    for granted in ("{}", "{contents: read}", "{contents: write}"):
+        write({OWN: f"jobs:\n  a:\n    uses: ./{called}\n    secrets: inherit\n    permissions: {granted}\n"})
+        found = check()
+        assert summary(found) == ["warning MP132"]
+        edit(OWN, "permissions.*", quoted(*found)[0])
+        assert check() == []
+    edit(OWN, "permissions.*", "permissions: write-all")
     assert check() == []

@@ -38,6 +38,7 @@ _OTHER_PURPOSE: Final = re.compile(
 )
 _RELEASE_STEP: Final = re.compile(
     r"\b(?:(?:npm|pnpm|yarn|cargo|poetry|uv) publish|twine upload|(?:nuget|gem|helm) push|gh release (?:create|upload)"
+    r"|(?:docker|podman|buildah) (?:(?:image |manifest |compose )?push|build.* --push(?!\S))"
     r"|goreleaser release|mvn deploy|(?:make|just) (?:release|publish|deploy)(?!\S))"
     r"|(?:^|[;&|])\s*(?:(?:exec|bash|sh|python3?)\s+)?[\w./-]*\b(?:release|publish|deploy)(?:\.\w+)?(?!\S)"
     r"|(?:action-gh-release|gh-action-pypi-publish|create-release|GitHubRelease)@"
@@ -244,7 +245,12 @@ def _name_words(name: str) -> list[str]:
 def is_release_step(step: PipelineStep) -> bool:
     """Return whether a step uses a well-known command or action for publishing."""
     lines = (step.text("uses"), step.text("task"), *(line.text for line in logical_lines(scalar_text(step.script))))
-    return any(_RELEASE_STEP.search(line) and not re.search(r"--dry-run|^\s*echo\b[^;&|]*$", line) for line in lines)
+    return any(map(is_release_command, lines))
+
+
+def is_release_command(line: str) -> bool:
+    """Return whether a line of a script, or the name of an action, is a well-known way to publish."""
+    return _RELEASE_STEP.search(line) is not None and not re.search(r"--dry-run|^\s*echo\b[^;&|]*$", line)
 
 
 def sends_notifications(job: Job) -> bool:

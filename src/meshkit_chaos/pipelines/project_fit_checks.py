@@ -13,6 +13,7 @@ from meshkit_chaos.pipelines.job_classification import (
     called_file,
     file_name,
     mentions,
+    nested_entries,
     problem_at,
     runs_command,
 )
@@ -41,6 +42,7 @@ def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: 
         channels, environments = _read_secrets(project, platform)
         yield from _find_exposed_secrets(files, channels if platform in _EXPLICIT_SECRETS else ())
         yield from _find_incomplete_calls(files)
+        yield from _find_missing_permissions(files)
         if not project.found:
             continue
         nightly = find_nightly_pipelines(files)
@@ -92,6 +94,23 @@ def _find_incomplete_calls(definitions: Sequence[PipelineDefinition]) -> Iterato
                 f"{job.id} does not pass on {format_list(missing)}",
                 "list them in `secrets`, or use `secrets: inherit`",
             )
+            yield as_warning(problem_at(definition, job.position, "outdated-pipeline", message, hint))
+
+
+def _find_missing_permissions(definitions: Sequence[PipelineDefinition]) -> Iterator[Problem]:
+    """Find calls of generated workflows that grant less than those workflows request. GitHub then rejects the whole run."""
+    generated = {file_name(one.path): one for one in definitions if file_name(one.path).startswith("chaos-")}
+    for definition, job in ((one, job) for one in definitions for job in one.jobs):
+        called = generated.get(file_name(called_file(job)))
+        node = job.node.child("permissions") or definition.root.child("permissions")
+        if called is None or node is None:  # the default permissions are a repository setting
+            continue
+        requested = (entry for one in called.jobs for entry in nested_entries(one.node.child("permissions")))
+        needed = dict(sorted((scope, level.data) for scope, level in requested if level.data in ("read", "write")))
+        granted = {scope: scalar_text(node.child(scope) or node).removesuffix("-all") for scope in needed}
+        if missing := [f"`{scope}: {level}`" for scope, level in needed.items() if granted[scope] not in (level, "write")]:
+            message = f"{job.id} does not grant {format_list(missing)}, which {file_name(called.path)} needs"
+            hint = f"give {job.id} `permissions: {{{', '.join(map(': '.join, needed.items()))}}}`"
             yield as_warning(problem_at(definition, job.position, "outdated-pipeline", message, hint))
 
 

@@ -20,6 +20,7 @@ from meshkit_chaos.pipelines.job_classification import (
     calls_of,
     file_name,
     is_gate,
+    is_release_command,
     is_release_name,
     is_release_step,
     names_other_purpose,
@@ -38,6 +39,7 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     scalar_text,
 )
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.pipelines.swallowed_exit_codes import logical_lines
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 _NEEDS_KEYS: Final = {"github": "needs", "azure": "dependsOn"}
@@ -48,6 +50,11 @@ _ADD_GATE: Final = {
 }
 _ADDED_JOB: Final = {"github": "chaos-gate"}
 """The id of the job in ``_ADD_GATE``. Without an entry, the job keeps the id that it has in its own file."""
+_MOVES_CHECKOUT: Final = re.compile(
+    r"git (?:pull\b.*|(?:checkout|switch|reset --hard|merge|rebase)(?: -[qfd]| --(?!orphan|create)[\w-]+| -[bBcC] \S+)*"
+    r" [\"']?(?!HEAD$)\w[^\s$]*)"
+)
+"""A git command that moves to a fixed ref. A variable may hold the gate's commit."""
 
 
 def find_ungated_releases(definitions: Sequence[PipelineDefinition]) -> Iterator[Problem]:
@@ -59,6 +66,7 @@ def find_ungated_releases(definitions: Sequence[PipelineDefinition]) -> Iterator
         if key in ("uses", "template")
     }
     for definition in definitions:
+        yield from _find_moved_checkouts(definition)
         gate_files = [
             one for one in definitions if one.platform == definition.platform and one.reusable and any(map(is_gate, one.jobs))
         ]
@@ -95,6 +103,26 @@ def _find_other_checkouts(definition: PipelineDefinition, job: Job) -> Iterator[
         message = f"{job.id} checks out {ref}, which may not be the commit that the gate opened for"
         hint = f"`ref: '${{{{ needs.{gate.id}.outputs.commit }}}}'`"
         yield as_warning(problem_at(definition, node_position(step.node), "release-ungated", message, hint))
+
+
+def _find_moved_checkouts(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find git commands that leave the gated commit before a job's last release command."""
+    for job in definition.jobs:
+        included_gate = "chaos-release-gate" in transitive_needs(definition, job)  # GitLab defines that job in another file
+        if not _is_release(definition, job) or not (included_gate or _waits_for_gate(definition, job)):
+            continue
+        commands = [
+            (step, command.strip())
+            for step in job.steps
+            for line in (step.text("uses"), step.text("task"), *(one.text for one in logical_lines(scalar_text(step.script))))
+            for command in re.split("[;&|]", line)
+        ]
+        last = max((index for index, (_, command) in enumerate(commands) if is_release_command(command)), default=None)
+        for step, command in commands[:last]:
+            if _MOVES_CHECKOUT.fullmatch(command):
+                message = f"after `{command}`, {job.id} may release another commit than the one that the gate opened for"
+                hint = "remove the command; if it does not affect the release, add `# meshkit-chaos: ignore[MP122]`"
+                yield as_warning(problem_at(definition, node_position(step.node), "release-ungated", message, hint))
 
 
 def _is_release(definition: PipelineDefinition, job: Job) -> bool:
