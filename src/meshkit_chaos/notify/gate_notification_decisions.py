@@ -12,6 +12,7 @@ from itertools import product
 
 from msgspec import structs
 
+from meshkit_chaos.gate.candidate_build_matching import branch_spellings, short_branch
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.override_data_model import Override, Overrides
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
@@ -26,7 +27,7 @@ from meshkit_chaos.notify.gate_messages import (
 )
 from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.notify.message_part_builders import list_owners
-from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
+from meshkit_chaos.notify.message_threads import Thread, group_threads
 from meshkit_chaos.notify.recurring_failure_history import find_renames
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_reply_route, explain_route
 from meshkit_chaos.notify.routing_config_model import Routing
@@ -98,14 +99,20 @@ def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thr
     branches = dict.fromkeys((branch, *(("", decision.default_branch) if decision.default_branch else ())))
     lines = product(dict.fromkeys((version, "" if decision.open else version)), branches)
     policy = decision.policy.partition(" at ")[0]
-    own, *others = (
-        get_thread(f"gate:{short_hash(policy, list(zip(RELEASE_LINE_KEYS, line, strict=True)))}", existing) for line in lines
+    keys = [
+        [f"gate:{short_hash(policy, list(zip(RELEASE_LINE_KEYS, (number, label), strict=True)))}" for label in _spellings(name)]
+        for number, name in lines
+    ]
+    own = _newest_thread(keys[0], existing)
+    others = [existing[key] for line in keys for key in line if key in existing]
+    subjects = [decision.subject | ({"branch": label} if "branch" in decision.subject else {}) for label in _spellings(branch)]
+    build_thread = _newest_thread(
+        [f"{key}:{short_hash(subject, decision.digests)}" for key, subject in zip(keys[0], subjects, strict=True)], existing
     )
-    build_thread = get_thread(f"{own.key}:{short_hash(decision.subject, decision.digests)}", existing)
     if decision.unmerged and not branch:
         return [build_thread]
-    if decision.open and (on_branch := _gate_branch_key(decision)):
-        others += (one for one in existing.values() if one.last is not None and one.last.gate_branch == on_branch)
+    if decision.open and (on_branch := _gate_branch_keys(decision)):
+        others += (one for one in existing.values() if one.last is not None and one.last.gate_branch in on_branch)
     closed = [one for one in (own, *others) if _is_gate_closed(one) and not _is_of_older_build(decision, one)]
     default_thread = build_thread if _is_of_older_build(decision, own) else own
     return (
@@ -115,10 +122,22 @@ def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thr
     )
 
 
-def _gate_branch_key(decision: Decision) -> str:
-    """Return a hash of a gate decision's policy and git branch, or "" if the branch is unknown."""
+def _spellings(label: str) -> tuple[str, ...]:
+    """Return a branch's short name, and then the other spellings from which earlier versions derived keys."""
+    name = short_branch(label)
+    return tuple(dict.fromkeys((name, *branch_spellings(name)))) if name else ("",)
+
+
+def _newest_thread(keys: Sequence[str], existing: dict[str, Thread]) -> Thread:
+    """Return the most recently used thread that has one of these keys, or else a new thread with the first key."""
+    found = (existing[key] for key in keys if key in existing)
+    return max(found, key=lambda one: one.deliveries[-1].action.at, default=Thread(keys[0], ()))
+
+
+def _gate_branch_keys(decision: Decision) -> list[str]:
+    """Return a hash of a gate decision's policy and each spelling of its git branch, if the branch is known."""
     branch = decision.subject.get("branch") or decision.branch or decision.default_branch
-    return short_hash(decision.policy.partition(" at ")[0], branch) if branch else ""
+    return [short_hash(decision.policy.partition(" at ")[0], label) for label in _spellings(branch) if label]
 
 
 def _is_gate_closed(thread: Thread) -> bool:
@@ -187,7 +206,7 @@ def _decide_gate_change(context: _GateContext, thread: Thread, decision: Decisio
         turn=thread.turn,
         as_of=decision.at,
         build=_build_times(decision),
-        gate_branch=_gate_branch_key(decision),
+        gate_branch=next(iter(_gate_branch_keys(decision)), ""),
     )
 
 

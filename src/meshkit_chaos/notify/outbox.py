@@ -76,16 +76,17 @@ def lock_outbox(connection: Connection) -> int:
 
 
 def load_deliveries(
-    connection: Connection, *, since: int | None = None, invocation: str = "", night_thread: str | None = None
+    connection: Connection, *, since: int | None = None, invocation: str = "", night_threads: tuple[str, ...] = ()
 ) -> tuple[Delivery, ...]:
     """Load the outbox's notifications of all threads (topics) that were active after ``since``, oldest first.
 
     ``since`` is wall-clock ns. Every pipeline adds rows, so most are omitted: superseded ones, unless they report
-    ``invocation``, and, if ``night_thread`` names the thread of one nightly summary, the summaries of all other nightly runs.
+    ``invocation``, and, if ``night_threads`` has the keys of one nightly summary, the summaries of all other nightly runs.
     """
     query = "SELECT * FROM outbox WHERE state IN :standing"
-    query += "" if night_thread is None else " AND (occasion <> 'summary' OR thread = :night)"
-    rows = portable_sql_execution.fetch_rows(connection, query, standing=_NOT_SUPERSEDED, night=night_thread)
+    query += " AND (occasion <> 'summary' OR thread IN :night)" if night_threads else ""
+    night = {"night": night_threads} if night_threads else {}
+    rows = portable_sql_execution.fetch_rows(connection, query, standing=_NOT_SUPERSEDED, **night)
     if invocation:
         query = "SELECT * FROM outbox WHERE state = 'superseded' AND action LIKE :about"
         rows += portable_sql_execution.fetch_rows(connection, query, about=f'%"{invocation}"%')

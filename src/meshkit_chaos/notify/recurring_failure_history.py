@@ -110,7 +110,7 @@ class CauseHistory:
         results = self.results_for(cause)
         if {one.invocation for one in results} - {self.invocation.invocation}:
             return results
-        others = [one for one in self.results_for(cause, branch_only=False) if self.nightly.items() <= one.subject.items()]
+        others = [one for one in self.results_for(cause, branch_only=False) if has_labels(one, self.nightly)]
         return tuple(one for one in merge_results(results, others) if one.at <= self.invocation.at)
 
 
@@ -242,11 +242,19 @@ def find_renames(results: Sequence[PastScenario], history: HistoryReader) -> dic
 
 def _is_nightly(record: PastScenario | PastInvocation, nightly: dict[str, str]) -> bool:
     """Return whether a result or invocation has the labels of a nightly run. False if no labels are configured."""
-    return bool(nightly) and nightly.items() <= record.subject.items()
+    return bool(nightly) and has_labels(record, nightly)
 
 
-def branch_of(result: PastScenario) -> str:
-    """Return the git branch that a result tested, or "" if it is unknown."""
+def has_labels(record: PastScenario | PastInvocation, labels: dict[str, str]) -> bool:
+    """Return whether a result or invocation has all these subject labels. The branch may be spelled differently."""
+    return all(
+        branch_of(record) == short_branch(value) if key == "branch" else record.subject.get(key) == value
+        for key, value in labels.items()
+    )
+
+
+def branch_of(result: PastScenario | PastInvocation) -> str:
+    """Return the git branch that a result or invocation tested, or "" if it is unknown."""
     return short_branch(result.subject.get("branch", ""))
 
 

@@ -27,7 +27,7 @@ from meshkit_chaos.history.result_import_and_storage import (
 )
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.outbox import THREAD_MAX_AGE, DatabaseClock, enqueue, load_deliveries, lock_outbox
-from meshkit_chaos.notify.result_notification_decisions import summary_thread_key
+from meshkit_chaos.notify.result_notification_decisions import summary_thread_keys
 
 Decider = Callable[[HistoryReader, Sequence[Delivery], int], tuple[NotifyAction, ...]]
 """A deterministic function from the history, earlier deliveries and the time (wall-clock ns) to notifications."""
@@ -71,11 +71,11 @@ def decide_and_enqueue(
     ``area``: the project's namespace in the history (its ``key_area``). ``is_new``: the invocation is new to the history, so
     superseded messages need not be searched for it. ``now``: a clock to use instead of the database's.
     """
-    name, night = (invocation.invocation, summary_thread_key(invocation)) if invocation else ("", "")
+    name, night = (invocation.invocation, summary_thread_keys(invocation)) if invocation else ("", ("",))
     locked_at = lock_outbox(connection)
     current = now(connection) if now else locked_at
     earlier = load_deliveries(
-        connection, since=current - THREAD_MAX_AGE.ns, invocation="" if is_new else name, night_thread=night
+        connection, since=current - THREAD_MAX_AGE.ns, invocation="" if is_new else name, night_threads=night
     )
     # Another runner's local history may give the project another area, but a thread must keep its key.
     areas = {(one.action.channel, one.action.thread): one.action.area for one in earlier}

@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 
 from msgspec import structs
 
+from meshkit_chaos.gate.candidate_build_matching import branch_spellings
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion, Ticket
@@ -30,8 +31,10 @@ from meshkit_chaos.notify.recurring_failure_history import (
     AncestryCheck,
     RestoreLookup,
     apply_renames,
+    branch_of,
     find_occurrences,
     find_renames,
+    has_labels,
     load_cause_history,
     merge_results,
 )
@@ -94,12 +97,21 @@ def night_of(at: int) -> str:
     return (datetime.fromtimestamp(at // 10**9, tz=UTC) + _HALF_DAY).date().isoformat()
 
 
-def summary_thread_key(invocation: PastInvocation) -> str:
-    """Return the key of the notification thread for the summary of the nightly run that an invocation is part of.
+def summary_thread_keys(invocation: PastInvocation) -> tuple[str, ...]:
+    """Return the keys that the summary thread of an invocation's night and branch may have. A new thread gets the first.
 
-    There is one such thread for each date and git branch.
+    Earlier versions derived the key from the branch label as it was spelled.
     """
-    return f"night:{night_of(invocation.at)}:{short_hash(invocation.subject.get('branch', ''))}"
+    branch = branch_of(invocation)
+    labels = dict.fromkeys((branch, *branch_spellings(branch)))
+    return tuple(f"night:{night_of(invocation.at)}:{short_hash(label)}" for label in labels)
+
+
+def _query_branch(history: HistoryReader, query: ResultQuery, branch: str) -> list[PastScenario]:
+    """Return a query's results on a branch under any spelling of its name, newest first."""
+    subjects = [query.subject | {"branch": label} for label in branch_spellings(branch)] if branch else [query.subject]
+    found = merge_results(*(history.results(structs.replace(query, subject=subject)) for subject in subjects))
+    return [one for one in found if branch_of(one) == branch]
 
 
 def _collect_night(
@@ -115,20 +127,20 @@ def _collect_night(
     Returns None if the invocation is not a nightly run, or if no notification route accepts summaries.
     """
     wanted = any("summary" in route.occasions or not route.occasions for route in routing.routes)
-    if not wanted or not routing.nightly.items() <= invocation.subject.items():
+    if not wanted or not has_labels(invocation, routing.nightly):
         return None
     day = night_of(invocation.at)
     end = int(datetime.fromisoformat(day).replace(tzinfo=UTC, hour=12).timestamp()) * 10**9
     start = end - 24 * 3600 * 10**9
-    branch = invocation.subject.get("branch", "")
+    branch = branch_of(invocation)
     invocations = {one.invocation: one for one in history.invocations(since=start, before=end)}
     night_invocations = {
         name: one
         for name, one in (invocations | {invocation.invocation: invocation}).items()
-        if one.subject.get("branch", "") == branch and routing.nightly.items() <= one.subject.items()
+        if branch_of(one) == branch and has_labels(one, routing.nightly)
     }
-    query = ResultQuery(subject={"branch": branch} if branch else {}, since=start, before=end, invalidated=True)
-    stored = [one for one in history.results(query) if one.invocation in night_invocations]
+    query = ResultQuery(since=start, before=end, invalidated=True)
+    stored = [one for one in _query_branch(history, query, branch) if one.invocation in night_invocations]
     first_rename = min((one.at for one in stored if one.was), default=end)  # perhaps in another shard
     renames = find_renames([*(one for one in stored if one.at >= first_rename), *scenarios], history) | renames
     results = {(one.invocation, one.scenario): one for one in apply_renames(stored, renames)}
@@ -145,19 +157,18 @@ def _load_previous_night(
 ) -> dict[str, tuple[PastScenario, ...]]:
     """Return each scenario's results from the most recent earlier nightly run that ran it on the same git branch."""
     first = night.invocations[0]
-    branch = first.subject.get("branch", "")
+    branch = branch_of(first)
     if not night.results:
         return {}
     renames = find_renames(night.results, history) | renames  # other shards may have renamed scenarios too
     names = tuple(sorted({result.scenario for result in night.results} | renames.keys()))
-    query = ResultQuery(scenarios=names, subject=nightly | ({"branch": branch} if branch else {}), before=first.at, newest=4)
+    query = ResultQuery(scenarios=names, subject=nightly, before=first.at, newest=4)
     earlier: dict[str, list[PastScenario]] = {}
-    found = history.results(query)
+    found = _query_branch(history, query, branch)
     # With many clusters, the newest few results may miss a failure.
-    bad = history.results(structs.replace(query, verdicts=("fail",))) if any(map(cluster_of, found)) else ()
+    bad = _query_branch(history, structs.replace(query, verdicts=("fail",)), branch) if any(map(cluster_of, found)) else ()
     for result in apply_renames(merge_results(found, bad), renames):
-        if result.subject.get("branch", "") == branch:
-            earlier.setdefault(result.scenario, []).append(result)
+        earlier.setdefault(result.scenario, []).append(result)
     return {
         name: tuple(result for result in results if night_of(result.at) == night_of(results[0].at))
         for name, results in earlier.items()
@@ -175,8 +186,10 @@ def _decide_summary(
     why = explain_route(context.routing, context.channel, event)
     if not why:
         return
-    branch = newest.subject.get("branch", "")
-    thread = get_thread(summary_thread_key(newest), context.threads)
+    branch = branch_of(newest)
+    keys = summary_thread_keys(newest)
+    threads = [context.threads[key] for key in keys if key in context.threads]
+    thread = threads[0] if threads else Thread(keys[0], ())
     verdicts = [(one.invocation, one.verdict) for one in night.invocations]
     state_hash = short_hash(
         verdicts, [(one.invocation, one.scenario, one.verdict, one.counts, one.environment) for one in night.results]

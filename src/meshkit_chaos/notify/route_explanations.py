@@ -12,7 +12,13 @@ from msgspec import Struct
 
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.notify.delivery_types import Occasion
-from meshkit_chaos.notify.recurring_failure_history import AncestryCheck, CauseHistory, find_occurrences, load_cause_history
+from meshkit_chaos.notify.recurring_failure_history import (
+    AncestryCheck,
+    CauseHistory,
+    find_occurrences,
+    has_labels,
+    load_cause_history,
+)
 from meshkit_chaos.notify.route_matching import RoutedEvent, RouteMatch, match_routes
 from meshkit_chaos.notify.routing_config_model import Routing
 
@@ -64,11 +70,7 @@ def _explain_events(
         )
         yield _explain_event(occurrence.cause.words, "first-failure", (occurrence.result,), invocation, routing, quiet=quiet)
     labels = ", ".join(f"{key}={value}" for key, value in routing.nightly.items())
-    quiet = (
-        ""
-        if routing.nightly.items() <= invocation.subject.items()
-        else f"this is not a nightly run: it lacks the subject label {labels}"
-    )
+    quiet = "" if has_labels(invocation, routing.nightly) else f"this is not a nightly run: it lacks the subject label {labels}"
     yield _explain_event("the nightly run", "summary", tuple(scenarios), invocation, routing, quiet=quiet)
 
 
