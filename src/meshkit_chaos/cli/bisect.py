@@ -24,6 +24,7 @@ from meshkit_chaos.cli.options import (
     parse_nonnegative_duration,
 )
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.history.linked_worktrees import with_history_folder
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
@@ -162,7 +163,8 @@ def bisect_command(
         time_budget=None if lasting is None else parse_nonnegative_duration(lasting, option="--for"),
         share=share,
     )
-    has_history = history != str(current_project().folder / DEFAULT_HISTORY) or Path(history).exists()
+    default_history = with_history_folder(current_project(), DEFAULT_HISTORY).folder / DEFAULT_HISTORY
+    has_history = history != str(default_history) or Path(history).exists()
     if good is None and not has_history:
         hint = "pass one with --good, or pass a history of runs with --history"
         raise UsageError("bisect needs a commit on which the scenario passes", hint=hint)

@@ -14,7 +14,7 @@ HISTORY = click.option(
     "--history",
     metavar="LOCATION",
     default=DEFAULT_HISTORY,
-    callback=from_project(local_history),
+    callback=from_project(local_history, needs_file=False),
     show_default=True,
     envvar=HISTORY_VARIABLE,
     show_envvar=True,

@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.history.linked_worktrees import with_history_folder
 from meshkit_chaos.input_files import named_environment_file, read_document
 from meshkit_chaos.project.lookup import current_project, project_or_defaults, reading_project_at
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings, is_file_name, is_remote
@@ -16,7 +17,7 @@ from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, Project
 Callback = Callable[[click.Context, click.Parameter, Any], Any]
 
 
-def from_project(choose: Callable[[ProjectSettings], object]) -> Callback:
+def from_project(choose: Callable[[ProjectSettings], object], *, needs_file: bool = True) -> Callback:
     """Return a callback that replaces a parameter's built-in default with the project's value, if that is not empty."""
 
     def fill_in(context: click.Context, parameter: click.Parameter, value: Any) -> Any:
@@ -24,7 +25,7 @@ def from_project(choose: Callable[[ProjectSettings], object]) -> Callback:
         if _is_given(context, parameter.name or "") or context.resilient_parsing:
             return value
         project = project_or_defaults() if context.command.name == "recover" else current_project()
-        chosen = choose(project) if project.found else None
+        chosen = choose(project) if project.found or not needs_file else None
         return parameter.type_cast_value(context, chosen) if chosen else value
 
     return fill_in
@@ -43,14 +44,20 @@ def trust_ref(context: click.Context, parameter: click.Parameter, ref: str | Non
 
 def local_history(project: ProjectSettings) -> str:
     """Return the history that commands open: the project's own, or else the local copy of its remote."""
-    direct = project.history and not is_remote(project.history)
-    return project.resolve_location(project.history if direct else "chaos-history")
+    location = _history_setting(project)
+    return with_history_folder(project, location).resolve_location(location)
+
+
+def _history_setting(project: ProjectSettings) -> str:
+    return project.history if project.history and not is_remote(project.history) else "chaos-history"
 
 
 def artifacts_location(project: ProjectSettings) -> str:
     """Return the project's artifacts location, unless another history was chosen, which has its own artifacts."""
     chosen = str(click.get_current_context().params.get("history", ""))
-    same_kind = chosen == local_history(project) or chosen.startswith("postgres")
+    if chosen == local_history(project):
+        return with_history_folder(project, _history_setting(project)).resolve_location(project.artifacts)
+    same_kind = chosen == project.resolve_location(_history_setting(project)) or chosen.startswith("postgres")
     return project.resolve_location(project.artifacts) if same_kind else ""
 
 
