@@ -88,6 +88,8 @@ PURE_MODULES = {
     "notify/sparkline.py",
     "notify/failure_grouping.py",
     "notify/message_threads.py",
+    "notify/missing_jobs.py",
+    "notify/project_jobs.py",
     "notify/ticket_lifecycle.py",
     "notify/ticket_text.py",
     "gate/hidden_failure_detection.py",

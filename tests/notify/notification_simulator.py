@@ -13,6 +13,7 @@ from meshkit_chaos.history.data_model import PastInvocation, PastObjective, Past
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
+from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.notify.result_notification_decisions import decide_notifications
 from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.notify.routing_config_model import Routing
@@ -59,6 +60,8 @@ class ScenarioSpec:
     was: str = ""
     plan: str = "p"
     file: str = ""
+    env: str = ""
+    shard: str = ""
     took: int = 1
     limit: int = 5
     objectives: tuple[str, ...] = ("converge", "stay")
@@ -72,6 +75,7 @@ def make_past_scenario(shown: ScenarioSpec, *, invocation: str, at: int, subject
         name: ("fail" if name in shown.missed else "pass") if shown.verdict == "fail" else shown.verdict for name in names
     }
     runs = tuple(_make_run(shown, number, verdicts, invocation=invocation, at=at) for number in range(1, shown.runs + 1))
+    options = tuple(word for pair in (("--file", shown.file), ("--env", shown.env)) if pair[1] for word in pair)
     return PastScenario(
         invocation=invocation,
         scenario=shown.scenario,
@@ -88,7 +92,7 @@ def make_past_scenario(shown: ScenarioSpec, *, invocation: str, at: int, subject
         objectives=verdicts if runs else {},
         runs=runs,
         was=shown.was,
-        context=RunContext(options=("--file", shown.file), settings="s") if shown.file else RunContext(),
+        context=RunContext(options=options, settings="s" if options else "", shard=shown.shard),
     )
 
 
@@ -133,6 +137,7 @@ class NotifySimulator:
     history: MemoryHistory = field(default_factory=MemoryHistory)
     told: list[Delivery] = field(default_factory=list)
     count: int = 0
+    jobs: ProjectJobs = NO_JOBS
 
     def night(self, day: float, *shown: ScenarioSpec, **changes: Any) -> tuple[NotifyAction, ...]:
         """Add one invocation on the given day, then decide and deliver its notifications."""
@@ -170,7 +175,7 @@ class NotifySimulator:
         now = invocation.at + later
         self.deliver(now)
         actions = decide_notifications(
-            invocation, results, history=self.history, deliveries=self.told, routing=self.routing, now=now
+            invocation, results, history=self.history, deliveries=self.told, routing=self.routing, now=now, jobs=self.jobs
         )
         self.take(actions)
         self.deliver(now)

@@ -9,6 +9,7 @@ from msgspec import structs
 from notification_simulator import NotifySimulator, ScenarioSpec, make_routing, occasions
 
 from meshkit_chaos.history.data_model import RunContext
+from meshkit_chaos.notify.missing_jobs import describe_missing
 from meshkit_chaos.notify.nightly_and_environment_messages import NightResults
 
 PASSES, FAILS = ScenarioSpec("leader-killed"), ScenarioSpec("leader-killed", "fail")
@@ -103,7 +104,7 @@ def test_passes_from_before_a_failure_without_a_cluster_do_not_resolve_it(labels
     assert [night(day) for day in range(3, 6)] == [[], [], ["recovered"]]
 
 
-@pytest.mark.parametrize(("rerun", "missing"), [("", ("2/2 in eu",)), ("a", ("2/2 in eu",)), ("b", ("2/2 in eu",)), ("ab", ())])
+@pytest.mark.parametrize(("rerun", "missing"), [("", True), ("a", True), ("b", True), ("ab", False)])
 def test_the_summary_names_the_cluster_of_a_lost_shard(world: NotifySimulator, rerun, missing) -> None:
     """Only a rerun of the whole file makes up for the shard."""
 
@@ -113,4 +114,4 @@ def test_the_summary_names_the_cluster_of_a_lost_shard(world: NotifySimulator, r
 
     arrived = (*results("eu", "1/2", "a"), *results("us", "1/2", "a"), *results("us", "2/2", "b"))
     night = NightResults(day="2026-10-01", invocations=(), results=(*arrived, *(results("eu", "", rerun) if rerun else ())))
-    assert night.missing_shards == missing
+    assert describe_missing(night.jobs, night.results, night.missing_jobs) == ("shard 2/2 in eu" if missing else "")

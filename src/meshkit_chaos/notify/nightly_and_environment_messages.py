@@ -25,6 +25,8 @@ from meshkit_chaos.notify.message_part_builders import (
     fill_url_template,
     list_owners,
 )
+from meshkit_chaos.notify.missing_jobs import describe_missing, find_missing_jobs
+from meshkit_chaos.notify.project_jobs import NO_JOBS, Job, ProjectJobs
 from meshkit_chaos.notify.recurring_failure_history import causes_of, find_later_pass
 from meshkit_chaos.notify.route_matching import severity_rank
 from meshkit_chaos.notify.routing_config_model import Routing
@@ -36,12 +38,15 @@ from meshkit_chaos.text_formatting import format_count, format_list
 class NightResults:
     """All invocations of one nightly run on one branch, oldest first, with their results.
 
-    ``day`` is the ISO date of the morning on which the night ends.
+    ``day`` is the ISO date of the morning on which the night ends. ``earlier``: results of the previous nightly run,
+    whose jobs are expected again.
     """
 
     day: str
     invocations: tuple[PastInvocation, ...]
     results: tuple[PastScenario, ...]
+    jobs: ProjectJobs = NO_JOBS
+    earlier: tuple[PastScenario, ...] = ()
 
     @cached_property
     def valid_results(self) -> tuple[PastScenario, ...]:
@@ -72,23 +77,10 @@ class NightResults:
         ]
         return combine_verdicts([*self.verdicts.values(), *invocation_verdicts])
 
-    @property
-    def missing_shards(self) -> tuple[str, ...]:
-        """The CI shards of the nightly run, such as ``2/3``, that have no result although other shards of their job do.
-
-        A run without shards makes up for them, if it has the other shards' scenarios and more.
-        """
-        jobs: dict[tuple[str, str, str], list[PastScenario]] = {}
-        for result in self.results:
-            jobs.setdefault((cluster_of(result), result.context.file, result.context.environment), []).append(result)
-        missing: list[str] = []
-        for results in jobs.values():
-            sharded, whole = ({one.scenario for one in results if bool(one.context.shard) == flag} for flag in (True, False))
-            shards = {one.context.shard for one in results} if not sharded < whole else set()
-            counts = sorted({int(count) for shard in shards if (count := shard.partition("/")[2]).isdecimal()})
-            expected = (f"{number + 1}/{count}" for count in counts for number in range(count))
-            missing += (shard + _format_clusters(results) for shard in expected if shard not in shards)
-        return tuple(dict.fromkeys(missing))
+    @cached_property
+    def missing_jobs(self) -> set[Job]:
+        """The jobs that should have run, and have no result so far."""
+        return find_missing_jobs(self.jobs, self.results, self.earlier)
 
     @property
     def dirty(self) -> tuple[PastScenario, ...]:
@@ -117,13 +109,7 @@ def build_summary_message(
     newest = night.invocations[-1]
     tally = count_verdicts(night.verdicts.values())
     bad = [name for name, verdict in night.verdicts.items() if verdict != "pass"]
-    awaited = sorted({cluster for name in night.verdicts for cluster in _awaited_clusters(name, night, previous)})
-    environments = sorted({path for name in night.verdicts for path in _awaited_environments(name, night, previous)})
-    lacking = [
-        f"{noun} {format_list(names)}"
-        for noun, names in (("shard", night.missing_shards), ("cluster", awaited), ("environment", environments))
-        if names
-    ]
+    lacking = describe_missing(night.jobs, night.results, night.missing_jobs)
     total = format_count(len(night.verdicts), "scenario")
     if not night.verdicts:
         title = "no scenario was evaluated"
@@ -135,7 +121,7 @@ def build_summary_message(
         title = f"all {total} passed" if night.verdict == "pass" else f"{total} passed, but the run is incomplete"
     tone = VERDICT_TONES[night.verdict]
     if lacking:
-        title = f"{title}; no result from {' or '.join(lacking)} so far"
+        title = f"{title}; no result from {lacking} so far"
         tone = VERDICT_TONES[combine_verdicts([night.verdict, "inconclusive"])]
     lead = ", ".join(f"{count} {VERDICT_LABELS[verdict].lower()}" for verdict, count in tally) or newest.sentence
     if night.verdicts and night.verdict != "pass" and not bad:
@@ -236,32 +222,17 @@ def _failure_point(results: Sequence[PastScenario], night: NightResults, previou
 def _find_passing_again(night: NightResults, previous: PreviousNight) -> Iterable[str]:
     """Return the scenarios that pass in this nightly run but did not in the previous one.
 
-    A scenario is left out while a cluster or environment in which it did not pass has yet to report.
+    A scenario is left out unless it ran in every cluster and environment in which it did not pass.
     """
-    passed = (name for name, verdict in night.verdicts.items() if verdict == "pass")
-    return (
-        name
-        for name in passed
-        if _previous_verdict(previous, name) not in (None, "pass")
-        and not _awaited_clusters(name, night, previous)
-        and not _awaited_environments(name, night, previous)
-    )
-
-
-def _awaited_environments(scenario: str, night: NightResults, previous: PreviousNight) -> set[str]:
-    """Like ``_awaited_clusters``, for a scenario that the previous nightly run tested in several environment files."""
-    before = [one for one in previous.get(scenario, ()) if not cluster_of(one)]
-    reported = {one.context.environment for one in night.valid_results if one.scenario == scenario}
-    if not reported < {one.context.environment for one in before}:
-        return set()
-    awaited = (one for one in before if one.verdict != "pass" and one.context.environment not in reported)
-    return {one.context.environment or one.environment_class for one in awaited}
-
-
-def _awaited_clusters(scenario: str, night: NightResults, previous: PreviousNight) -> set[str]:
-    """Return the clusters in which a scenario did not pass in the previous nightly run, and has no result yet in this one."""
-    reported = {cluster_of(one) for one in night.valid_results if one.scenario == scenario}
-    return {cluster_of(one) for one in previous.get(scenario, ()) if one.verdict != "pass"} - reported - {""}
+    tested = {(one.scenario, night.jobs.job_of(one).place) for one in night.valid_results}
+    for name, verdict in night.verdicts.items():
+        failed = {night.jobs.job_of(one) for one in previous.get(name, ()) if one.verdict != "pass"}
+        if (
+            verdict == "pass"
+            and failed
+            and all((name, job.place) in tested and job not in night.missing_jobs for job in failed)
+        ):
+            yield name
 
 
 def _passed_again_point(scenario: str, night: NightResults, previous: PreviousNight) -> Point:

@@ -27,6 +27,7 @@ from meshkit_chaos.notify.nightly_and_environment_messages import (
     build_dirty_message,
     build_summary_message,
 )
+from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.notify.recurring_failure_history import (
     AncestryCheck,
     RestoreLookup,
@@ -57,6 +58,7 @@ def decide_notifications(
     now: int,
     is_ancestor: AncestryCheck | None = None,
     find_restores: RestoreLookup | None = None,
+    jobs: ProjectJobs = NO_JOBS,
 ) -> tuple[NotifyAction, ...]:
     """Return the new notifications to send for one invocation, urgent ones first.
 
@@ -69,6 +71,9 @@ def decide_notifications(
     occurrences = find_occurrences(past)
     night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
     previous_night = _load_previous_night(night, history, past.renames, nightly=routing.nightly) if night is not None else {}
+    if night is not None:
+        night = replace(night, jobs=jobs)
+        night = replace(night, earlier=_load_earlier_jobs(night, previous_night, history, routing))
     known = {one.action.key for one in deliveries}
     found: list[NotifyAction] = []
     for channel in routing.channels:
@@ -95,6 +100,12 @@ def night_of(at: int) -> str:
     Nights last from noon to noon UTC, so that midnight does not split a nightly run.
     """
     return (datetime.fromtimestamp(at // 10**9, tz=UTC) + _HALF_DAY).date().isoformat()
+
+
+def _night_bounds(day: str) -> tuple[int, int]:
+    """Return the start and the end of the night with this ISO date, in wall-clock ns."""
+    end = int(datetime.fromisoformat(day).replace(tzinfo=UTC, hour=12).timestamp()) * 10**9
+    return end - 24 * 3600 * 10**9, end
 
 
 def summary_thread_keys(invocation: PastInvocation) -> tuple[str, ...]:
@@ -130,8 +141,7 @@ def _collect_night(
     if not wanted or not has_labels(invocation, routing.nightly):
         return None
     day = night_of(invocation.at)
-    end = int(datetime.fromisoformat(day).replace(tzinfo=UTC, hour=12).timestamp()) * 10**9
-    start = end - 24 * 3600 * 10**9
+    start, end = _night_bounds(day)
     branch = branch_of(invocation)
     invocations = {one.invocation: one for one in history.invocations(since=start, before=end)}
     night_invocations = {
@@ -173,6 +183,26 @@ def _load_previous_night(
         name: tuple(result for result in results if night_of(result.at) == night_of(results[0].at))
         for name, results in earlier.items()
     }
+
+
+def _load_earlier_jobs(
+    night: NightResults, previous: dict[str, tuple[PastScenario, ...]], history: HistoryReader, routing: Routing
+) -> tuple[PastScenario, ...]:
+    """Return the results of the previous nightly run whose jobs are expected again.
+
+    If no labels identify nightly runs, a pass may come from a manual run, so a job that passed is not awaited.
+    """
+    if night.jobs.environments or night.jobs.clusters:
+        return ()
+    reported = set(map(night.jobs.job_of, night.results))
+    known = tuple(
+        one for results in previous.values() for one in results if one.verdict != "pass" or night.jobs.job_of(one) in reported
+    )
+    if not routing.nightly or not previous:
+        return known
+    start, end = _night_bounds(night_of(max(results[0].at for results in previous.values())))
+    query = ResultQuery(subject=routing.nightly, since=start, before=end)
+    return (*known, *_query_branch(history, query, branch_of(night.invocations[0])))
 
 
 def _decide_summary(

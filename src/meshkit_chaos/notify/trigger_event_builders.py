@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import cache
 from pathlib import Path
 
 from msgspec import structs
@@ -29,12 +30,15 @@ from meshkit_chaos.project.lookup import current_project
 
 def build_results_trigger(routing: Routing) -> DeciderFactory:
     """Return a factory that creates, for one invocation's results, the function that decides its notifications."""
+    from meshkit_chaos.notify.project_jobs_loader import load_project_jobs  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.result_notification_decisions import decide_notifications  # noqa: PLC0415  # start-up time
 
     is_ancestor = build_ancestry_check(Path())
+    load_jobs = cache(load_project_jobs)
 
     def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
         """Return the function that decides which notifications to send about this invocation's results."""
+        jobs = load_jobs(invocation.subject.get("commit", ""))
         return _with_project(
             routing,
             lambda history, deliveries, now: decide_notifications(
@@ -46,6 +50,7 @@ def build_results_trigger(routing: Routing) -> DeciderFactory:
                 now=now,
                 is_ancestor=is_ancestor,
                 find_restores=find_restore_commands,
+                jobs=jobs,
             ),
         )
 
@@ -121,11 +126,10 @@ def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Cal
     return _with_project(routing, decide)
 
 
-def _enqueue_result(history: History, result: str, routes: RoutesFile) -> EnqueueResult:
+def _enqueue_result(history: History, result: str, decide: DeciderFactory) -> EnqueueResult:
     """Enqueue the notifications for one result, which is a results directory to import or an invocation id."""
     from meshkit_chaos.notify.result_import_and_enqueue import enqueue_for_stored, ingest_and_enqueue  # noqa: PLC0415  # start-up time
 
-    decide = build_results_trigger(routes.routing)
     if Path(result).is_dir():
         _, decided = ingest_and_enqueue(history, Path(result), decide, documents=render_reports)
         return decided
@@ -161,9 +165,10 @@ def enqueue_notifications(
     ``results`` are directories or invocation ids. Returns the new messages and the number of results that were rejected.
     """
     decided, rejected = EnqueueResult(), 0
+    results_trigger = build_results_trigger(routes.routing)
     for result in [result if Path(result).is_dir() else resolve_invocation(history, result) for result in results]:
         try:
-            decided += _enqueue_result(history, result, routes)
+            decided += _enqueue_result(history, result, results_trigger)
         except UsageError:
             raise
         except ChaosError as error:

@@ -1,0 +1,78 @@
+"""The jobs that a project runs every night, and the job to which a result belongs."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+
+
+class Job(NamedTuple):
+    """One scenario file in one cluster or environment. A field is empty if it is unknown or does not apply."""
+
+    cluster: str
+    environment: str
+    file: str
+
+    @property
+    def place(self) -> tuple[str, str]:
+        """The cluster and the environment."""
+        return self.cluster, self.environment
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProjectJobs:
+    """The lists in a project file. ``files`` maps each scenario file that runs nightly to the environment that it names."""
+
+    files: Mapping[str, str] = field(default_factory=dict)
+    environments: tuple[str, ...] = ()
+    clusters: tuple[str, ...] = ()
+
+    def job_of(self, result: PastScenario) -> Job:
+        """Return a result's job, with paths spelled as in the project file."""
+        file = _match_path(result.context.file, self.files)
+        if cluster_of(result) and not self.environments:
+            return Job(cluster_of(result), "", file)
+        environment = result.context.environment or self.files.get(file, "")
+        if result.context.redeployed and environment not in self.environments:
+            environment = result.context.redeployed.environment
+        return Job("", environment and _match_path(environment, self.environments), file)
+
+    def scope_of(self, environment: str) -> tuple[str, ...]:
+        """Return an environment followed by the other listed ones, or nothing unless it is one of several."""
+        others = tuple(one for one in self.environments if one != environment)
+        return (environment, *others) if others and environment in self.environments else ()
+
+    def is_in_scope(self, environment: str, scope: Sequence[str]) -> bool:
+        """Return whether an environment's results belong in a thread that recorded this value of ``scope_of``.
+
+        If the thread's environment is no longer listed, a newly listed one takes its place, because the file may be renamed.
+        """
+        if not scope or environment == scope[0]:
+            return True
+        if (
+            scope[0] in self.environments
+            or environment in scope
+            or (self.environments and environment not in self.environments)
+        ):
+            return False
+        name, own, *others = map(posixpath.basename, (environment, *scope))
+        return name == own or name not in others  # all files may have moved to another directory
+
+
+NO_JOBS: Final = ProjectJobs()
+
+
+def _match_path(recorded: str, listed: Collection[str]) -> str:
+    """Return the listed path that a recorded one stands for. It may be absolute, or typed in a subdirectory."""
+    path = posixpath.normpath(recorded)
+    if path in listed:
+        return path
+    if posixpath.isabs(path):
+        return max((one for one in listed if path.endswith(f"/{one}")), key=len, default=path)
+    matches = [one for one in listed if f"/{one}".endswith(f"/{path.rpartition('../')[2]}")]
+    return matches[0] if len(matches) == 1 else path
