@@ -112,6 +112,7 @@ def _explain_routing(
     ``results`` come from results directories, and ``invocation_ids`` select results that are stored in the history.
     """
     from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.project_jobs_loader import load_project_jobs  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.route_explanations import explain_routing  # noqa: PLC0415  # start-up time
 
     stored = [invocation for name in invocation_ids if (invocation := history.invocation(name)) is not None]
@@ -120,7 +121,13 @@ def _explain_routing(
     return tuple(
         one
         for invocation in invocations
-        for one in explain_routing(*invocation, history=history, routing=routing, is_ancestor=is_ancestor)
+        for one in explain_routing(
+            *invocation,
+            history=history,
+            routing=routing,
+            is_ancestor=is_ancestor,
+            jobs=load_project_jobs(invocation[0].subject.get("commit", "")),
+        )
     )
 
 

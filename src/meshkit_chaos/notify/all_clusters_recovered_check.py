@@ -1,4 +1,4 @@
-"""The check that a failure cause has recovered in every cluster in which it occurred.
+"""The check that a failure cause has recovered in every cluster and environment in which it occurred.
 
 A cause in many clusters is reported once. Passes in other clusters prove nothing about a cluster that fails. The only I/O is
 queries to the history.
@@ -40,11 +40,8 @@ def are_other_clusters_clean(
     A cluster qualifies if its newest ``streak`` results on ``branch`` are free of ``causes``, or if it no longer runs the
     scenario.
     """
-    labels = branch_spellings(branch) if branch not in ("", OTHER_BRANCHES) else ()
-    subjects = [{"branch": label} for label in labels] or [{}]
     for cause in causes:
-        names = (cause.scenario, *(was for was, now in cause_history.renames.items() if now == cause.scenario))
-        queries = [ResultQuery(scenarios=names, subject=subject, newest=BRANCH_RESULT_LIMIT) for subject in subjects]
+        queries = _build_queries(cause_history, cause, branch)
         for cluster in (one for query in queries for one in _find_affected_clusters(history, cause_history, cause, query)):
             found = merge_results(*(history.results(restrict_to_cluster(cluster, query)) for query in queries))
             series = tuple(
@@ -60,6 +57,37 @@ def are_other_clusters_clean(
     return True
 
 
+def are_other_environments_clean(
+    history: HistoryReader, past: CauseHistory, causes: Sequence[Cause], *, branch: str, streak: int, since: int
+) -> bool:
+    """Return whether failures that share a thread have stopped in every listed environment in which they occurred.
+
+    ``since`` is the time of the thread's first failure, in wall-clock ns.
+    """
+    others = set(past.jobs.environments) - {past.environment}
+    for cause in causes if others else ():
+        queries = (
+            structs.replace(one, environment_class=cause.environment_class, newest=_FAILURE_LIMITS[-1])
+            for one in _build_queries(past, cause, branch)
+        )
+        found = apply_renames(merge_results(*map(history.results, queries)), past.renames)
+        failures = (one for one in found if one.at >= since and has_cause(one, cause))
+        for environment in others & {past.jobs.job_of(one).environment for one in failures}:
+            series = tuple(one for one in found if past.jobs.job_of(one).environment == environment)
+            by_scenario = {(cause.scenario, cause.environment_class): series}
+            if count_clean_streak(replace(past, line=by_scenario, every=by_scenario), [cause], branch) < streak:
+                return False
+    return True
+
+
+def _build_queries(past: CauseHistory, cause: Cause, branch: str) -> list[ResultQuery]:
+    """Return the queries for a failing scenario's newest results, one for each spelling of the branch."""
+    labels = branch_spellings(branch) if branch not in ("", OTHER_BRANCHES) else ()
+    subjects = [{"branch": label} for label in labels] or [{}]
+    names = (cause.scenario, *(was for was, now in past.renames.items() if now == cause.scenario))
+    return [ResultQuery(scenarios=names, subject=subject, newest=BRANCH_RESULT_LIMIT) for subject in subjects]
+
+
 def _find_affected_clusters(
     history: HistoryReader, cause_history: CauseHistory, cause: Cause, query: ResultQuery
 ) -> Iterator[str]:
@@ -71,6 +99,8 @@ def _find_affected_clusters(
             structs.replace(query, environment_class=cause.environment_class, verdicts=verdicts, newest=newest)
         )
         for result in apply_renames(failures, cause_history.renames):
+            if cause_history.jobs.job_of(result).environment in cause_history.scope[1:]:
+                continue
             if cluster_of(result) not in seen and has_cause(result, cause):
                 seen.add(cluster_of(result))
                 yield cluster_of(result)

@@ -81,6 +81,7 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     namespace in a history that several projects share; empty for the first project, and for notifications from earlier
     versions. ``project``: the project's name in the routes file; empty for notifications from earlier versions.
     ``gate_branch``: for a gate decision, a hash of its policy and branch; empty if the branch is unknown.
+    ``environments``: the listed environment that it reports on, then the project's others; empty if they share the thread.
     """
 
     key: str
@@ -105,6 +106,7 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     area: str = ""
     project: str = ""
     gate_branch: str = ""
+    environments: tuple[str, ...] = ()
 
     def qualify_key(self, key: str) -> str:
         """Append the project's namespace (``area``) to a notification or thread key, for use in an external service.

@@ -16,7 +16,7 @@ from itertools import chain, count
 
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
-from meshkit_chaos.notify.all_clusters_recovered_check import are_other_clusters_clean
+from meshkit_chaos.notify.all_clusters_recovered_check import are_other_clusters_clean, are_other_environments_clean
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import FailureStatus, NotifyAction, Occasion, Ticket
 from meshkit_chaos.notify.failure_branch_grouping import (
@@ -95,12 +95,23 @@ class ChannelContext:
         """The channel's notification threads about failures, by thread key. This excludes the many nightly summaries."""
         return {key: one for key, one in self.threads.items() if one.deliveries[-1].action.causes}
 
+    @cached_property
+    def environment_threads(self) -> dict[str, Thread]:
+        """The threads about failures in this invocation's environment, followed by those that environments share."""
+        ordered = sorted(self.cause_threads.values(), key=lambda one: (not one.environments, one.key))
+        return {one.key: one for one in ordered if self.past.jobs.is_in_scope(self.past.environment, one.environments)}
+
+    def scope_for(self, key: str) -> tuple[str, ...]:
+        """Return the environments to record in a thread's next notification. An open shared thread stays shared."""
+        thread = self.threads.get(key)
+        return () if thread and thread.open and not thread.environments else self.past.scope
+
     def on(self, branch: str) -> dict[str, Thread]:
         """Return the channel's notification threads about failures on a git branch, by thread key."""
         nightly, nightly_branches = self.past.nightly, self.past.kept
         return {
             key: one
-            for key, one in self.cause_threads.items()
+            for key, one in self.environment_threads.items()
             if is_thread_on_branch(one, branch, nightly=nightly, nightly_branches=nightly_branches)
         }
 
@@ -109,7 +120,7 @@ class ChannelContext:
 
         Threads are matched by their failure cause, because a thread's key may predate a rename of the scenario.
         """
-        found = next((one for _, one in sorted(self.branch_threads.items()) if one.causes[:1] == (cause,)), None)
+        found = next((one for one in self.branch_threads.values() if one.causes[:1] == (cause,)), None)
         default_keys = [cause.key] if is_default_branch(self.branch, self.past.nightly) else []
         keys = chain(default_keys, (cause.key_for_branch(self.branch, salt) for salt in count()))
         return found or Thread(next(key for key in keys if key not in self.threads), ())
@@ -173,7 +184,7 @@ def _assign_to_threads(
     ongoing: dict[str, list[Occurrence]] = {}
     joining: dict[str, list[Occurrence]] = {}
     new: list[Occurrence] = []
-    threads = [thread for _, thread in sorted(context.branch_threads.items()) if thread.open and thread.members]
+    threads = [thread for thread in context.branch_threads.values() if thread.open and thread.members]
     shared = context.branch == OTHER_BRANCHES and "tag" not in context.past.invocation.subject
     elsewhere = context.cause_threads.values() if shared else ()
     for occurrence in context.occurrences:
@@ -363,6 +374,11 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
         return
     if not are_other_clusters_clean(context.history, past, causes, branch=branch, streak=min(streak, needed)):
         return
+    opening = thread.now[0].action.ticket
+    if not thread.environments and not are_other_environments_clean(
+        context.history, past, causes, branch=branch, streak=min(streak, needed), since=opening.failed_at if opening else 0
+    ):
+        return
     results = merge_results(*(past.evidence(one, branch) for one in causes))
     by_scenario: dict[str, list[Cause]] = {}
     for cause in causes:
@@ -383,6 +399,7 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
         clean_results=tuple(good[: streak * len({one.scenario for one in causes})]),
         failed=tuple(one for one in results if any(has_cause(one, cause) for cause in by_scenario.get(one.scenario, ()))),
         branch_suffix=format_branch_suffix(thread.named_branch if branch == OTHER_BRANCHES else branch, context.past.nightly),
+        environment_suffix=past.environment_suffix if thread.environments else "",
         streak=streak,
         reported_at=thread.now[0].action.at,
         flapping=flapping,
@@ -479,4 +496,5 @@ def _build_action(
         episode=episode,
         turn=turn,
         branch=context.branch if branch is None else branch,
+        environments=context.scope_for(thread),
     )

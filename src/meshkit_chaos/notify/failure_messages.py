@@ -106,7 +106,7 @@ def build_changed_message(details: CauseDetails, *, previous: Sequence[Cause]) -
     if details.cause.storm:
         count, again = len(details.occurrences), all(one.cause in previous for one in details.occurrences)
         which = f"{format_count(count, 'scenario')} failing again" if again else format_count(count, "more scenario")
-        title = f"{details.routing.project}: {which}, {details.cause.shared}"
+        title = f"{details.routing.project}: {which}, {details.cause.shared}{details.past.environment_suffix}"
         return _build_failure_message(
             details, title=title, lead=f"{_format_lead(details)} Previously: {previous_text}.", mention=False
         )
@@ -128,7 +128,7 @@ def build_recovered_message(details: RecoveryDetails) -> Message:
         f"{_describe_streak(details)} in a row since {describe_result(details.clean_results[-1])}; first reported on "
         f"{format_utc_minute(details.reported_at)}.{note}"
     )
-    title = f"Recovered: {details.routing.project}: {format_cause_name(details.cause, details.members)}{details.branch_suffix}"
+    title = f"Recovered: {details.title}"
     return _build_recovery_message(details, title=title, lead=lead, tone="good" if _all_passed(details) else "neutral")
 
 
@@ -140,9 +140,7 @@ def build_passing_so_far_message(details: RecoveryDetails, *, needed: int) -> Me
         "resolve the failure. "
         f"{first_reported}{_describe_flakiness(details)}"
     )
-    title = (
-        f"Passing so far: {details.routing.project}: {format_cause_name(details.cause, details.members)}{details.branch_suffix}"
-    )
+    title = f"Passing so far: {details.title}"
     return _build_recovery_message(details, title=title, lead=lead, tone="unsure")
 
 
@@ -239,6 +237,13 @@ class RecoveryDetails:
     streak: int
     reported_at: int
     flapping: bool
+    environment_suffix: str = ""
+
+    @property
+    def title(self) -> str:
+        """The project, the failure and where it occurred."""
+        name = format_cause_name(self.cause, self.members)
+        return f"{self.routing.project}: {name}{self.environment_suffix}{self.branch_suffix}"
 
 
 def format_cause_name(cause: Cause, members: Sequence[Cause]) -> str:
@@ -260,7 +265,7 @@ def _format_title(details: CauseDetails) -> str:
     name = format_cause_name(details.cause, causes) if details.cause.storm else format_cause_name(details.worst.cause, causes)
     subject = details.past.invocation.subject  # a pull request's ticket must differ from the default branch's
     suffix = format_branch_suffix(subject.get("branch") or subject.get("tag", ""), details.routing.nightly)
-    return clip_line(f"{details.routing.project}: {name}{suffix}: {KIND_LABELS[kind]}", 200)
+    return clip_line(f"{details.routing.project}: {name}{details.past.environment_suffix}{suffix}: {KIND_LABELS[kind]}", 200)
 
 
 def _format_lead(details: CauseDetails) -> str:

@@ -100,6 +100,11 @@ class Thread:
         return next((one.action.branch for one in reversed(self.deliveries) if one.action.branch is not None), None)
 
     @property
+    def environments(self) -> tuple[str, ...]:
+        """The environment that the thread reports on, then the project's others. Empty if environments share the thread."""
+        return next((one.action.environments for one in reversed(self.now) if one.action.environments), ())
+
+    @property
     def named_branch(self) -> str:
         """The git branch named in the first message since the thread's failure last started, or ""."""
         first = self.now[0].action.message.facts if self.now else ()

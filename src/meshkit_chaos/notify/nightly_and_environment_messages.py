@@ -259,12 +259,12 @@ def _invalidated_point(result: PastScenario) -> Point:
     return Point(text=clip_line(f"{result.scenario} ({result.verdict}): {reasons}"), tone="unsure")
 
 
-def build_dirty_message(routing: Routing, cause: Cause, results: Sequence[PastScenario]) -> Message:
+def build_dirty_message(routing: Routing, cause: Cause, results: Sequence[PastScenario], *, key: str, suffix: str) -> Message:
     """Build the message that a rollback could not be verified, so the environment is dirty and rejects further runs."""
     first = results[0]
     place = cause.shared or cause.environment_class or "unknown environment class"
     return Message(
-        title=clip_line(f"{routing.project}: an environment was left dirty: {place}", 200),
+        title=clip_line(f"{routing.project}: an environment was left dirty: {place}{suffix}", 200),
         lead=clip_line(
             f"The rollback after {format_list(one.scenario for one in results)} could not be verified. Faults may still be "
             "active, and a persistent environment rejects further runs until you recover it."
@@ -282,16 +282,18 @@ def build_dirty_message(routing: Routing, cause: Cause, results: Sequence[PastSc
         command=f"meshkit-chaos recover {shlex.quote(first.context.out)}" if first.context.out else "meshkit-chaos recover",
         command_label="To restore the environment, on the machine that ran it",
         links=build_links(routing.links, result=first),
-        cause=cause.key,
+        cause=key,
         mention=list_owners(results),
     )
 
 
-def build_clean_again_message(routing: Routing, cause: Cause, result: PastScenario, *, reported_at: int) -> Message:
+def build_clean_again_message(
+    routing: Routing, cause: Cause, result: PastScenario, *, key: str, suffix: str, reported_at: int
+) -> Message:
     """Build the message that an environment that was left dirty is clean again: a later run's rollback was verified."""
     return Message(
         title=clip_line(
-            f"Recovered: {routing.project}: {cause.shared or cause.environment_class or 'an environment'} is clean", 200
+            f"Recovered: {routing.project}: {cause.shared or cause.environment_class or 'an environment'}{suffix} is clean", 200
         ),
         lead=clip_line(
             f"{result.scenario} was rolled back and verified on {format_utc_minute(result.at)}. First reported on "
@@ -300,7 +302,7 @@ def build_clean_again_message(routing: Routing, cause: Cause, result: PastScenar
         tone="good",
         facts=build_facts((("environment", cause.environment_class), ("invocation", result.invocation))),
         links=build_links(routing.links, result=result),
-        cause=cause.key,
+        cause=key,
     )
 
 

@@ -19,6 +19,7 @@ from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_thro
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
 from meshkit_chaos.notify.failure_branch_grouping import OTHER_BRANCHES, is_default_branch, is_release_branch, tracked_branch
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause, CauseKind
+from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.slo import Duration
 
 BRANCH_RESULT_LIMIT: Final = 40
@@ -62,7 +63,8 @@ class CauseHistory:
     environment class, newest first. ``kept``: the branches that have nightly runs. ``renames``: the current id for each former
     scenario id; results are stored under the current id. ``cluster``: the cluster that the results come from; empty if they
     come from all clusters. ``same_commit``: the failures of the invocation's commit on its branch, in any cluster.
-    ``is_ancestor`` orders commits, and ``find_restores`` finds scenario files, if git is available.
+    ``is_ancestor`` orders commits, and ``find_restores`` finds scenario files, if git is available. ``environment``: where the
+    invocation ran. If that is one of several environments in ``jobs``, all results come from there.
     """
 
     invocation: PastInvocation
@@ -76,6 +78,18 @@ class CauseHistory:
     same_commit: tuple[PastScenario, ...] = ()
     is_ancestor: AncestryCheck | None = None
     find_restores: RestoreLookup | None = None
+    jobs: ProjectJobs = NO_JOBS
+    environment: str = ""
+
+    @property
+    def scope(self) -> tuple[str, ...]:
+        """The invocation's environment, then the project's others. Empty unless it is one of several listed ones."""
+        return self.jobs.scope_of(self.environment)
+
+    @property
+    def environment_suffix(self) -> str:
+        """The environment as a title names it, or "" if that is not needed."""
+        return f" in {self.environment}" if self.scope else ""
 
     def precedes(self, result: PastScenario, other: PastScenario) -> bool:
         """Return whether git shows that a result tested an ancestor of the commit that another one tested."""
@@ -121,6 +135,7 @@ def load_cause_history(
     *,
     nightly: dict[str, str],
     is_ancestor: AncestryCheck | None = None,
+    jobs: ProjectJobs = NO_JOBS,
 ) -> CauseHistory:
     """Query the history for other results of an invocation's scenarios.
 
@@ -128,10 +143,10 @@ def load_cause_history(
     run; empty if there are none. If the invocation ran in a cluster, only that cluster's results are read, unless the cluster
     was created for this run.
     """
-    causes = _query_history(invocation, results, history, nightly=nightly, renames=find_renames(results, history))
+    causes = _query_history(invocation, results, history, nightly=nightly, jobs=jobs, renames=find_renames(results, history))
     if forgotten := _find_forgotten_renames(causes, history):
         causes = _query_history(
-            invocation, results, history, nightly=nightly, renames=find_renames([*results, *forgotten], history)
+            invocation, results, history, nightly=nightly, jobs=jobs, renames=find_renames([*results, *forgotten], history)
         )
     return replace(causes, is_ancestor=is_ancestor)
 
@@ -147,7 +162,9 @@ def load_active_causes(
     absent = {one.scenario for one in causes} - {one.scenario for one in past.results}
     if not absent:
         return past, tuple(causes)
-    wider = _query_history(past.invocation, past.results, history, nightly=past.nightly, renames=past.renames, others=absent)
+    wider = _query_history(
+        past.invocation, past.results, history, nightly=past.nightly, jobs=past.jobs, renames=past.renames, others=absent
+    )
     past = replace(wider, is_ancestor=past.is_ancestor, find_restores=past.find_restores)
     since = past.invocation.at - INACTIVE_AFTER.ns
     retired = {one for one in causes if (results := past.evidence(one, branch)) and results[0].at < since}
@@ -178,6 +195,7 @@ def _query_history(
     *,
     nightly: dict[str, str],
     renames: dict[str, str],
+    jobs: ProjectJobs,
     others: Iterable[str] = (),
 ) -> CauseHistory:
     """Build a ``CauseHistory`` from the stored results of these scenarios and ``others``, under current and former ids."""
@@ -191,11 +209,14 @@ def _query_history(
     ):
         cluster = ""
     cluster_filter = {"cluster": cluster} if cluster else {}
+    environment = jobs.job_of(results[0]).environment if results else ""
+    scope = jobs.scope_of(environment)
 
     def query_results(count: int, **subject: str) -> list[PastScenario]:
         """Return the newest ``count`` results of each scenario that have these subject labels."""
-        found = history.results(ResultQuery(scenarios=names, subject=cluster_filter | subject, newest=count)) if names else ()
-        return apply_renames(found, renames)
+        query = ResultQuery(scenarios=names, subject=cluster_filter | subject, newest=count * max(len(scope), 1))
+        found = history.results(query) if names else ()
+        return apply_renames((one for one in found if not scope or jobs.job_of(one).environment == environment), renames)
 
     every = query_results(TOTAL_RESULT_LIMIT)
     nights = query_results(BRANCH_RESULT_LIMIT, **nightly) if nightly else []
@@ -215,6 +236,8 @@ def _query_history(
         kept=frozenset(known | ({branch} if _is_nightly(invocation, nightly) else set())),
         renames=renames,
         cluster=cluster,
+        jobs=jobs,
+        environment=environment,
         same_commit=tuple(one for one in same_commit if branch_of(one) == branch),
         line=_group_by_scenario(
             (one for one in (*on_branch, *branch_nightly) if branch_of(one) == branch), invocation, counting

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from itertools import chain, count
 
 from msgspec import structs
 
@@ -20,7 +21,7 @@ from meshkit_chaos.notify.failure_branch_grouping import format_branch_suffix
 from meshkit_chaos.notify.failure_decisions import ChannelContext, decide_causes
 from meshkit_chaos.notify.failure_signature import Cause, short_hash
 from meshkit_chaos.notify.message_part_builders import list_owners
-from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
+from meshkit_chaos.notify.message_threads import Thread, group_threads
 from meshkit_chaos.notify.nightly_and_environment_messages import (
     NightResults,
     build_clean_again_message,
@@ -66,7 +67,7 @@ def decide_notifications(
     Superseded ones may be omitted unless they report this invocation. ``now``: wall-clock ns.
     """
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
-    past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor)
+    past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor, jobs=jobs)
     past = replace(past, find_restores=find_restores)
     occurrences = find_occurrences(past)
     night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
@@ -254,13 +255,30 @@ def _decide_dirty(context: ChannelContext, scenarios: Sequence[PastScenario]) ->
     cluster = context.past.cluster
     for name, results in sorted(classes.items()):
         cause = Cause(kind="dirty", environment_class=name, shared=cluster and f"cluster {cluster}")
-        thread = get_thread(cause.key, context.threads)
+        thread = _find_dirty_thread(context, cause)
         dirty = [result for result in results if result.environment == "dirty"]
         clean = [result for result in results if result.environment == "clean"]
         if dirty and not thread.covers(context.invocation):
             yield from _decide_left_dirty(context, thread, cause, dirty)
         elif clean and not dirty and thread.open and max(result.at for result in clean) > thread.failed_at:
             yield from _decide_clean_again(context, thread, cause, clean[-1])
+
+
+def _find_dirty_thread(context: ChannelContext, cause: Cause) -> Thread:
+    """Return the thread about this invocation's environment being dirty, or a new one with an unused key."""
+    for thread in context.environment_threads.values():
+        if thread.causes[:1] == (cause,) and not _is_dirty_elsewhere(context, thread):
+            return thread
+    keys = chain([cause.key], (cause.key_for_branch("", salt) for salt in count()))
+    return Thread(next(key for key in keys if key not in context.threads), ())
+
+
+def _is_dirty_elsewhere(context: ChannelContext, thread: Thread) -> bool:
+    """Return whether an open thread that records no environment last reported another listed one as dirty."""
+    if thread.environments or not thread.open or not context.past.scope:
+        return False
+    reported = context.history.results(ResultQuery(since=thread.failed_at, before=thread.failed_at + 1, invalidated=True))
+    return any(context.past.jobs.job_of(one).environment in context.past.scope[1:] for one in reported)
 
 
 def _decide_left_dirty(
@@ -273,12 +291,13 @@ def _decide_left_dirty(
         return
     due = thread.next_due(DIRTY_REMINDER_INTERVAL) if is_reminder else 0
     yield NotifyAction(
-        key=f"{context.channel.id}/{cause.key}/{thread.episode + (not is_reminder)}/"
+        key=f"{context.channel.id}/{thread.key}/{thread.episode + (not is_reminder)}/"
         f"{thread.turn if is_reminder else 0}/environment-dirty",
         channel=context.channel.id,
-        thread=cause.key,
+        thread=thread.key,
+        environments=context.past.scope,
         occasion="still-failing" if is_reminder else "environment-dirty",
-        message=build_dirty_message(context.routing, cause, results),
+        message=build_dirty_message(context.routing, cause, results, key=thread.key, suffix=context.past.environment_suffix),
         reason=f"{cause.words}; {why}",
         at=context.now,
         loud=due <= context.now,
@@ -300,11 +319,19 @@ def _decide_clean_again(context: ChannelContext, thread: Thread, cause: Cause, r
     if not why:
         return
     yield NotifyAction(
-        key=f"{context.channel.id}/{cause.key}/{thread.episode}/{thread.turn}/recovered",
+        key=f"{context.channel.id}/{thread.key}/{thread.episode}/{thread.turn}/recovered",
         channel=context.channel.id,
-        thread=cause.key,
+        thread=thread.key,
+        environments=context.past.scope,
         occasion="recovered",
-        message=build_clean_again_message(context.routing, cause, result, reported_at=thread.now[0].action.at),
+        message=build_clean_again_message(
+            context.routing,
+            cause,
+            result,
+            key=thread.key,
+            suffix=context.past.environment_suffix,
+            reported_at=thread.now[0].action.at,
+        ),
         reason=f"{cause.words} before, and clean now; {why}",
         at=context.now,
         replaces=tuple(one.key for one in thread.waiting),

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.notify.delivery_types import Occasion
+from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.notify.recurring_failure_history import (
     AncestryCheck,
     CauseHistory,
@@ -47,10 +48,11 @@ def explain_routing(
     history: HistoryReader,
     routing: Routing,
     is_ancestor: AncestryCheck | None = None,
+    jobs: ProjectJobs = NO_JOBS,
 ) -> tuple[ExplainedEvent, ...]:
     """Match every route against an invocation's events (dirty environments, failures, summary), as if all were new."""
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
-    past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor)
+    past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor, jobs=jobs)
     return tuple(_explain_events(invocation, scenarios, past, routing))
 
 
