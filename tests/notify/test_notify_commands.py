@@ -17,6 +17,7 @@ from in_process_cli import CommandOutcome, command, write_scenario_files
 from threaded_server import FaultyHandler, serve_in_thread
 from virtual_runs import scenario_file_text, scenario_text
 
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.notify.route_matching import RoutedEvent, match_route
 from meshkit_chaos.notify.routing_config_model import Route
@@ -107,6 +108,15 @@ def test_undelivered_message_is_kept_and_shown_in_status(place: Workspace, golde
     assert place.notify("status", routes=False).code == 0
     assert len(place.fake.issues) == 1
     assert "delivered" in place.notify("status", "--all", routes=False).out
+
+
+@pytest.mark.parametrize(("status", "retried"), [(429, True), (503, True), (401, False)])
+def test_status_shows_the_next_retry(place: Workspace, status: int, retried: bool) -> None:
+    """Only a message in backoff has a retry time."""
+    place.door.faults[:] = [HttpResponse(status=status, headers={"Retry-After": "300"} if retried else {})] * 20
+    assert place.notify("send", place.results(FAILING), "--wait", "0s").code == 2
+    (row,) = place.notify("status", "--format", "json", routes=False).data
+    assert (f"next retry: {format_utc_minute(row['not_before'])}" in place.notify("status", routes=False).out) is retried
 
 
 def test_preview_shows_messages_without_side_effects(place: Workspace, golden) -> None:

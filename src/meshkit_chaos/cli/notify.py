@@ -13,7 +13,7 @@ from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.history_options import add_history_options
-from meshkit_chaos.cli.notify_options import EXIT_UNDELIVERED, ROUTES_OPTION, serialize_outbox_entry
+from meshkit_chaos.cli.notify_options import EXIT_UNDELIVERED, ROUTES_OPTION, format_next_attempt, serialize_outbox_entry
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.project_store_opener import open_history
@@ -75,14 +75,14 @@ def status_command(history: str, artifacts: str | None, every: bool, form: str) 
     if form == "json":
         click.echo(format_json([serialize_outbox_entry(one, now) for one in shown]))
     else:
-        for line in _format_outbox_table(shown):
+        for line in _format_outbox_table(shown, now):
             click.echo(line)
         delivered = sum(one.delivery.state == "delivered" for one in entries)
         logger.info(f"{delivered} delivered, {format_count(len(shown), 'row')} shown, {wrong} overdue, uncertain or failed")
     return EXIT_UNDELIVERED if wrong else 0
 
 
-def _format_outbox_table(entries: list[OutboxRow]) -> list[str]:
+def _format_outbox_table(entries: list[OutboxRow], now: int) -> list[str]:
     """Return the lines of a table of outbox messages and their delivery states."""
     from meshkit_chaos.report.history_text import align_columns, format_utc_minute  # noqa: PLC0415  # start-up time
 
@@ -95,7 +95,7 @@ def _format_outbox_table(entries: list[OutboxRow]) -> list[str]:
             str(one.delivery.attempts),
             one.delivery.action.message.title,
             one.delivery.action.key,
-            one.delivery.error,
+            one.delivery.error + format_next_attempt(one, now),
         )
         for one in entries
     ]

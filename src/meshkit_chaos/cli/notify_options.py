@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from meshkit_chaos.cli.project_defaults import existing_overrides, from_project
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.input_files import OVERRIDES, ROUTES
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
@@ -73,6 +74,12 @@ def report_deliveries(entries: Sequence[OutboxRow], now: int) -> int:
         f"{format_count(delivered, 'message')} delivered" + (f", {len(undelivered)} not delivered" if undelivered else "")
     )
     return EXIT_UNDELIVERED if undelivered else 0
+
+
+def format_next_attempt(entry: OutboxRow, now: int) -> str:
+    """Return the note that follows the error of a message in backoff, or an empty string."""
+    waiting = entry.delivery.state == "pending" and entry.delivery.error and entry.not_before > now
+    return f" (next retry: {format_utc_minute(entry.not_before)})" if waiting else ""
 
 
 def serialize_outbox_entry(entry: OutboxRow, now: int) -> dict[str, Any]:
