@@ -22,13 +22,14 @@ from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
+from meshkit_chaos.notify.project_jobs import NO_JOBS
 from meshkit_chaos.notify.result_import_and_enqueue import Decider, DeciderFactory, EnqueueResult
 from meshkit_chaos.notify.routes_file import RoutesFile
 from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.project.lookup import current_project
 
 
-def build_results_trigger(routing: Routing) -> DeciderFactory:
+def build_results_trigger(routing: Routing, *, use_project_file: bool = False) -> DeciderFactory:
     """Return a factory that creates, for one invocation's results, the function that decides its notifications."""
     from meshkit_chaos.notify.project_jobs_loader import load_project_jobs  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.result_notification_decisions import decide_notifications  # noqa: PLC0415  # start-up time
@@ -38,7 +39,7 @@ def build_results_trigger(routing: Routing) -> DeciderFactory:
 
     def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
         """Return the function that decides which notifications to send about this invocation's results."""
-        jobs = load_jobs(invocation.subject.get("commit", ""))
+        jobs = load_jobs(invocation.subject.get("commit", "")) if use_project_file else NO_JOBS
         return _with_project(
             routing,
             lambda history, deliveries, now: decide_notifications(
@@ -165,7 +166,7 @@ def enqueue_notifications(
     ``results`` are directories or invocation ids. Returns the new messages and the number of results that were rejected.
     """
     decided, rejected = EnqueueResult(), 0
-    results_trigger = build_results_trigger(routes.routing)
+    results_trigger = build_results_trigger(routes.routing, use_project_file=True)
     for result in [result if Path(result).is_dir() else resolve_invocation(history, result) for result in results]:
         try:
             decided += _enqueue_result(history, result, results_trigger)
