@@ -153,15 +153,20 @@ def test_jobs_that_run_user_code_get_no_token(settings) -> None:
 
 
 @pytest.mark.parametrize("environment", ["", "./simulated-mesh.yaml", "other.yaml"])
-def test_environment_parameter_must_fit_the_cluster(agent: Agent, repository: StarterRepository, environment: str) -> None:
+def test_environment_parameter_replaces_that_of_the_cluster(
+    agent: Agent, repository: StarterRepository, environment: str
+) -> None:
     """A pipeline that requests another environment must not inject faults into the cluster's own."""
     (repository.work / "clusters.yaml").write_text("version: 1\nclusters: [{id: eu, environment: simulated-mesh.yaml}]")
+    (repository.work / "other.yaml").write_text(
+        (repository.work / "simulated-mesh.yaml").read_text().replace("1500ms", "5600ms")
+    )
     repository.tool("pipelines", "init", "azure", "--force", "--matrix=clusters.yaml")
     step = {"template": "chaos-run-steps.yml", "parameters": {"cluster": {"CLUSTER": "eu"}, "environment": environment}}
     (repository.work / "azure-pipelines/own.yml").write_text(json.dumps({"jobs": [{"job": "own", "steps": [step]}]}))
     agent.variables["Build.SourceVersion"] = repository.push("Add a cluster")
-    rejected = "not other.yaml" in agent.run("own.yml")["own"].said
-    assert (rejected, published_verdicts(agent)) == ((True, []) if environment == "other.yaml" else (False, ["pass"]))
+    agent.run("own.yml")
+    assert published_verdicts(agent) == ["fail" if environment == "other.yaml" else "pass"]
 
 
 OVERRIDE_PARAMETERS = {

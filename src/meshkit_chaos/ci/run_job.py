@@ -58,17 +58,14 @@ def select_targets(project: ProjectSettings, environment: str | None, cluster: s
     """Return the named environment or cluster, or else all of the project's. Raises UsageError."""
     if environment and not cluster:
         return [Target(environment=environment)]
-    clusters = [Target(environment=one.environment, cluster=one) for one in project.clusters if cluster in (None, one.id)]
+    clusters = [
+        Target(environment=environment or one.environment, cluster=one) for one in project.clusters if cluster in (None, one.id)
+    ]
     if cluster and not clusters:
         known = ", ".join(one.id for one in project.clusters) or "none"
         raise UsageError(
             f"the project has no cluster {cluster!r}",
             hint=f"available: {known}; a release branch needs a copy of a newer cluster's entry and environment file",
-        )
-    if environment and Path(environment) != Path(clusters[0].environment):
-        raise UsageError(
-            f"the cluster {cluster} uses the environment {clusters[0].environment}, not {environment}",
-            hint="omit the environment, or add a cluster for that environment to the project file",
         )
     if len(clusters) > 1 and any(one.secrets or one.secret_files for one in project.clusters):
         raise UsageError("each cluster has its own secrets, so it needs its own job", hint="add --cluster ID")

@@ -210,7 +210,8 @@ class RequirementText(StrictModel):
         "Count only results from this environment class. A glob is allowed.", examples=["etcd-lab-*"]
     )
     clusters: Names | None = optional_key(
-        "Require a separate pass from each of these clusters. Runs name their cluster with `--subject cluster=NAME`.",
+        "Require a separate pass from each of these clusters, instead of from those of the project file. "
+        "Runs name their cluster with `--subject cluster=NAME`.",
         examples=[["eu-1", "us-1"]],
     )
     fresh: PositiveDuration | None = optional_key("The maximum age of a result.")
