@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -204,3 +207,17 @@ def test_pull_request_fails_if_it_breaks_the_native_build(team, source, code):
     team.add_settings("environments: [mesh.yaml]")
     assert (team.ci("check"), Path("mesh").exists()) == (0, False)
     assert team.ci("check", "--native") == code
+
+
+@pytest.mark.slow
+def test_a_build_does_not_outlive_a_killed_job(team):
+    """The pipe is closed only when the build and its child have both ended."""
+    mesh = Path("simulated-mesh.yaml").read_text().replace("kind: simulated", NATIVE).partition("\nsimulated:")[0]
+    script = "exec >pipe; sleep 1; echo started; (sleep 60; echo survived) & wait"
+    Path("mesh.yaml").write_text(re.sub(r"build: \[.*?\]", f'build: [sh, -c, "{script}"]', mesh))
+    os.mkfifo("pipe")
+    command = [sys.executable, "-m", "meshkit_chaos", "ci", "run", "--native", "--env=mesh.yaml"]
+    with subprocess.Popen(command) as job, Path("pipe").open() as pipe:
+        assert pipe.readline() == "started\n"
+        job.kill()
+        assert pipe.read() == ""

@@ -14,10 +14,9 @@ import contextlib
 import os
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final
@@ -27,6 +26,7 @@ from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, Netw
 from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
 from meshkit_chaos.environments.syscalls import memfd_create
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.process_groups import killed_with_this_process
 from meshkit_chaos.slo import Duration
 
 _HEAD_BYTES: Final = 4096
@@ -161,27 +161,13 @@ async def start_interactive(
         except (OSError, ValueError) as error:
             raise EnvironmentProblem(f"{what} cannot be run: {error}") from error
         try:
-            with _killed_with_this_process(process.pid):
+            # The command exits when its stdin closes, so crash recovery would find no leader that identifies its children.
+            with killed_with_this_process(process.pid):
                 yield process, errors
         finally:
             with contextlib.suppress(TimeoutError):  # a child in another session may keep the pipes open
                 await asyncio.wait_for(asyncio.shield(_kill_process_group(process)), _KILL_TIMEOUT_S)
             _remove_ledger_entry(ledger.folder, process.pid)
-
-
-@contextlib.contextmanager
-def _killed_with_this_process(group: int) -> Iterator[None]:
-    """Kill a process group if this process dies inside the block.
-
-    A command exits when its stdin closes, so crash recovery would find no leader by which to identify its children.
-    """
-    script = ("/bin/sh", "-c", f"read line; kill -9 -{group}")
-    quiet = subprocess.DEVNULL
-    with subprocess.Popen(script, stdin=subprocess.PIPE, stdout=quiet, stderr=quiet, env={}, start_new_session=True) as guard:
-        try:
-            yield
-        finally:
-            guard.kill()
 
 
 def find_program(name: str, *, path: str, folder: Path) -> str | None:

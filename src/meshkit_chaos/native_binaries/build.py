@@ -27,6 +27,7 @@ from meshkit_chaos.native_binaries.binary_requirement_verification import (
     verify,
 )
 from meshkit_chaos.native_binaries.build_report import BuiltBinary
+from meshkit_chaos.process_groups import killed_with_this_process
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription
 
@@ -124,7 +125,8 @@ def _run_command(binary: BinaryDescription, context: BuildContext, file: IO[byte
         yield f"the build cannot be run ({binary.build[0]}): {error.strerror}"
         return
     try:
-        status = child.wait(timeout=binary.timeout.seconds)
+        with killed_with_this_process(child.pid):
+            status = child.wait(timeout=binary.timeout.seconds)
     except subprocess.TimeoutExpired:
         yield f"the build did not finish within {binary.timeout} and was killed; {_describe_last_output(file)}"
         return
