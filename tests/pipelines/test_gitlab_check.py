@@ -98,6 +98,7 @@ def test_init_never_overwrites_the_files_of_the_user(capsys) -> None:
         (".chaos-release: {extends: .mine}\n.mine: {when: on_failure}", "MP104"),
         (".chaos-prepare: {retry: 2}", "MP101"),
         ("chaos-report: {when: on_success}", "MP105"),
+        ("chaos-run: {artifacts: {paths: [logs]}}", "MP105"),
         ("chaos-run-2: {after_script: [echo done]}", "MP105"),
         ("chaos-run: {artifacts: {when: on_success}, after_script: [!reference [.chaos-scenarios, after_script]]}", "MP105"),
         (".chaos-defaults: {allow_failure: true}", "MP101"),

@@ -497,6 +497,13 @@ CHECKOUT = f"steps:\n      - {{uses: 'actions/checkout@{'a' * 40}', with: {{ref:
     [
         (RELEASE, "&&(.*)&&", r"||\1||", ["error MP104"]),
         (RELEASE, "'true'", "'true' || inputs.force", ["error MP104"]),
+        (RELEASE, "if: (.*)", r"if: |\n      ${{ \1 }}", ["error MP104"]),
+        (RELEASE, "if: (.*)", r"if: >\n      ${{ \1 }}", ["error MP104"]),
+        (RELEASE, "if: (.*?) && (.*)", r"if: ${{ \1 }} && ${{ \2 }}", ["error MP104"]),
+        (RELEASE, "if: (.*?) && (.*)", r"if: ${{ \1 }} && \2", ["error MP104"]),
+        (RELEASE, "if: (.*)", r"if: >-\n      ${{ \1 }}", []),
+        (RELEASE, "if: (.*)", r"if: |\n      \1", []),
+        (RELEASE, r"\Z", "      - uses: ./.github/actions/chaos-gone\n", ["warning MP132"]),
         (RELEASE, "==(.*)==", r"!=\1!=", ["error MP104"]),
         (RELEASE, "'true'", "'true' && (inputs.a || inputs.b == ') || (')", []),
         (

@@ -16,8 +16,15 @@ def requires_open_gate(condition: str, gate: str) -> bool:
         rf"{job}\.outputs\.open(?:=='true')?|'true'=={job}\.outputs\.open|fromJSON\({job}\.outputs\.open\)",
         rf"(?:eq|in)\({job}\.result(?:,'Succeeded\w*')+\)|succe(?:ss|eded)\(\)",
     )
+    if is_always_true_text(condition) and "dependencies." not in condition:  # Azure expands `${{ }}` before it evaluates
+        return False
     text = re.sub(r"\s+", "", condition).removeprefix("${{").removesuffix("}}")
     return _requires(text, re.compile("|".join(forms), re.IGNORECASE), _MAX_DEPTH)
+
+
+def is_always_true_text(condition: str) -> bool:
+    """Return whether there is anything around ``${{ }}``, even a line break. GitHub then builds a string, which is true."""
+    return "${{" in condition and not (condition.startswith("${{") and condition.endswith("}}") and condition.count("${{") == 1)
 
 
 def _requires(text: str, proof: re.Pattern[str], depth: int) -> bool:

@@ -12,7 +12,7 @@ from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.artifact_name_reuse_check import reused_artifact_names
-from meshkit_chaos.pipelines.condition_logic import requires_open_gate
+from meshkit_chaos.pipelines.condition_logic import is_always_true_text, requires_open_gate
 from meshkit_chaos.pipelines.gate_integrity_checks import find_ineffective_gates
 from meshkit_chaos.pipelines.job_classification import (
     ALWAYS,
@@ -201,6 +201,8 @@ def _find_ignored_gates(definition: PipelineDefinition) -> Iterator[Problem]:
         named = all(re.search(rf"\b(?:needs|dependencies)\.{re.escape(gate)}\.result\b", text) for gate in needed_gates)
         if not named or (releases and not all(requires_open_gate(text, gate) for gate in needed_gates)):
             message = f"{job.id} runs regardless of the result of {', '.join(sorted(needed_gates))}"
+            if "needs." in text and is_always_true_text(text):
+                message += ", because text or a line break outside `${{ }}` makes its condition always true"
             problem = problem_at(definition, node_position(job.condition), "gate-ignored", message, hint)
             # Existing Azure pipelines may clean up after the gate's template, and must keep passing the check.
             yield as_warning(problem, unless=releases or any(gates[one].node.child("template") is None for one in needed_gates))

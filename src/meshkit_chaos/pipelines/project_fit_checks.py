@@ -14,6 +14,7 @@ from meshkit_chaos.pipelines.job_classification import (
     file_name,
     mentions,
     nested_entries,
+    node_position,
     problem_at,
     runs_command,
 )
@@ -31,6 +32,7 @@ from meshkit_chaos.pipelines.setup.required_secret_variables import load_environ
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.text_formatting import format_list
 
+_GENERATED_PREFIXES: Final = ("./.github/workflows/chaos-", "./.github/actions/chaos-")
 _EXPLICIT_SECRETS: Final = ("github", "azure")
 """The platforms on which a job gets only the secrets that its file names."""
 
@@ -43,6 +45,7 @@ def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: 
         yield from _find_exposed_secrets(files, channels if platform in _EXPLICIT_SECRETS else ())
         yield from _find_incomplete_calls(files)
         yield from _find_missing_permissions(files)
+        yield from _find_missing_files(files, project)
         if not project.found:
             continue
         nightly = find_nightly_pipelines(files)
@@ -52,6 +55,19 @@ def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: 
         hint = f"run `meshkit-chaos pipelines init {platform} --force`"
         for key, message in differences:
             yield warning_at_key(project.folder / PROJECT_FILE, (key,), "outdated-pipeline", message, hint)
+
+
+def _find_missing_files(definitions: Sequence[PipelineDefinition], project: ProjectSettings) -> Iterator[Problem]:
+    """Find calls of generated GitHub workflows and actions that no longer exist."""
+    for definition in definitions:
+        nodes = (*(job.node.child("uses") for job in definition.jobs), *(step.child("uses") for step in definition.steps()))
+        for node in filter(None, nodes):
+            path = scalar_text(node)
+            if path.startswith(_GENERATED_PREFIXES) and project.found and not (project.folder / path).exists():
+                hint = f"restore it, or run `meshkit-chaos pipelines init {definition.platform} --force`"
+                yield as_warning(
+                    problem_at(definition, node_position(node), "outdated-pipeline", f"{path} does not exist", hint)
+                )
 
 
 def _read_secrets(project: ProjectSettings, platform: str) -> tuple[list[str], list[str]]:

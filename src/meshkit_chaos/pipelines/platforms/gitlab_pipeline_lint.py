@@ -67,6 +67,10 @@ def _find_lost_failures(definition: PipelineDefinition, name: str, job: YamlNode
         if when is not None and when.data == "on_success":
             message = f"{name} does not pass on the results of a failed run"
             yield problem_at(definition, node_position(when), "not-always", message, "when: always")
+    paths = node_at(job, "artifacts", "paths") if runs else None
+    if paths is not None and "chaos-" not in str(paths.data):
+        message = "this list replaces the generated one, so the results are not uploaded"
+        yield problem_at(definition, node_position(paths), "not-always", message, f"add the paths from {GENERATED_FILE}")
     after = job.child("after_script") if runs else None
     if after is not None and not any(word in str(after.data) for word in ("ci recover", ".chaos-scenarios")):
         hint = "start it with `!reference [.chaos-scenarios, after_script]`"

@@ -18,6 +18,7 @@ from meshkit_chaos.text_formatting import format_list
 
 _HEADER: Final = re.compile(r"^# .*?\bmeshkit-chaos pipelines init (\w+.*)$", re.MULTILINE)
 _SECRET: Final = re.compile(r"\$\{\{\s*secrets\.(\w+)")
+_COMMENT: Final = re.compile(r"(?m)(?:^|\s)#.*")
 _MERGED_JOBS: Final = frozenset(("history", "gate", "tell", "chaos-tell.yml", "keep-decision", "cluster"))
 """The jobs of earlier versions whose work the ``ci`` commands now do."""
 
@@ -61,8 +62,12 @@ def describe_losses(folder: Path, platform: CiPlatform, texts: Mapping[str, str]
         for job in lost:
             if job not in merged:
                 yield f"{name}: the new file has no job `{job}`; if you still need it, move it to a file of your own"
-        if unused := sorted(set(_SECRET.findall(before)).difference(_SECRET.findall(text))):
+        if unused := sorted(set(_SECRET.findall(_COMMENT.sub("", before))).difference(_SECRET.findall(text))):
             yield f"{name}: the new file does not use the secrets {format_list(unused)}"
+    if any(_read_text(folder / name) not in ("", text) for name, text in texts.items()):
+        for name in platform.user_templates.values():
+            if not (folder / name).exists():
+                yield f"steps that you added to generated files are not kept; move your setup steps to {name}"
     for name in (*platform.notification_templates.values(), *platform.comparison_templates.values()):
         if name not in texts and (folder / name).exists():
             needs = "--compare" if name in platform.comparison_templates.values() else "--routes, so nothing is notified"
