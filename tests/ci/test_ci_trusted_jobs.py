@@ -81,6 +81,7 @@ def test_gate_stays_closed_if_its_decision_cannot_be_stored(team):
     (team.origin / "hooks/pre-receive").write_text("#!/bin/sh\nexit 1\n")
     (team.origin / "hooks/pre-receive").chmod(0o755)
     assert (team.ci("gate"), team.result["outputs"]) == (2, {})
+    assert Path("chaos-gate/not-stored.md").exists()
 
 
 def test_failure_is_stored_and_notified_once_despite_an_invalid_policy(team, monkeypatch):

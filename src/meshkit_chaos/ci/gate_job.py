@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.ci.job_page import set_outputs, show_summary
+from meshkit_chaos.ci.job_page import NOT_STORED, set_outputs, show_summary
 from meshkit_chaos.ci.override_approval import look_up_approval
 from meshkit_chaos.ci.steps import options
 from meshkit_chaos.ci.trusted_checkout import run_git_step
@@ -58,7 +58,7 @@ class GateRequest:
 
 def remove_earlier_decision() -> None:
     """Delete the files of an earlier decision from a reused workspace, before anything can fail."""
-    for file in (GATE_LOG, _SUMMARY, _JUNIT, _OUTPUTS):
+    for file in (GATE_LOG, _SUMMARY, _JUNIT, _OUTPUTS, NOT_STORED):
         file.unlink(missing_ok=True)
     shutil.rmtree(RECENT_RESULTS, ignore_errors=True)
 

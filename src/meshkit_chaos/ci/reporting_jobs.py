@@ -7,6 +7,7 @@ from pathlib import Path
 
 from meshkit_chaos.ci.bisect_jobs import export_recent_results
 from meshkit_chaos.ci.gate_job import GATE_LOG, decide, matches_by_digest
+from meshkit_chaos.ci.job_page import show_storage_failure
 from meshkit_chaos.ci.results_directory import find_results
 from meshkit_chaos.ci.steps import options
 from meshkit_chaos.ci.trusted_job import TrustedJob
@@ -22,7 +23,8 @@ def store_results(job: TrustedJob, folders: Sequence[Path]) -> list[Path]:
     """Add the results below these directories to the shared history, and return them. The job fails if there are none."""
     results = find_results(job.workspace / folder for folder in folders)
     if results:
-        job.steps.run("history", "import", *results)
+        if job.steps.run("history", "import", *results):
+            show_storage_failure(job.steps, job.context, job.workspace)
         job.push()
     else:
         logger.error(f"error: there are no results in {', '.join(map(str, folders))}; see the job that runs the scenarios")

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.ci.job_context import JobContext
+from meshkit_chaos.ci.job_page import show_storage_failure
 from meshkit_chaos.ci.job_variables import changed_variables, git_variables
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.trusted_checkout import fetch_source_history, fetch_trusted_project, inside_checkout
@@ -54,7 +55,10 @@ class TrustedJob:
 
     def push(self) -> bool:
         """Upload new results, decisions and delivery records. Return whether that succeeded."""
-        return not self.remote or self.steps.run("history", "push", self.remote) == 0
+        if not self.remote or self.steps.run("history", "push", self.remote) == 0:
+            return True
+        show_storage_failure(self.steps, self.context, self.workspace)
+        return False
 
 
 @contextmanager
