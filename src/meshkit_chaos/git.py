@@ -88,6 +88,12 @@ def git_output(folder: Path, *arguments: str) -> str:
     return process.stdout.decode("utf-8", "replace").strip() if process.returncode == 0 else ""
 
 
+def directory_in_repository(folder: Path) -> str:
+    """Return a directory's path from the root of its git repository, such as ".". Empty outside a repository."""
+    inside, _, prefix = git_output(folder, "rev-parse", "--is-inside-work-tree", "--show-prefix").partition("\n")
+    return os.path.normpath(prefix) if inside == "true" else ""
+
+
 @contextmanager
 def cached_git_queries() -> Iterator[None]:
     """Make ``run_git`` run each distinct command once. The block must change neither a repository nor the working directory."""

@@ -48,6 +48,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     which ``recover`` needs. ``environment_file``: the file that was deployed, relative to the working directory if possible.
     ``scripts``: the digests of the scripts that measure the system or inject faults, by path from that file's directory.
     ``named_files``: a digest of the files in ``tree`` that the members' settings name.
+    ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
 
     schema: int = 1
@@ -72,6 +73,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     environment_file: str = ""
     scripts: dict[str, str] = {}
     named_files: str = ""
+    directory: str = ""
 
 
 class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):

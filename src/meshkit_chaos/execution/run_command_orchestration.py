@@ -36,6 +36,7 @@ from meshkit_chaos.execution.run_progress_output import live_progress
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.gate.commit_name_resolution import tree_hash
 from meshkit_chaos.gate.system_inputs import named_files_digest
+from meshkit_chaos.git import directory_in_repository
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
@@ -195,6 +196,7 @@ def new_campaign(
         selection=(),
         file=portable_path(file.path),
         file_digest=file.digest,
+        directory=directory_in_repository(Path()),
         previous_ids=file.was,
         execute=lease.guard(run_target.execute) if lease else run_target.execute,
         lease=lease.lease.name if lease else "",

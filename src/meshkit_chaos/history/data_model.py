@@ -7,6 +7,7 @@ server holds tens of thousands of them and each scan would be a pause.
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, Protocol
@@ -75,6 +76,13 @@ class PastRun(Struct, frozen=True, kw_only=True):
         return is_simulated(self.binaries)
 
 
+def rebase_path(path: str, start: str, other: str) -> str:
+    """Convert a path from the directory ``start`` into one from ``other``. It is unchanged if either is unknown."""
+    if not (path and start and other) or start == other or posixpath.isabs(path):
+        return path
+    return posixpath.relpath(posixpath.join(start, path), other)
+
+
 class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The options with which a scenario was started. All fields are empty if an earlier version indexed the result.
 
@@ -93,6 +101,23 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     tree: str = ""
     out: str = ""
     redeployed: RunContext | None = None
+    directory: str = ""
+    """The directory that the paths start from, as a path from the repository's root. Empty if it is unknown."""
+    default_environment: str = ""
+    """The environment file that was used without ``--env``, if it is known."""
+
+    def seen_from(self, directory: str) -> RunContext:
+        """Return these ``run`` command-line options with their paths relative to another directory of the repository."""
+        if not directory or self.directory in ("", directory):
+            return self
+        paths = (self.built_from, "" if self.names_running_environment else self.environment)
+        moved = {path: rebase_path(path, self.directory, directory) for path in paths}
+        return structs.replace(
+            self.with_paths(moved).with_file(rebase_path(self.file, self.directory, directory)),
+            directory=directory,
+            default_environment=rebase_path(self.default_environment, self.directory, directory),
+            redeployed=self.redeployed and structs.replace(self.redeployed, directory=self.directory).seen_from(directory),
+        )
 
     @property
     def file(self) -> str:
@@ -259,8 +284,8 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     """The scenarios and environments, by scenario id, as one invocation ran them.
 
     ``file``: the scenario file as named on the command line. ``whole``: the invocation selected every scenario, so the file had
-    no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. For ``scripts`` and
-    ``named_files``, see ``InvocationStarted``.
+    no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. For ``scripts``,
+    ``named_files`` and ``directory``, see ``InvocationStarted``.
     """
 
     file: str
@@ -270,6 +295,7 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     default_environment: bool = False
     scripts: dict[str, str] = {}
     named_files: str = ""
+    directory: str = ""
 
 
 class ResultQuery(Struct, frozen=True, kw_only=True):

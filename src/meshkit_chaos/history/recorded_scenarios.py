@@ -42,6 +42,7 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         whole=started is not None and not started.selection,
         default_environment=started is not None and started.options is not None and "--env" not in started.options,
         scripts=started.scripts if started is not None else {},
+        directory=started.directory if started is not None else "",
         named_files=started.named_files if started is not None else "",
     )
 
