@@ -84,3 +84,23 @@ def test_a_ticket_follows_changes_of_the_list(nights, events):
     play(world, {"small": ".", "big": "x"})
     world.jobs = listing(*nights)
     assert play(world, nights, start=1) == events
+
+
+@pytest.mark.parametrize(("day", "cluster", "file"), [(1, "eu", "eu.yaml"), (30, "eu", "eu.yaml"), (1, "us", "eu.yaml")])
+def test_only_a_listed_clusters_own_pass_closes_its_ticket(day, cluster, file):
+    """Another cluster passes for the first time, or a run has the right label but the wrong file."""
+    files = {"eu": "eu.yaml", "us": "us.yaml"}
+    jobs = ProjectJobs(files={"chaos-scenarios.yaml": ""}, clusters=tuple(files), cluster_files=files)
+    world = NotifySimulator(make_routing("{close_after: 1}"), jobs=jobs)
+    world.night(0, ScenarioSpec("a", "fail", env="us.yaml"), cluster="us", commit="c0")
+    world.night(day, ScenarioSpec("a", env=file), cluster=cluster, commit="c1")
+    assert not world.sent("issues", CLOSED)
+    world.night(day + 1, ScenarioSpec("a", env="us.yaml"), cluster="us", commit="c1")
+    assert len(world.sent("issues", CLOSED)) == 1
+
+
+def test_a_cleaned_environment_does_not_claim_passes():
+    """One clean run closes its ticket, whatever `close_after` is."""
+    world = make_world("small", close_after=3)
+    play(world, {"small": "d."})
+    assert [one.ticket.resolution for one in world.sent("issues", CLOSED)] == ["the environment is clean again"]

@@ -55,6 +55,14 @@ def test_listed_jobs_are_expected_every_night(jobs, ran, missing):
     assert [run_night(world, day, ran) for day in (0, 1, 30)] == [missing] * 3
 
 
+def test_a_job_that_ran_only_some_scenarios_is_missing():
+    """The other environment shows which scenarios the file has."""
+    world = make_world(ProjectJobs(environments=("small.yaml", "big.yaml")))
+    for day, environment, ids in ((0, "small.yaml", "ab"), (0.001, "big.yaml", "a")):
+        (summary,) = world.night(day, *(ScenarioSpec(one, env=environment) for one in ids), trigger="nightly", commit="c")
+    assert (summary.message.tone != "good", "big.yaml" in summary.message.title) == (True, True)
+
+
 @pytest.mark.parametrize("verdict", ["pass", "fail"])
 @pytest.mark.parametrize(
     ("lists", "before", "ran"),

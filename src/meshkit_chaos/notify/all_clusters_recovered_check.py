@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.candidate_build_matching import branch_spellings
-from meshkit_chaos.history.data_model import HistoryReader, ResultQuery
+from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_single_fanout, restrict_to_cluster
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.failure_branch_grouping import OTHER_BRANCHES
@@ -45,16 +45,22 @@ def are_other_clusters_clean(
         for cluster in (one for query in queries for one in _find_affected_clusters(history, cause_history, cause, query)):
             found = merge_results(*(history.results(restrict_to_cluster(cluster, query)) for query in queries))
             series = tuple(
-                one for one in apply_renames(found, cause_history.renames) if one.environment_class == cause.environment_class
+                one
+                for one in apply_renames(found, cause_history.renames)
+                if one.environment_class == cause.environment_class and not cause_history.jobs.is_misplaced_pass(one)
             )
-            if not series or series[0].at < cause_history.invocation.at - INACTIVE_AFTER.ns:
-                continue
-            if not cause_history.cluster and is_single_fanout(series):  # a temporary cluster: its successors were counted
+            if not series or _is_gone(cluster, series, cause_history):
                 continue
             by_scenario = {(cause.scenario, cause.environment_class): series}
             if count_clean_streak(replace(cause_history, line=by_scenario, every=by_scenario), [cause], branch) < streak:
                 return False
     return True
+
+
+def _is_gone(cluster: str, series: Sequence[PastScenario], past: CauseHistory) -> bool:
+    """Return whether a cluster that the project does not list has stopped running, or was created for a single run."""
+    is_inactive = series[0].at < past.invocation.at - INACTIVE_AFTER.ns
+    return cluster not in past.jobs.clusters and (is_inactive or (not past.cluster and is_single_fanout(series)))
 
 
 def are_other_environments_clean(

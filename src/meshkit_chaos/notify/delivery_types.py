@@ -63,6 +63,8 @@ class Ticket(Struct, frozen=True, kw_only=True):
     flapping: bool = False
     owner: str = ""
     labels: tuple[str, ...] = ()
+    resolution: str = ""
+    """Why the ticket can be closed, if the reason is not a number of passes."""
 
 
 class NotifyAction(Struct, frozen=True, kw_only=True):

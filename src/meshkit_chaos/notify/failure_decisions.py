@@ -365,6 +365,8 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
     """
     if not thread.open or not any(_is_recovery_evidence(one, thread) for one in context.past.results):
         return
+    if any(map(context.past.jobs.is_misplaced_pass, context.past.results)):
+        return
     branch = OTHER_BRANCHES if thread.key not in context.branch_threads else context.branch
     past, causes = load_active_causes(context.past, thread.members, context.history, branch=branch)
     streak = count_clean_streak(past, causes, branch, failed_at=thread.failed_at)

@@ -18,9 +18,21 @@ def find_missing_jobs(project: ProjectJobs, results: Sequence[PastScenario], ear
     places = [(one, "") for one in project.clusters] or [("", one) for one in project.environments]
     if places:
         files = project.files or {job.file for job in reported}
-        return {Job(*place, file) for place in places for file in files} - reported
+        return {Job(*place, file) for place in places for file in files} - _find_complete_jobs(project, results)
     missing = {job for job in _find_lost_jobs(project, results, earlier) if not project.files or job.file in project.files}
     return missing | {Job("", "", file) for file in project.files.keys() - {job.file for job in reported | missing}}
+
+
+def _find_complete_jobs(project: ProjectJobs, results: Sequence[PastScenario]) -> set[Job]:
+    """Return the jobs that reported, except those that ran only part of what another job ran from the same file and commit."""
+    ran: dict[tuple[Job, str], set[str]] = {}
+    for result in results:
+        ran.setdefault((project.job_of(result), result.subject.get("commit", "")), set()).add(result.scenario)
+    expected: dict[tuple[str, str], set[str]] = {}
+    for (job, commit), names in ran.items():
+        expected.setdefault((job.file, commit), set()).update(names)
+    sharded = {project.job_of(one) for one in results if one.context.shard}  # a missing shard is named separately
+    return sharded | {job for (job, commit), names in ran.items() if names == expected[job.file, commit]}
 
 
 def _find_lost_jobs(project: ProjectJobs, results: Sequence[PastScenario], earlier: Sequence[PastScenario]) -> Iterator[Job]:

@@ -149,10 +149,9 @@ def _decide_resumed(context: _NightlyContext, arrived: Sequence[PastInvocation])
         return
     newest = max(arrived, key=lambda one: one.at)
     message = build_nightly_resumed_message(context.routing, context.cause, newest, reported_at=context.thread.now[0].action.at)
-    ticket = Ticket(wish="clean", failed_at=context.thread.failed_at, clean=context.routing.rules.close_after)
-    yield from _build_routed_action(
-        context, "recovered", message=message, why="the nightly run is reporting again", ticket=ticket
-    )
+    why = "the nightly run is reporting again"
+    ticket = Ticket(wish="clean", failed_at=context.thread.failed_at, clean=context.routing.rules.close_after, resolution=why)
+    yield from _build_routed_action(context, "recovered", message=message, why=why, ticket=ticket)
 
 
 def _build_routed_action(

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.project.settings import is_file_name
 
 
 class Job(NamedTuple):
@@ -31,16 +32,28 @@ class ProjectJobs:
     files: Mapping[str, str] = field(default_factory=dict)
     environments: tuple[str, ...] = ()
     clusters: tuple[str, ...] = ()
+    cluster_files: Mapping[str, str] = field(default_factory=dict)
+    directory: str = ""
+    """The project file's directory, from the repository's root."""
 
     def job_of(self, result: PastScenario) -> Job:
         """Return a result's job, with paths spelled as in the project file."""
-        file = _match_path(result.context.file, self.files)
-        if cluster_of(result) and not self.environments:
+        context = result.context.seen_from(self.directory)
+        file = _match_path(context.file, self.files)
+        if cluster_of(result) and not self.environments and not self.is_misplaced_pass(result):
             return Job(cluster_of(result), "", file)
-        environment = result.context.environment or self.files.get(file, "")
-        if result.context.redeployed and environment not in self.environments:
-            environment = result.context.redeployed.environment
+        environment = context.environment or (self.environments and context.default_environment) or self.files.get(file, "")
+        if context.redeployed and environment not in self.environments:
+            environment = context.redeployed.environment
         return Job("", environment and _match_path(environment, self.environments), file)
+
+    def is_misplaced_pass(self, result: PastScenario) -> bool:
+        """Return whether a pass has a cluster's label, but is known to have used another file than that cluster's."""
+        context, wanted = result.context.seen_from(self.directory), self.cluster_files.get(cluster_of(result))
+        if result.verdict != "pass" or not wanted or _match_path(context.file, self.files) not in self.files:
+            return False
+        used = (context.redeployed or context).environment or context.default_environment
+        return is_file_name(used) and _match_path(used, self.cluster_files.values()) != wanted
 
     def scope_of(self, environment: str) -> tuple[str, ...]:
         """Return an environment followed by the other listed ones, or nothing unless it is one of several."""

@@ -8,11 +8,11 @@ from pathlib import Path
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.commit_name_resolution import full_hash
-from meshkit_chaos.git import read_committed_file
+from meshkit_chaos.git import directory_in_repository, read_committed_file
 from meshkit_chaos.input_files import SCENARIOS, read_document
 from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.project.lookup import find_project, project_or_defaults
-from meshkit_chaos.project.settings import ProjectSettings
+from meshkit_chaos.project.settings import ProjectSettings, is_file_name
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 
 
@@ -49,6 +49,10 @@ def _list_jobs(project: ProjectSettings, ref: str | None) -> ProjectJobs:
         files=files,
         environments=tuple(map(posixpath.normpath, project.environments)),
         clusters=tuple(one.id for one in project.clusters),
+        cluster_files={
+            one.id: posixpath.normpath(one.environment) for one in project.clusters if is_file_name(one.environment)
+        },
+        directory=directory_in_repository(project.folder),
     )
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
+from itertools import filterfalse, takewhile
 from typing import Final
 
 from msgspec import structs
@@ -204,6 +204,7 @@ def _query_history(
     cluster = cluster_of(invocation)
     if (
         cluster
+        and cluster not in jobs.clusters
         and names
         and is_throwaway_cluster(invocation, history, ResultQuery(scenarios=names, newest=BRANCH_RESULT_LIMIT))
     ):
@@ -215,7 +216,7 @@ def _query_history(
     def query_results(count: int, **subject: str) -> list[PastScenario]:
         """Return the newest ``count`` results of each scenario that have these subject labels."""
         query = ResultQuery(scenarios=names, subject=cluster_filter | subject, newest=count * max(len(scope), 1))
-        found = history.results(query) if names else ()
+        found = filterfalse(jobs.is_misplaced_pass, history.results(query) if names else ())
         return apply_renames((one for one in found if not scope or jobs.job_of(one).environment == environment), renames)
 
     every = query_results(TOTAL_RESULT_LIMIT)

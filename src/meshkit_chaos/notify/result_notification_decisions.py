@@ -336,7 +336,12 @@ def _decide_clean_again(context: ChannelContext, thread: Thread, cause: Cause, r
         at=context.now,
         replaces=tuple(one.key for one in thread.waiting),
         invocations=(context.invocation,),
-        ticket=Ticket(wish="clean", failed_at=thread.failed_at, clean=context.routing.rules.close_after),
+        ticket=Ticket(
+            wish="clean",
+            failed_at=thread.failed_at,
+            clean=context.routing.rules.close_after,
+            resolution="the environment is clean again",
+        ),
         causes=(cause,),
         episode=thread.episode,
         turn=thread.turn,

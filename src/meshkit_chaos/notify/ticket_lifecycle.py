@@ -97,7 +97,7 @@ def _step_for_open_ticket(
     if failure.flapping:
         why = f"{format_passes(failure.clean)}, but the failure has returned so often that you must close the ticket yourself"
         return TicketStep(do="comment", on=kept, doubles=duplicates, reason=why)
-    why = format_passes(failure.clean)
+    why = failure.resolution or format_passes(failure.clean)
     return TicketStep(do="close", on=kept, doubles=duplicates, reason=why)
 
 

@@ -16,8 +16,10 @@ from meshkit_chaos.gate.policy_and_override_reading import find_reverted_revocat
 from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.gate.release_check_workflow import try_store_decision
 from meshkit_chaos.gate.restored_file_lookup import find_restore_commands
+from meshkit_chaos.git import directory_in_repository
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.working_directory_view import HistorySeenFrom, seen_from
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
@@ -35,7 +37,7 @@ def build_results_trigger(routing: Routing, *, use_project_file: bool = False) -
     from meshkit_chaos.notify.result_notification_decisions import decide_notifications  # noqa: PLC0415  # start-up time
 
     is_ancestor = build_ancestry_check(Path())
-    load_jobs = cache(load_project_jobs)
+    load_jobs, directory = cache(load_project_jobs), directory_in_repository(Path())
 
     def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
         """Return the function that decides which notifications to send about this invocation's results."""
@@ -44,8 +46,8 @@ def build_results_trigger(routing: Routing, *, use_project_file: bool = False) -
             routing,
             lambda history, deliveries, now: decide_notifications(
                 invocation,
-                scenarios,
-                history=history,
+                seen_from(directory, scenarios),
+                history=HistorySeenFrom(history, directory),
                 deliveries=deliveries,
                 routing=routing,
                 now=now,
