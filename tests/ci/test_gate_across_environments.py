@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import shlex
 import subprocess
@@ -29,9 +30,10 @@ def gate(team, capsys):
     return check
 
 
-def record(command):
+def record(command, directory="."):
     with tempfile.TemporaryDirectory() as out:
-        code = run([*shlex.split(command.rpartition("meshkit-chaos ")[2]), f"--out={out}"])
+        with contextlib.chdir(directory):
+            code = run([*shlex.split(command.rpartition("meshkit-chaos ")[2]), f"--out={out}"])
         assert run(["history", "import", out]) == 0
     return code
 
@@ -197,6 +199,94 @@ def test_a_release_branch_can_adopt_a_renamed_class(team, gate, settings):
     assert "set `class: prod` in big.yaml" in gate()["items"][0]["remedy"]
     team.edit("big.yaml", "name: big", "name: big\nclass: prod")
     assert (follow(gate()), gate()["open"]) == (0, True)
+
+
+@pytest.mark.parametrize("label", ["", "--subject=cluster=america"])
+def test_a_cluster_inherits_the_failures_of_its_file(team, gate, label):
+    """Eleven passes in the other cluster do not confirm the fix."""
+    team.edit("big.yaml", "1500ms", "5600ms")
+    team.push()
+    assert record(f"{NIGHT} --env=big.yaml {label}") == 1
+    team.edit("big.yaml", "5600ms", "1500ms")
+    team.add_settings(BOTH[1])
+    team.push()
+    record(f"{NIGHT} --env=big.yaml --subject=cluster=us")
+    record(f"{NIGHT} --repeat=11 --subject=cluster=eu")
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
+def test_environments_of_one_class_are_compared_separately(team, gate):
+    """The unchanged environment has more runs, which would hide the slowdown."""
+    team.edit("big.yaml", "name: big", "name: simulated-mesh")
+    rules = "{baseline: {subject: {version: v1}, lag: 0s}}"
+    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    runs: 6\n    regression: on\nregression: {rules}')
+    team.add_settings(BOTH[0])
+    for version, election in (("v1", "1500ms"), ("v2", "4s")):
+        team.edit("big.yaml", "1500ms", election)
+        team.push()
+        for options in ("--env=big.yaml --repeat=6", "--repeat=8"):
+            record(f"{NIGHT} {options} --subject=version={version}")
+    assert [(item["code"], "big.yaml" in item["sentence"]) for item in gate()["items"]] == [("regression", True)]
+
+
+@pytest.mark.parametrize("settings", ONLY_BIG)
+@pytest.mark.parametrize(("option", "opens"), [("--env=big.yaml", False), ("", False), ("--env=../big.yaml", True)])
+def test_paths_are_relative_to_the_directory_of_the_run(team, gate, settings, option, opens):
+    """A subdirectory has a copy of the required file."""
+    Path("dev").mkdir()
+    Path("dev/big.yaml").write_text(Path("big.yaml").read_text())
+    team.add_settings(settings)
+    team.push()
+    assert record(f"{MANUAL} {option} --subject=cluster=us", "dev") == 0
+    assert gate()["open"] is opens
+
+
+def test_a_failure_from_a_subdirectory_can_be_confirmed_as_fixed(team, gate):
+    """The failed run had no --env."""
+    Path("src").mkdir(exist_ok=True)
+    team.add_settings("environments: [simulated-mesh.yaml]")
+    team.edit("simulated-mesh.yaml", "1500ms", "5600ms")
+    team.push()
+    assert record(NIGHT, "src") == 1
+    team.edit("simulated-mesh.yaml", "5600ms", "1500ms")
+    team.push()
+    record(NIGHT)
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
+@pytest.mark.parametrize("listed", ["prod.yaml", "current/big.yaml", "twice.yaml"])
+def test_advice_restores_the_target_of_a_linked_environment(team, gate, listed):
+    """Main has added members since the build."""
+    Path("v1").mkdir()
+    Path("big.yaml").rename("v1/big.yaml")
+    for link, target in (("prod.yaml", "v1/big.yaml"), ("current", "v1"), ("twice.yaml", "current/big.yaml")):
+        Path(link).symlink_to(target)
+    team.add_settings(f"environments: [{listed}]")
+    build = team.push()
+    record(f"{NIGHT} --env={listed}")
+    team.edit("v1/big.yaml", "count: 3", "count: 5")
+    team.push()
+    team.git("checkout", "--quiet", build)
+    decision = gate()
+    team.git(*shlex.split(decision["items"][0]["commands"][0].partition(" && ")[0])[1:])
+    assert (follow(decision), gate()["open"]) == (0, True)
+
+
+@pytest.mark.parametrize("settings", BOTH)
+@pytest.mark.parametrize(("wanted", "name"), [("*", "leader-killed"), ("*i*", "leader-killed"), ("*", "another")])
+def test_advice_covers_a_scenario_file_that_the_project_does_not_list(team, gate, settings, wanted, name):
+    """That file names an environment of its own, whose class may not count."""
+    Path("dev.yaml").write_text(Path("big.yaml").read_text().replace("name: big", "name: dev"))
+    text = Path("chaos-scenarios.yaml").read_text().replace("fault: kill", "fault: pause").replace("leader-killed", name)
+    Path("other.yaml").write_text(text.replace("simulated-mesh.yaml", "dev.yaml"))
+    team.edit("chaos-gate.yaml", "match:", f"environment_class: '{wanted}'\nmatch:")
+    team.add_settings(settings)
+    team.push()
+    record(f"{NIGHT} --subject=cluster=eu")
+    for _ in range(3):
+        for command in (line for item in gate()["items"] for line in item["commands"]):
+            assert record(command) == 0
+    assert gate()["open"], [item["remedy"] for item in gate()["items"]]
 
 
 def test_an_older_build_needs_no_pass_in_a_new_cluster(team, gate):

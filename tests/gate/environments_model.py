@@ -123,6 +123,8 @@ class EnvironmentsRepository(Repository):
             for key in re.findall("members|class", keys):
                 wanted = re.search(rf"{key}: .*", self.git("show", f"{revision}:{source}"))[0]
                 Path(target).write_text(re.sub(rf"{key}: .*", wanted, Path(target).read_text()))
+        for name in re.findall(r"check that it now has `(class: \w+)`", remedy):
+            assert any(f"{name}\n" in file.read_text() for file in Path().rglob("site-*.yaml")), remedy
         for words in map(shlex.split, line.split(" && ")):
             if words[0] == "meshkit-chaos":
                 self.run(commit, *words[1:])

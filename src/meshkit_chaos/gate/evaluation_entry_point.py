@@ -25,6 +25,7 @@ from meshkit_chaos.gate.separate_environments import with_listed_environments
 from meshkit_chaos.gate.untimed_failures import mark_untimed_failures
 from meshkit_chaos.gate.weaker_run_reevaluation import reevaluate_weaker_runs
 from meshkit_chaos.history.data_model import HistoryReader
+from meshkit_chaos.history.working_directory_view import HistorySeenFrom
 
 
 def evaluate_gate(
@@ -42,6 +43,7 @@ def evaluate_gate(
     ``sources`` supplies the scenarios as they ran and as the protected branch defines them. It is None if only results are
     available, without their records.
     """
+    reader = HistorySeenFrom(reader, sources.directory) if sources is not None else reader
     evidence = gather_evidence(reader, policy, subject, now=now)
     subject = subject.with_resolved_branch(tested_branches(evidence, policy, subject))
     if sources is not None:

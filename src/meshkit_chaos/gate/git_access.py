@@ -12,6 +12,7 @@ from meshkit_chaos.errors import UsageError
 from meshkit_chaos.git import git_output, read_committed_file, run_git, safe_directory_hint
 
 _SYMLINK_MODE: Final = "120000"
+_MAX_LINKS: Final = 8
 
 
 class FileAtRef(Struct, frozen=True):
@@ -37,8 +38,15 @@ def read_file_at_ref(ref: str, path: Path, *, option: str) -> FileAtRef:
     return FileAtRef(commit, read_committed_file(folder, commit, f"./{path.name}"))
 
 
-def find_link_target(commit: str, path: str) -> str:
-    """Return the file that a symbolic link points to at a commit, or an empty string if ``path`` is no link."""
-    if not git_output(Path(), "ls-tree", commit, "--", path).startswith(_SYMLINK_MODE):
-        return ""
-    return os.path.normpath(Path(path).parent / git_output(Path(), "cat-file", "blob", f"{commit}:./{path}"))
+def follow_links(commit: str, path: str) -> tuple[str, ...]:
+    """Return the symbolic links that a path passes through at a commit, followed by the file that it ends at."""
+    links: list[str] = []
+    for _ in range(_MAX_LINKS):
+        parts = (str(one) for one in (*reversed(Path(path).parents), Path(path)) if one.name not in ("", os.pardir))
+        link = next((one for one in parts if git_output(Path(), "ls-tree", commit, "--", one).startswith(_SYMLINK_MODE)), None)
+        if link is None:
+            break
+        links.append(link)
+        target = git_output(Path(), "cat-file", "blob", f"{commit}:./{link}")
+        path = os.path.normpath(Path(link).parent / target / Path(path).relative_to(link))
+    return (*links, path)

@@ -90,7 +90,7 @@ class GitScenarios:
         current, limits = self._policy.environments, self._source(branch).commit
         if not current.file or not limits:
             return current
-        return ProjectVersions(
+        found = ProjectVersions(
             current=current,
             build=self._commit or limits,
             trunk=self._source("").commit,
@@ -98,6 +98,9 @@ class GitScenarios:
             files=self._versions,
             in_build=self.build_has_file,
         ).resolve()
+        # A file that has moved, or a project that forgot to list its files, must not switch the environments off.
+        defined = tuple(one.file for one in self.files(branch).defined)
+        return found if set(defined) & set(found.scenario_files) else structs.replace(found, scenario_files=defined)
 
     def path_in_build(self, path: str, commit: str) -> str:
         """Return the build's path of another commit's environment file."""

@@ -6,6 +6,7 @@ that the others would hide. Each method gets half of the configured false alarm 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from math import comb
 from typing import TypeVar
@@ -19,7 +20,7 @@ from meshkit_chaos.gate.release_comparison import candidate_sample, compare_with
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.history.injection_window_grouping import distinct_windows, filter_by_window
-from meshkit_chaos.history.result_grouping_by_cluster import group_by_cluster
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.slo import Ratio
 from meshkit_chaos.text_formatting import format_count, format_duration
 
@@ -86,11 +87,11 @@ def compare_objective(
     The build must have passed in each required cluster. Of the per-cluster comparisons, only the regressions are listed, or
     else the one with the smallest p-value.
     """
-    own, past = group_by_cluster(case.own), group_by_cluster(earlier)
-    clusters = case.requirement.clusters
-    methods = 2 if clusters else 1
+    places, separate = _group_by_place(case, case.own), _find_separate_places(case)
+    past = _group_by_place(case, earlier)
+    methods = 2 if separate else 1
     classes = dict.fromkeys(one.environment_class for one in case.own)
-    needed = {own[cluster][0].environment_class for cluster in clusters} or {case.own[0].environment_class}
+    needed = {results[0].environment_class for results in places.values()} or {case.own[0].environment_class}
     share = _split_false_alarms(rules, methods)
     parts = _count_possible_alarms(
         [_filter_by_class(case.own, name) for name in classes],
@@ -108,21 +109,35 @@ def compare_objective(
             lacks = lacks or where + describe_missing_runs(together, new, rules)
         found += together
     alone = {
-        cluster: _compare_by_window(
+        name: _compare_by_window(
             case,
             objective,
-            new=_filter_by_class(own[cluster], own[cluster][0].environment_class),
-            earlier=past.get(cluster, ()),
-            rules=_split_false_alarms(rules, methods * len(clusters)),
-            prefix=f"cluster {cluster}: ",
+            new=_filter_by_class(places[name], places[name][0].environment_class),
+            earlier=past.get(name, ()),
+            rules=_split_false_alarms(rules, methods * len(separate)),
+            prefix=f"cluster {name}: " if case.requirement.clusters else f"{name}: ",
         )
-        for cluster in clusters
+        for name in separate
     }
     ranked = sorted((one for ones in alone.values() for one in ones), key=lambda one: one.p)
     found += [one for one in ranked if one.worse] or ranked[:1]
     return ComparedObjective(
-        comparisons=tuple(found), lacks=lacks, pooled=tuple(one for one in clusters if _all_underpowered(alone[one]))
+        comparisons=tuple(found), lacks=lacks, pooled=tuple(one for one in separate if _all_underpowered(alone[one]))
     )
+
+
+def _group_by_place(case: RequiredScenario, results: Sequence[PastScenario]) -> dict[str, list[PastScenario]]:
+    """Group results by required cluster, or else by listed environment. Other results are left out."""
+    place_of: Callable[[PastScenario], str] = cluster_of if case.requirement.clusters else case.environment_of
+    names = case.requirement.clusters or [one.path for one in case.listed]
+    return {name: group for name in names if (group := [one for one in results if place_of(one) == name])}
+
+
+def _find_separate_places(case: RequiredScenario) -> list[str]:
+    """Return the places that are also compared on their own: all clusters, and the environments that share a class."""
+    classes = {name: results[0].environment_class for name, results in _group_by_place(case, case.own).items()}
+    counts = Counter(classes.values())
+    return [name for name, one in classes.items() if case.requirement.clusters or counts[one] > 1]
 
 
 def _compare_by_window(

@@ -192,6 +192,7 @@ def build_scenario_sources(
         lambda invocation: in_git.paths.resolve(as_run(invocation)),
         files=lambda _: in_git.files(""),
         environments=lambda _: in_git.project_environments(""),
+        directory=in_git.paths.directory,
         path_in_build=in_git.path_in_build,
         in_build=in_git.build_has_file,
         changed_files=in_git.changed_files,

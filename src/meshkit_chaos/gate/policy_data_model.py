@@ -237,8 +237,8 @@ class Policy(Struct, frozen=True, kw_only=True):
 
     @property
     def cluster_count(self) -> int:
-        """The number of distinct clusters that must pass, at least 1. A nightly run gives this many results per scenario."""
-        return len({name for one in self.requirements for name in one.clusters}) or 1
+        """The number of clusters or environments that must pass, and so of a nightly run's results per scenario. At least 1."""
+        return len({name for one in self.requirements for name in one.clusters}) or len(self.environments.required) or 1
 
     @property
     def compared_clusters(self) -> tuple[str, ...]:

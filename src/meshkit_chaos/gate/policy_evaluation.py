@@ -265,6 +265,8 @@ def _evaluate_requirement(
         required = replace(required, by_digest=policy.match == "digest")
         if listed and any(one.file in project_files for one in required.variants):
             required = replace(required, listed=listed, project_files=project_files)
+        elif required.variants and requirement.has_project_clusters:
+            required = replace(required, requirement=structs.replace(requirement, clusters=()))
         item = evaluate_scenario(tracker.apply(required, policy), evidence, policy)
         tracker.used |= set(item.overrides)
         if (
@@ -547,7 +549,7 @@ def _skipped_check_notes(policy: Policy, evidence: Evidence) -> Iterable[str]:
         yield f"not required, because {evidence.belongs} does not have it: {format_list(evidence.absent_from_branch)}"
     explicit = {f"cluster {name}" for requirement in policy.requirements for name in requirement.clusters}
     if newer := [label for label in policy.environments.newer if label not in explicit]:
-        yield f"not required, because the build is older than its environment file: {format_list(newer)}"
+        yield f"not required, because the build does not contain the commit that added its file: {format_list(newer)}"
     if evidence.unread:
         names = format_list(evidence.unread)
         yield (

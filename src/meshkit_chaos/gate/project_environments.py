@@ -61,7 +61,8 @@ class ProjectVersions:
                 required += earlier
             else:
                 newer.append(entry.label)
-        required += self._own_entries(own, reviewed, may_be_replaced=bool(newer))
+        renamed = {one.path for one in required if one.cluster and one.cluster not in {old.cluster for old in own.required}}
+        required += self._own_entries(own, reviewed, renamed=renamed - {""}, may_be_replaced=bool(newer))
         return structs.replace(
             self.current,
             scenario_files=(*self.current.scenario_files, *reviewed.scenario_files, *own.scenario_files),
@@ -71,18 +72,20 @@ class ProjectVersions:
         )
 
     def _own_entries(
-        self, own: ProjectEnvironments, reviewed: ProjectEnvironments, *, may_be_replaced: bool
+        self, own: ProjectEnvironments, reviewed: ProjectEnvironments, *, renamed: set[str], may_be_replaced: bool
     ) -> Iterator[ListedEnvironment]:
         """Yield the entries of the build's own project file that count, whether or not the policy's branch lists them.
 
         The build's branch added them or still requires them, or their successor may be a file that the build lacks.
+        ``renamed``: the files that are already required, under a cluster id that the build does not know.
         """
         inherited = {one.label for one in self._project_at(self._merge_base(self.trunk)).required}
         clusters = {one.cluster for one in self.current.required} - {""}
         of_branch = {self.files.path_at(one.path, self.limits, self.build) for one in reviewed.required}
         for entry in own.required:
             still_listed = self.limits != self.trunk and entry.path in of_branch
-            if entry.cluster not in clusters and (entry.label not in inherited or still_listed or may_be_replaced):
+            kept = (still_listed or may_be_replaced) and entry.path not in renamed
+            if entry.cluster not in clusters and (entry.label not in inherited or kept):
                 yield entry
 
     def _with_classes(self, entry: ListedEnvironment) -> ListedEnvironment:

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from functools import cache
+from functools import cache, partial
 from pathlib import Path, PurePath
 
 from msgspec import structs
 
-from meshkit_chaos.git import git_output
-from meshkit_chaos.history.data_model import RecordedScenarios
+from meshkit_chaos.git import directory_in_repository, git_output
+from meshkit_chaos.history.data_model import RecordedScenarios, rebase_path
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 
@@ -27,6 +27,7 @@ class RecordedPathResolver:
     def __init__(self, commits: Sequence[str], load_environment: Callable[[str, str], EnvironmentDescription | None]) -> None:
         self._commits = tuple(dict.fromkeys(filter(None, commits)))
         self._load_environment = load_environment
+        self.directory = directory_in_repository(Path())
         self._tracked = cache(self._list_tracked_files)
         self._candidates = cache(self._find_candidates)
 
@@ -34,10 +35,13 @@ class RecordedPathResolver:
         """Return a run's definitions with the paths that git knows them by. A path with no such file stays as it is."""
         if recorded is None:
             return None
-        environments = {scenario: self._resolve_environment(one) for scenario, one in recorded.environments.items()}
-        return structs.replace(
-            recorded, file=next(iter(self._candidates(recorded.file)), recorded.file), environments=environments
-        )
+        rebase = partial(rebase_path, start=recorded.directory, other=self.directory)
+        file = rebase(recorded.file)
+        environments = {
+            scenario: self._resolve_environment(structs.replace(one, path=rebase(one.path)))
+            for scenario, one in recorded.environments.items()
+        }
+        return structs.replace(recorded, file=next(iter(self._candidates(file)), file), environments=environments)
 
     def _resolve_environment(self, used: EnvironmentDescription) -> EnvironmentDescription:
         """Return an environment with the path of the file in git that has a matching path and the same ``name``."""
@@ -50,7 +54,7 @@ class RecordedPathResolver:
     def _find_candidates(self, path: str) -> list[str]:
         """Return the files in git that a recorded path may stand for, best match first, or none if git knows the path itself.
 
-        One path must end with the other: an absolute path is longer, and a path typed in a subdirectory is shorter.
+        One path must end with the other: an absolute path is longer, and a path from an unrecorded subdirectory is shorter.
         """
         parts = tuple(part for part in PurePath(os.path.normpath(path)).parts if part != os.pardir)
         if not parts:

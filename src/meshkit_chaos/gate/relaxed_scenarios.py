@@ -80,6 +80,8 @@ class ScenarioSources:
     holds: Callable[[str, str, str], bool | None] = no_branch_lookup
     files: Callable[[str], ScenarioFiles | None] = no_scenario_files
     environments: Callable[[str], ProjectEnvironments | None] = lambda _branch: None
+    directory: str = ""
+    """The gate's working directory, from the repository's root."""
     path_in_build: Callable[[str, str], str] = lambda path, _commit: path
     in_build: Callable[[str], bool | None] = lambda _: True
     changed_files: Callable[[str, str], tuple[str, ...] | None] = lambda _one, _other: None

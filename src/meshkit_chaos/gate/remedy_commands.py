@@ -258,7 +258,8 @@ def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
     if (defined := case.defined) is None:
         return context
     if required or any(one.path == context.environment for one in case.listed):
-        return context.with_file(defined.file)
+        keep = case.environment or cluster or defined.file in case.project_files or not defined.environment
+        return (context if keep else context.without_environment()).with_file(defined.file)
     of_other_file = context.environment in {other.environment for other in case.variants} - {defined.environment}
     # The pass that does not count used no --env, so another scenario's --env may name the very file that was rejected.
     rejected = case.misplaced and template not in case.own and any(not one.context.environment for one in case.trail[:1])

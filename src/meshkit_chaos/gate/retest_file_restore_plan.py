@@ -15,7 +15,7 @@ from msgspec import structs
 
 from meshkit_chaos.gate.committed_scripts import committed_script_digests, path_beside, required_script_digests
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling, runs_same_programs
-from meshkit_chaos.gate.git_access import find_link_target
+from meshkit_chaos.gate.git_access import follow_links
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
 from meshkit_chaos.git import git_output, read_committed_file
@@ -44,7 +44,7 @@ class RestorePlanner:
             cache(self._find_environment_needs),
         )
         self._scripts = cache(self._changed_scripts)
-        self._link_target = cache(find_link_target)
+        self._follow_links = cache(follow_links)
         self._former_paths = cache(self._find_former_paths)
 
     def plan_restores(self, defined: Sequence[DefinedScenario]) -> tuple[DefinedScenario, ...]:
@@ -89,7 +89,10 @@ class RestorePlanner:
             defined, environment=required_path, needs=(), copies=(), own_environment="", lacks=(), copy_of=""
         )
         defined = structs.replace(
-            defined, builds=_declares_build(own or required), runs_commands=_runs_commands(defined, required)
+            defined,
+            environment_class=required.class_name if required else "",
+            builds=_declares_build(own or required),
+            runs_commands=_runs_commands(defined, required),
         )
         defined = structs.replace(
             defined, broken_environment="", restore=defined.restore or weaker, stricter=defined.stricter or weaker
@@ -123,7 +126,7 @@ class RestorePlanner:
             for path, target in targets
             if path != target and (path in outdated or not self._text(target, self._build))
         )
-        needs += tuple(filter(None, (self._link_target(defined.commit, path) for path in outdated)))
+        needs += tuple(self._follow_links(defined.commit, path)[-1] for path in outdated)
         changed = tuple(path for path in defined.changed_scripts if path not in outdated)
         return structs.replace(defined, needs=needs, copies=copies, changed_scripts=changed)
 
@@ -131,9 +134,13 @@ class RestorePlanner:
         """Add the targets of symbolic links to the files to restore, because restoring a link changes no content."""
         if not defined.restore:
             return defined
-        of_scenario, *others = (self._link_target(defined.commit, path) for path in (defined.file, *defined.needs))
-        added = (path for path in others if path and not self._text(path, self._build))  # the build's own may hold settings
-        return structs.replace(defined, needs=tuple(dict.fromkeys(filter(None, (*defined.needs, of_scenario, *added)))))
+        needs: list[str] = []
+        for path in (*defined.needs, defined.file):
+            *links, target = self._follow_links(defined.commit, path)
+            # The build's version of any other target may hold settings.
+            replace = not links or path in (defined.file, defined.environment) or not self._text(target, self._build)
+            needs += (*links, target) if replace else links
+        return structs.replace(defined, needs=tuple(one for one in dict.fromkeys(needs) if one != defined.file))
 
     def _differs_from_build(self, defined: DefinedScenario) -> bool:
         """Return whether the build lacks a required scenario or has another version of it."""

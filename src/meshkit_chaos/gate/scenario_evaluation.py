@@ -551,7 +551,8 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
         return any(not find_relaxations(wanted.scenario, one.scenario) for one in alike)
 
     real = [one for one in case.other_class if not is_simulated_result(one) or case.requirement.simulated]
-    of_other_class = group_by_file([one for one in real if "--env" not in one.context.options], case.variants)
+    by_default = [one for one in real if one.context.default_environment or "--env" not in one.context.options]
+    of_other_class = group_by_file(by_default, case.variants)
     lacking = next((one for one in case.variants if passed and not is_covered(one) and one.file not in of_other_class), None)
     if lacking is None:
         return None

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from dataclasses import replace
+from itertools import chain
 
 from msgspec import structs
 
@@ -28,13 +29,17 @@ def with_listed_environments(evidence: Evidence, project: ProjectEnvironments, s
     if not project.paths:
         return evidence
     cluster_files = {one.cluster: one.path for one in project.required if one.cluster and one.classes}
-    defined = [one for one in (evidence.files.defined if evidence.files else ()) if one.file in project.scenario_files]
+    ids = {one.scenario.id for one in (evidence.files.defined if evidence.files else ()) if one.file in project.scenario_files}
     notes: dict[str, None] = {}
+
+    def runs_in_ci(result: PastScenario) -> bool:
+        """Return whether a result is of a scenario that the project lists, even if it ran from a copy of the file."""
+        return result.context.file in project.scenario_files or evidence.stands_for.get(result.scenario, result.scenario) in ids
 
     def resolve(result: PastScenario) -> PastScenario:
         """Return one of the build's results with its real environment file."""
         path, cluster = _deployed_file(result, sources), cluster_of(result)
-        if not path or not (result.context.file in project.scenario_files or any(one.produced(result) for one in defined)):
+        if not path or not runs_in_ci(result):
             return result
         result = structs.replace(result, context=result.context.with_environment(path))
         if cluster_files.get(cluster, path) == path:
@@ -42,25 +47,55 @@ def with_listed_environments(evidence: Evidence, project: ProjectEnvironments, s
         notes[f"a run in {path} is no pass for cluster {cluster}, whose environment is {cluster_files[cluster]}"] = None
         return structs.replace(result, subject={key: value for key, value in result.subject.items() if key != "cluster"})
 
+    def resolve_night(result: PastScenario) -> PastScenario:
+        """Return any build's result with its environment file. Only a failure is worth reading its record."""
+        path = _deployed_file(result, sources) if result.verdict == "fail" else result.context.default_environment
+        known = (
+            structs.replace(result, context=result.context.with_environment(path)) if path and runs_in_ci(result) else result
+        )
+        return own.get((result.invocation, result.scenario), known)
+
     tested = {name: tuple(map(resolve, results)) for name, results in evidence.tested.items()}
     own = {(one.invocation, one.scenario): one for results in tested.values() for one in results}
-    nights = {
-        name: tuple(own.get((one.invocation, one.scenario), one) for one in ones) for name, ones in evidence.nights.items()
+    nights = {name: tuple(map(resolve_night, results)) for name, results in evidence.nights.items()}
+    commits = {
+        one.context.environment: one.subject.get("commit", "") for one in chain(*evidence.baseline.values(), *nights.values())
     }
-    commits = {one.context.environment: one.subject.get("commit", "") for results in nights.values() for one in results}
     paths = {path: sources.path_in_build(path, commit) for path, commit in commits.items() if path}
     return structs.replace(
         evidence,
         tested=tested,
-        nights=nights,
+        foreign_environments=evidence.foreign_environments
+        | {old for old, new in paths.items() if sources.in_build(new) is False},
+        nights={name: _with_current_clusters(results, project, paths) for name, results in nights.items()},
         environment_paths={old: new for old, new in paths.items() if old != new},
         other_settings=(*evidence.other_settings, *notes),
     )
 
 
+def _with_current_clusters(
+    results: tuple[PastScenario, ...], project: ProjectEnvironments, paths: dict[str, str]
+) -> tuple[PastScenario, ...]:
+    """Attribute each failure outside the required clusters to the cluster that now has its environment file.
+
+    That is a renamed cluster, or a former entry of ``environments``. If several have the file, a new one is preferred.
+    """
+    files = {one.cluster: one.path for one in project.required if one.cluster}
+
+    def relabel(failure: PastScenario) -> PastScenario:
+        successors = [name for name, path in files.items() if path == paths.get(failure.context.environment)]
+        if not successors or cluster_of(failure) in files:
+            return failure
+        commit = failure.subject.get("commit")
+        older = {cluster_of(one) for one in results if one.at <= failure.at or one.subject.get("commit") == commit}
+        return structs.replace(failure, subject=failure.subject | {"cluster": min(successors, key=lambda name: name in older)})
+
+    return tuple(relabel(one) if one.verdict == "fail" else one for one in results)
+
+
 def _deployed_file(result: PastScenario, sources: ScenarioSources) -> str:
     """Return the build's path of the environment file that a result used, or an empty string if it is unknown."""
-    path = result.context.environment
+    path = result.context.environment or result.context.default_environment
     if (not path or not sources.in_build(path)) and (record := sources.recorded(result.invocation)):
         path = used.path if (used := record.environments.get(result.scenario)) else path
     path = path and os.path.normpath(path)
@@ -112,7 +147,8 @@ def _of_nightly_runs(case: RequiredScenario, results: Iterable[PastScenario]) ->
     if case.requirement.clusters:
         return set()
     nightly = (one for one in results if is_nightly(one) and not cluster_of(one) and not one.context.names_running_environment)
-    return {case.environment_of(one) for one in nightly if one.context.environment not in case.foreign_environments}
+    names = {case.environment_of(one) for one in nightly if one.context.environment not in case.foreign_environments}
+    return names - {""} if case.listed else names
 
 
 def _in_environment(case: RequiredScenario, name: str) -> RequiredScenario:
