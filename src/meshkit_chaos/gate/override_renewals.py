@@ -68,7 +68,9 @@ def _is_of_project(entry: LogEntry, project: Project) -> bool:
     owner = entry.body.get("project")
     if not isinstance(owner, dict):
         return True
-    logged = Project(name=str(owner.get("name", "")), repository=str(owner.get("repository", "")))
+    logged = Project(
+        name=str(owner.get("name", "")), repository=str(owner.get("repository", "")), folder=str(owner.get("folder", ""))
+    )
     return area_of(project, [logged]) is not None
 
 

@@ -19,11 +19,15 @@ def detect_project(routes_project: str | None = None) -> Project:
     An environment variable can name it. Otherwise it is identified by the name in the project file or the routes file, and by
     the git remote ``origin``. ``routes_project`` is the name in the routes file, if the caller has already read it.
     """
+    from meshkit_chaos.git import directory_in_repository  # noqa: PLC0415  # starts git
+
     if name := os.environ.get(PROJECT_VARIABLE, "").strip():
         return Project(name=name)
     settings = current_project()
     name = settings.name or (routes_project if routes_project is not None else _read_project_name(settings.routes_file))
-    return Project(name="" if name == PLACEHOLDER_NAME else name, repository=origin_repository(Path()))
+    repository = origin_repository(Path())
+    folder = directory_in_repository(settings.folder) if settings.name and repository else ""
+    return Project(name="" if name == PLACEHOLDER_NAME else name, repository=repository, folder=folder)
 
 
 def origin_repository(folder: Path) -> str:

@@ -35,6 +35,8 @@ class Project(Struct, frozen=True, kw_only=True, omit_defaults=True):
     by_operator: bool = False
     host: bool = False
     remote_area: str = ""
+    folder: str = ""
+    """The directory of the project file that gives the name, from the repository's root."""
 
     def __str__(self) -> str:
         return self.name or self.repository or "(no name)"
@@ -68,12 +70,20 @@ def find_project_entry(project: Project, entries: Sequence[Project]) -> Project 
     """
     name = project.name.casefold()
     named = next((one for one in entries if name and name in (one.name.casefold(), one.repository.casefold())), None)
+    entries = _without_neighbours(project, entries)
     same_repository = (one for one in entries if project.repository and one.repository == project.repository)
     same_path = (one for one in entries if project.repository and normpath(one.repository) == normpath(project.repository))
     own = next(chain(same_repository, same_path), None)
     if own and named and own.area != named.area and any(one.repository and one.area == named.area for one in entries):
         return own
     return named or own or next((one for one in entries if one.host and project.host), None)
+
+
+def _without_neighbours(project: Project, entries: Sequence[Project]) -> list[Project]:
+    """Drop the projects with another name in another directory. Entries from the project's own directory come first."""
+    own = {one.area for one in entries if one.folder == project.folder or one.name.casefold() == project.name.casefold()}
+    neighbours = {one.area for one in entries if one.folder and project.folder} - own
+    return sorted((one for one in entries if one.area not in neighbours), key=lambda one: one.folder != project.folder)
 
 
 def area_of(project: Project, registered: Sequence[Project]) -> str | None:
