@@ -104,3 +104,12 @@ def test_a_cleaned_environment_does_not_claim_passes():
     world = make_world("small", close_after=3)
     play(world, {"small": "d."})
     assert [one.ticket.resolution for one in world.sent("issues", CLOSED)] == ["the environment is clean again"]
+
+
+@pytest.mark.parametrize(("commit", "tickets"), [("bad", 1), ("fixed", 0)])
+def test_a_passing_retry_in_the_same_report_does_not_hide_a_failure(commit, tickets):
+    """Both results are stored before either is decided."""
+    world = make_world(close_after=3)
+    for attempt in [world.came(0, ScenarioSpec("a", "fail"), commit="bad"), world.came(0.01, ScenarioSpec("a"), commit=commit)]:
+        world.decided(*attempt)
+    assert len(world.sent("issues", OPENED)) == tickets

@@ -173,7 +173,8 @@ def _describe_relaxed_objective(details: RecoveryDetails) -> str:
 
 def _describe_flakiness(details: RecoveryDetails) -> str:
     """Return a sentence that calls the failure flaky if the same build failed earlier and passes now, or else ""."""
-    passed = next((later for one in details.failed if (later := find_later_pass(one, details.clean_results)) is not None), None)
+    later = (find_later_pass(one, details.clean_results) for one in details.failed if one.verdict == "fail")
+    passed = next(filter(None, later), None)
     return f" The build that passed on {format_utc_minute(passed.at)} had failed earlier, so it is flaky." if passed else ""
 
 
