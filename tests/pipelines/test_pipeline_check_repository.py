@@ -468,6 +468,16 @@ def test_invalid_header_is_reported(platform, capsys, option):
     assert "edits were not checked" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize("name", ["AWS_SECRET_ACCESS_KEY", "PGPASSWORD"])
+def test_history_secret_in_a_scenario_job(check, name):
+    """The code under test could then change the evidence."""
+    write_pipelines()
+    write({PROJECT: "version: 1\nhistory: postgresql://ci@db/chaos\nartifacts: s3://b/p\n"})
+    assert "warning MP123" not in summary(check())
+    edit(NIGHTLY, "\njobs:", f'\nenv: {{X: "${{{{ secrets.{name} }}}}"}}\njobs:')
+    assert "warning MP123" in summary(check())
+
+
 def test_channel_secret_in_a_scenario_job(check, platform):
     """A secret of the routes file must not reach `ci run`, even through the workflow's variables."""
     if platform == "github":

@@ -13,14 +13,16 @@ from meshkit_chaos.ci.run_job import RunRequest, Target, select_by_file
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
 from meshkit_chaos.input_files import build_document_error, load_scenarios_alone, load_scenarios_and_environment, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.repository_checks import check_required_scenarios
+from meshkit_chaos.pipelines.setup.existing_files import has_options_header
 from meshkit_chaos.project.lookup import current_project
-from meshkit_chaos.project.settings import ProjectSettings, is_file_name, require_shared_storage
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings, is_file_name, require_shared_storage
 
 
 def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
@@ -29,6 +31,10 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
     if steps.run("lint", *form):
         return
     project = current_project()
+    if not project.found and any(has_options_header(Path(), platform) for platform in PLATFORMS.values()):
+        raise UsageError(
+            f"{PROJECT_FILE} is missing, but the generated pipelines take their settings from it", hint="restore it"
+        )
     read_policy(project.policy_file, None)  # as the gate does, because `lint` guesses each file's type and skips unlisted files
     if problems := check_required_scenarios(project):
         raise build_document_error(problems, {str(project.policy_file): read_document(project.policy_file)})

@@ -42,7 +42,10 @@ def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: 
     for platform in dict.fromkeys(one.platform for one in definitions):
         files = [one for one in definitions if one.platform == platform]
         channels, environments = _read_secrets(project, platform)
-        yield from _find_exposed_secrets(files, channels if platform in _EXPLICIT_SECRETS else ())
+        of_history = [
+            name for name in PipelineSettings(project=project, command="").history_secrets if name not in environments
+        ]
+        yield from _find_exposed_secrets(files, (*channels, *of_history) if platform in _EXPLICIT_SECRETS else ())
         yield from _find_incomplete_calls(files)
         yield from _find_missing_permissions(files)
         yield from _find_missing_files(files, project)
@@ -83,13 +86,13 @@ def _read_secrets(project: ProjectSettings, platform: str) -> tuple[list[str], l
     return [name for name in channels if name != PLATFORMS[platform].job_token], sorted({*environments, *of_clusters})
 
 
-def _find_exposed_secrets(definitions: Sequence[PipelineDefinition], channels: Sequence[str]) -> Iterator[Problem]:
+def _find_exposed_secrets(definitions: Sequence[PipelineDefinition], secrets: Sequence[str]) -> Iterator[Problem]:
     """Find jobs that run the code under test and have a channel's secret or access to the history."""
     for definition, job in ((one, job) for one in definitions for job in one.jobs if runs_command(job, *USER_CODE_COMMANDS)):
         if trusted := [command for command in HISTORY_JOB_COMMANDS if runs_command(job, command)]:
             message = f"the code under test can read the credentials of `{trusted[0]}`, which runs in the same job"
             hint = f"move `{trusted[0]}` to a separate job with `{PLATFORMS[definition.platform].always}`"
-        elif names := [name for name in (*channels, "System.AccessToken") if mentions(definition, job, name)]:
+        elif names := [name for name in (*secrets, "System.AccessToken") if mentions(definition, job, name)]:
             message, hint = f"the code under test can read {format_list(names)}", f"remove {format_list(names)} from the job"
         else:
             continue
