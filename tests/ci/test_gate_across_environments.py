@@ -289,6 +289,101 @@ def test_advice_covers_a_scenario_file_that_the_project_does_not_list(team, gate
     assert gate()["open"], [item["remedy"] for item in gate()["items"]]
 
 
+def copy_project(folder):
+    Path(folder).mkdir()
+    for name in ("chaos-scenarios.yaml", "simulated-mesh.yaml", "chaos-gate.yaml"):
+        Path(folder, name).write_text(Path(name).read_text())
+
+
+@pytest.mark.parametrize("remote", [False, True])
+def test_named_projects_in_one_repository_are_separate(team, gate, tmp_path, monkeypatch, remote):
+    """A project keeps its results when only its name changes."""
+    for name in "xy":
+        copy_project(name)
+        Path(name, "chaos-project.yaml").write_text(f"version: 1\nname: {name}\n")
+        team.edit(f"{name}/chaos-gate.yaml", "match:", f"files: [{name}/chaos-scenarios.yaml]\nmatch:")
+    team.edit("y/simulated-mesh.yaml", "1500ms", "5600ms")
+    build = team.push()
+    for name in "xy":
+        monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / f"history-{name * remote}"))
+        with contextlib.chdir(name):
+            record(NIGHT)
+            assert not remote or run(["history", "push", "git:origin#chaos-history"]) == 0
+    team.edit("x/chaos-project.yaml", "name: x", "name: renamed")
+    team.push()
+    for name, code in (("x", "passed"), ("y", "failed")):
+        monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / f"history-{name * 2 * remote}"))
+        with contextlib.chdir(name):
+            assert not remote or run(["history", "pull", "git:origin#chaos-history"]) == 0
+            assert [item["code"] for item in gate(build)["items"]] == [code]
+
+
+@pytest.mark.parametrize(("old", "new"), [("name: simulated-mesh", "name: stub"), ("count: 5", "count: 3"), ("1500ms", "1s")])
+def test_an_excluded_scenario_file_cannot_supply_an_easier_environment(team, gate, old, new):
+    """It has the required scenario's id."""
+    team.edit("simulated-mesh.yaml", "count: 3", "count: 5")
+    copy_project("dev")
+    team.edit("dev/simulated-mesh.yaml", old, new)
+    team.edit("chaos-gate.yaml", "match:", "files: [chaos-scenarios.yaml]\nmatch:")
+    team.push()
+    assert record(f"{MANUAL} --file=dev/chaos-scenarios.yaml") == 0
+    assert (follow(gate()), gate()["open"]) == (0, True)
+
+
+@pytest.mark.parametrize("hotfix", [False, True])
+@pytest.mark.parametrize(("times", "code"), [(("1s", "3s", "3s"), "regression"), (("3s", "3s", "1s"), "passed")])
+def test_later_releases_are_no_baseline(team, gate, times, code, hotfix):
+    """The second of three versions is released last."""
+    rules = "{baseline: {subject: {branch: main}, releases_by: version, releases: 1, lag: 0s}}"
+    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    runs: 6\n    regression: on\nregression: {rules}')
+    commits = []
+    for version, (old, new) in enumerate(zip(("1500ms", *times), times, strict=False)):
+        team.edit("simulated-mesh.yaml", f"election: {old}", f"election: {new}")
+        commits.append(team.push())
+        record(f"{NIGHT} --repeat=7 --subject=version={version}")
+    team.git("checkout", "--quiet", commits[1])
+    if hotfix:
+        team.push("release/1")
+        record(f"{NIGHT.replace('main', 'release/1')} --repeat=7 --subject=version=1")
+    assert [item["code"] for item in gate()["items"]] == [code]
+
+
+@pytest.mark.parametrize("order", [(0, 1, 0, 2), (1, 0, 2)])
+def test_a_late_run_does_not_make_an_old_release_the_last_one(team, gate, order):
+    """The build has lost the improvement of its predecessor."""
+    rules = "{baseline: {subject: {branch: main}, releases_by: version, releases: 1, lag: 0s}}"
+    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    runs: 6\n    regression: on\nregression: {rules}')
+    commits = []
+    for old, new in (("1500ms", "3s"), ("3s", "1s"), ("1s", "3s")):
+        team.edit("simulated-mesh.yaml", f"election: {old}", f"election: {new}")
+        commits.append(team.push())
+    for version in order:
+        team.git("checkout", "--quiet", commits[version])
+        record(f"{NIGHT} --repeat=6 --subject=version={version}")
+    assert [item["code"] for item in gate()["items"]] == ["regression"]
+
+
+def test_advice_for_a_missing_night_uses_the_clusters_file(team, gate):
+    """The cluster has never run."""
+    team.edit("chaos-gate.yaml", "match:", "nightly: {clusters: [us]}\nmatch:")
+    team.add_settings(BOTH[1])
+    team.push()
+    record(f"{NIGHT} --subject=cluster=eu")
+    assert "--env big.yaml" in gate()["items"][-1]["commands"][0]
+
+
+def test_last_good_commit_is_from_the_environment_that_failed(team, gate):
+    """The other environment passes throughout."""
+    team.add_settings(BOTH[0])
+    commits = []
+    for _ in range(3):
+        commits.append(team.push())
+        for option in ("", "--env=big.yaml"):
+            record(f"{NIGHT} {option}")
+        Path("big.yaml").write_text(Path("big.yaml").read_text().replace("1500ms", "5600ms"))
+    assert [gate()["items"][0][key]["subject"]["commit"] for key in ("last_good", "first_bad")] == commits[:2]
+
+
 def test_an_older_build_needs_no_pass_in_a_new_cluster(team, gate):
     """The decision names the cluster."""
     record(f"{NIGHT} --subject=cluster=eu")

@@ -10,6 +10,7 @@ import os
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain
+from pathlib import Path
 
 from msgspec import structs
 
@@ -37,7 +38,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
     for name, results in evidence.tested.items():
         samples = {_settings_key(one): one for one in reversed(results) if one.runs}
         for key, sample in samples.items():
-            if (run := _compare_settings(evidence, sources, sample)) is None:
+            if (run := _compare_settings(evidence, sources, sample, listed=policy.environments.paths)) is None:
                 defined = evidence.files.find(evidence.stands_for.get(name, name))
                 if defined is not None and (broken := defined.broken_environment):
                     notes.setdefault(f"settings that were not checked, because the build's {broken} does not load", []).append(
@@ -54,8 +55,13 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
                 failures = [one for one in dropped if one.verdict == "fail"]
                 why = f"it failed with the settings in {source}"
                 against[name] = (*against.get(name, ()), *(AttributedFailure(result=one, why=why) for one in failures))
+                which = (
+                    "a failed run does not count as this build's own"
+                    if len(failures) == len(dropped)
+                    else "a passing run does not count"
+                )
                 misplaced[name] = (
-                    f"a {'failed' if len(failures) == len(dropped) else 'passing'} run does not count, because it used the "
+                    f"{which}, because it used the "
                     f"settings in {source}, which differ from this build's {run.own.path} in: {format_list(run.changed)}"
                 )
             else:
@@ -83,8 +89,15 @@ def _describe_other_file(
     names = (result.scenario, *evidence.names.get(result.scenario, ()))
     paths = dict.fromkeys(one.built_environment for one in evidence.files.defined if one.scenario.id in names)
     named = [one for one in map(sources.own_environment, filter(None, paths)) if one is not None]
-    if named and all(changed_settings(one, used) for one in named):
-        yield f"--env {used.path} instead of {named[0].path}, which differs in: {format_list(changed_settings(named[0], used))}"
+    if named and all(_file_differences(one, used) for one in named):
+        keys = format_list(_file_differences(named[0], used))
+        yield f"--env {used.path} instead of {named[0].path}, which differs in: {keys}"
+
+
+def _file_differences(own: EnvironmentDescription, other: EnvironmentDescription) -> tuple[str, ...]:
+    """Return how two files of one commit differ. In another directory, the same text can name other files."""
+    elsewhere = own.kind != "simulated" and Path(own.path).parent != Path(os.path.normpath(other.path)).parent
+    return changed_settings(own, other) or ("the directory that its paths start from",) * elsewhere
 
 
 def _foreign_environment_paths(evidence: Evidence, sources: ScenarioSources, results: Iterable[PastScenario]) -> Iterator[str]:
@@ -128,7 +141,8 @@ class _SettingsComparison:
     @property
     def changed(self) -> tuple[str, ...]:
         """The keys in which the environment file that the run used differs from the build's own environment file."""
-        return changed_settings(self.own, _without_run_options(self.ran, self.own))
+        compare = _file_differences if self.swapped else changed_settings
+        return compare(self.own, _without_run_options(self.ran, self.own))
 
     def source_of_settings(self, sources: ScenarioSources) -> str:
         """Name the file and commit whose settings the run used instead of the build's. Empty if git has no such file."""
@@ -159,7 +173,9 @@ class _SettingsComparison:
             yield f"settings that are not in the build's {self.own.path}: {format_list(self.changed)}"
 
 
-def _compare_settings(evidence: Evidence, sources: ScenarioSources, result: PastScenario) -> _SettingsComparison | None:
+def _compare_settings(
+    evidence: Evidence, sources: ScenarioSources, result: PastScenario, *, listed: Sequence[str] = ()
+) -> _SettingsComparison | None:
     """Compare the environment that a result ran in with the build's own version of that environment file.
 
     If the build lacks that file, the environment file of the scenario is used. Returns None if either version is unavailable.
@@ -171,7 +187,8 @@ def _compare_settings(evidence: Evidence, sources: ScenarioSources, result: Past
     own = sources.own_environment(os.path.normpath(ran.path))
     names = (result.scenario, *evidence.names.get(result.scenario, ()))
     defined = [one for one in evidence.files.defined if one.scenario.id in names]
-    if own is not None and record.default_environment and (swapped := _compare_swapped(ran, own.path, defined, sources)):
+    by_default = record.default_environment and os.path.normpath(ran.path) not in listed  # a listed file counts as itself
+    if own is not None and by_default and (swapped := _compare_swapped(ran, own.path, defined, sources)):
         return swapped
     if (own := own or sources.before_rename(os.path.normpath(ran.path))) is None:
         paths = (one.built_environment for one in defined)

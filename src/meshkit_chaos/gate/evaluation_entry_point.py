@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import cache
 
+from meshkit_chaos.gate.baseline_order import with_ordered_baseline
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.companion_programs import with_companions
 from meshkit_chaos.gate.decision_data_model import Decision
@@ -54,6 +55,7 @@ def evaluate_gate(
         if (files := sources.files(branch)) is not None or subject.companions:
             # The first pass found the build's branch, and the programs that ran beside it.
             evidence = gather_evidence(reader, policy, subject, now=now, files=files, later_labels=sources.later_labels)
+        evidence = with_ordered_baseline(evidence, policy, sources)
         evidence = with_environment_files(evidence, sources)
         evidence = check_run_settings(evidence, policy, sources)
         evidence = without_withdrawn_digest_matches(evidence, policy, subject, sources)

@@ -7,13 +7,13 @@ from collections.abc import Iterable, Sequence
 from meshkit_chaos.gate.decision_data_model import ItemCode, Sighting
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, passed_without_override
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.result_grouping_by_cluster import cluster_series
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, cluster_series
 
 
 def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting | None, Sighting | None]:
     """Return the result with which a scenario's current streak of bad results began, and the good result before it.
 
-    Only results of the same environment class and cluster count. The branch of the newest result is searched first, and all
+    Only results of the same environment and cluster count. The branch of the newest result is searched first, and all
     branches only if the scenario never passed there, so that runs of an old release neither end nor precede a streak. If a pass
     followed the failure, the streak that it ended is used. A regression or a weakened scenario has neither bound, because its
     runs passed. Commits that git shows not to be ancestors of the build are ignored.
@@ -23,6 +23,9 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
     branch = case.newest.subject.get("branch") if case.newest is not None else None
     failed = next((one for one in (*case.own, *case.trail) if one.verdict == "fail"), None)
     series = cluster_series(failed, case.trail) if failed is not None and code == "failed" else case.trail
+    if failed is not None and code == "failed" and not cluster_of(failed):
+        others = {*map(case.environment_of, case.own), *(one.path for one in case.listed)} - {case.environment_of(failed)}
+        series = tuple(one for one in series if case.environment_of(one) not in others)
     trail = _order_by_first_test([one for one in series if one in case.own or case.subject.may_descend_from(one)])
     own = _scan_streak(case, code, [one for one in trail if one.subject.get("branch") == branch])
     return own if own[1] is not None else _scan_streak(case, code, trail)

@@ -102,6 +102,20 @@ class GitScenarios:
         defined = tuple(one.file for one in self.files(branch).defined)
         return found if set(defined) & set(found.scenario_files) else structs.replace(found, scenario_files=defined)
 
+    def later_commits(self) -> list[str]:
+        """Return the commits that follow the build, or that follow its fork point without being part of the build."""
+        if not self._commit:
+            return []
+        trunk = set(git_output(Path(), "rev-list", "--first-parent", self._source("").commit).split())
+        own = git_output(Path(), "rev-list", "--first-parent", self._commit).split()
+        fork = next((commit for commit in own if commit in trunk), self._commit)
+        return git_output(Path(), "rev-list", "--ancestry-path", "--all", f"^{fork}", f"^{self._commit}").split()
+
+    def commit_dates(self) -> dict[str, int]:
+        """Return the date of every commit in ns. Within one second, a commit is later than its parents."""
+        lines = git_output(self._folder, "rev-list", "--timestamp", "--date-order", "--all").splitlines()
+        return {commit: int(seconds) * 10**9 - index for index, (seconds, commit) in enumerate(map(str.split, lines))}
+
     def path_in_build(self, path: str, commit: str) -> str:
         """Return the build's path of another commit's environment file."""
         return self._versions.path_at(path, full_hash(commit, self._folder), self._commit)
@@ -167,7 +181,7 @@ class GitScenarios:
         file.
         """
         file = os.path.normpath(recorded.file)
-        of_repository = file == definition.file or (self._commit and file in self._loaded(self._commit))
+        of_repository = file == definition.file or self.build_has_file(file)
         named = self._environment(definition.environment, definition.commit) if definition.environment else None
         if recorded.default_environment and of_repository and named is not None:
             required: EnvironmentDescription | None = named

@@ -193,6 +193,8 @@ def build_scenario_sources(
         files=lambda _: in_git.files(""),
         environments=lambda _: in_git.project_environments(""),
         directory=in_git.paths.directory,
+        later_commits=in_git.later_commits,
+        commit_dates=in_git.commit_dates,
         path_in_build=in_git.path_in_build,
         in_build=in_git.build_has_file,
         changed_files=in_git.changed_files,

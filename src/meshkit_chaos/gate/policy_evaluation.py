@@ -413,10 +413,16 @@ def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) 
     labels = {"commit": "HEAD"} | ({"branch": policy.own_branch} if policy.own_branch else {}) | nightly.subject
     branch = labels.get("branch", "the default branch")
     on_trunk = labels.get("branch", "") in ("", policy.own_branch, *policy.default_branches)
-    commands = tuple(
-        format_run_command("", _nightly_run_context(evidence, of_run, on_trunk=on_trunk), subject_options(of_run))
-        for of_run in [labels | {"cluster": cluster} for cluster in clusters] or [labels]
-    )
+    files = {one.cluster: one.path for one in policy.environments.required}
+
+    def command(of_run: dict[str, str]) -> str:
+        context = _nightly_run_context(evidence, of_run, on_trunk=on_trunk)
+        listed = {"…": files.get(of_run.get("cluster", "")) or "…"}
+        moved = evidence.files.moved if evidence.files and on_trunk else {}
+        context = context.with_paths(listed).with_paths({old: new or "…" for old, new in moved.items()})
+        return format_run_command("", context, subject_options(of_run))
+
+    commands = tuple(map(command, [labels | {"cluster": cluster} for cluster in clusters] or [labels]))
     by_hand = f"run it in a checkout of {branch} and import the results"
     remedy = f"find out why it did not start, and wait for the next one; or {by_hand}: {'; and '.join(commands)}"
     return structs.replace(_policy_item("nightly-missing", sentence, remedy=remedy), commands=commands)

@@ -82,6 +82,8 @@ class ScenarioSources:
     environments: Callable[[str], ProjectEnvironments | None] = lambda _branch: None
     directory: str = ""
     """The gate's working directory, from the repository's root."""
+    later_commits: Callable[[], list[str]] = list
+    commit_dates: Callable[[], dict[str, int]] = dict
     path_in_build: Callable[[str, str], str] = lambda path, _commit: path
     in_build: Callable[[str], bool | None] = lambda _: True
     changed_files: Callable[[str, str], tuple[str, ...] | None] = lambda _one, _other: None

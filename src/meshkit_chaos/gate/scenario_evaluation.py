@@ -840,7 +840,8 @@ def _apply_comparisons(
         why += by_objective[uncompared[0]].lacks
         if policy.regression.until_baseline == "closed":
             remedy = (
-                "wait for more runs of earlier builds; or merge `until_baseline: absolute-only` into the policy's `regression`"
+                "run this build more times, or wait for more runs of earlier builds; "
+                "or merge `until_baseline: absolute-only` into the policy's `regression`"
             )
             return _replace_item(item, code="no-baseline", sentence=why, remedy=remedy, comparisons=comparisons)
         return _replace_item(item, notes=(*item.notes, f"{why}; only its own limits were checked"), comparisons=comparisons)
