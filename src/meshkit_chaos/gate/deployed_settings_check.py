@@ -23,6 +23,7 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 from meshkit_chaos.text_formatting import format_list
 
 
@@ -96,7 +97,7 @@ def _describe_other_file(
 
 def _file_differences(own: EnvironmentDescription, other: EnvironmentDescription) -> tuple[str, ...]:
     """Return how two files of one commit differ. In another directory, the same text can name other files."""
-    elsewhere = own.kind != "simulated" and Path(own.path).parent != Path(os.path.normpath(other.path)).parent
+    elsewhere = not is_virtual(own) and Path(own.path).parent != Path(os.path.normpath(other.path)).parent
     return changed_settings(own, other) or ("the directory that its paths start from",) * elsewhere
 
 

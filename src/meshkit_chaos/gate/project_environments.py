@@ -13,6 +13,7 @@ from meshkit_chaos.gate.policy_data_model import ListedEnvironment, ProjectEnvir
 from meshkit_chaos.git import git_output, read_committed_file
 from meshkit_chaos.project.loader import load_project
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings, is_file_name
+from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 
 
 def list_environments(project: ProjectSettings) -> ProjectEnvironments:
@@ -96,7 +97,7 @@ class ProjectVersions:
         )
         if (reviewed := reviewed or own) is None:
             return entry
-        simulated = reviewed.kind == "simulated"
+        simulated = is_virtual(reviewed)
         return structs.replace(entry, classes=(reviewed.class_name, (current or reviewed).class_name), simulated=simulated)
 
     def _was_inherited(self, path: str, commit: str) -> bool:
