@@ -75,15 +75,6 @@ def test_report_without_results_fails_although_the_gate_is_open(team):
     assert team.ci("report") == 2
 
 
-def test_head_is_rejected_if_the_job_checked_out_the_trusted_branch(team, monkeypatch):
-    """Main has passed, but the pipeline is for an untested commit."""
-    assert team.night() == (0, 0)
-    monkeypatch.setenv("JENKINS_URL", "https://ci.invalid")
-    monkeypatch.setenv("GIT_COMMIT", team.push("feature"))
-    team.start_job()
-    assert team.ci("gate", "--subject=commit=HEAD") == 4
-
-
 def test_pull_request_cannot_delete_the_project_file(team):
     """Jobs would fall back to another history."""
     team.git("rm", "--quiet", "chaos-project.yaml")

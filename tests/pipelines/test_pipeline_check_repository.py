@@ -478,6 +478,14 @@ def test_history_secret_in_a_scenario_job(check, name):
     assert "warning MP123" in summary(check())
 
 
+def test_call_of_a_missing_generated_action(check):
+    """The project file shows where the repository's root is."""
+    write_pipelines()
+    write({PROJECT: "version: 1\n"})
+    edit(RELEASE, r"\Z", "      - uses: ./.github/actions/chaos-gone\n")
+    assert summary(one for one in check() if "chaos-gone" in one["message"]) == ["warning MP132"]
+
+
 def test_channel_secret_in_a_scenario_job(check, platform):
     """A secret of the routes file must not reach `ci run`, even through the workflow's variables."""
     if platform == "github":
@@ -513,7 +521,6 @@ CHECKOUT = f"steps:\n      - {{uses: 'actions/checkout@{'a' * 40}', with: {{ref:
         (RELEASE, "if: (.*?) && (.*)", r"if: ${{ \1 }} && \2", ["error MP104"]),
         (RELEASE, "if: (.*)", r"if: >-\n      ${{ \1 }}", []),
         (RELEASE, "if: (.*)", r"if: |\n      \1", []),
-        (RELEASE, r"\Z", "      - uses: ./.github/actions/chaos-gone\n", ["warning MP132"]),
         (RELEASE, "==(.*)==", r"!=\1!=", ["error MP104"]),
         (RELEASE, "'true'", "'true' && (inputs.a || inputs.b == ') || (')", []),
         (

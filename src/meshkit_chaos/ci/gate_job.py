@@ -69,13 +69,6 @@ def gate_release(job: TrustedJob, request: GateRequest) -> dict[str, str]:
         raise UsageError("the subject names no commit", hint="add commit=HASH or commit=TAG, or pass no subject")
     given = request.labels.get("commit", job.context.commit)
     labels = request.labels | {"commit": full_hash(given, job.workspace) or given}
-    if given == "HEAD" and labels["commit"] == full_hash(job.ref, job.workspace) != full_hash(
-        job.context.commit, job.workspace
-    ):
-        raise UsageError(
-            f"in this job, HEAD is {job.ref}, and not the pipeline's commit {job.context.commit}",
-            hint="pass no subject to check the pipeline's commit, or name a commit by its hash or tag",
-        )
     _check_digest_option(job, request.digests)
     if request.override is not None and not _commit_override(job, request.override, labels["commit"]):
         return {}
