@@ -202,6 +202,11 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **options:
     own = {name: tuple(filter(None, value)) if isinstance(value, tuple) else value for name, value in own.items()}
     if kept := _format_options({name: value for name, value in own.items() if name not in given}):
         logger.info(f"keeping the options of the existing pipelines: {kept}")
+    if own.get("install") and "install" not in given and not has_options_header(folder, ci):
+        logger.warning(
+            "warning: the existing pipelines are from a version without the `ci` commands; every job will fail if their "
+            "install command still installs that version, so pass --install with the new version"
+        )
     own["command"] = f"meshkit-chaos pipelines init {platform} {_format_options(own)}".rstrip()
     settings = build_settings(ci, parse_project(folder / PROJECT_FILE, project_text.encode()), own)
     texts = render_pipeline_files(platform, settings)
