@@ -65,7 +65,16 @@ def describe_missing(project: ProjectJobs, results: Sequence[PastScenario], miss
             names["cluster" if job.cluster else "environment"].append(place)
         else:
             names["scenario file"].append(f"{job.file} in {place or 'its own environment'}")
+    if not any(names.values()):
+        names["scenario"] = _find_missing_scenarios(project, results)
     return " or ".join(f"{noun} {format_list(dict.fromkeys(found))}" for noun, found in names.items() if found)
+
+
+def _find_missing_scenarios(project: ProjectJobs, results: Sequence[PastScenario]) -> list[str]:
+    """Return the project's nightly scenarios that a nightly run left out of a file."""
+    files = {project.job_of(one).file for one in results if one.subject.get("trigger") == "nightly"}
+    ran = {name for one in results for name in (one.scenario, one.was)}
+    return sorted({name for file in files for name in project.scenarios.get(file, ())} - ran)
 
 
 def _find_missing_shards(project: ProjectJobs, results: Sequence[PastScenario]) -> Iterator[str]:

@@ -82,6 +82,10 @@ class NightResults:
         """The jobs that should have run, and have no result so far."""
         return find_missing_jobs(self.jobs, self.results, self.earlier)
 
+    def place_of(self, result: PastScenario) -> str:
+        """Return a result's cluster, or its environment if the project lists several, or an empty string."""
+        return cluster_of(result) or (self.jobs.job_of(result).environment if len(self.jobs.environments) > 1 else "")
+
     @property
     def dirty(self) -> tuple[PastScenario, ...]:
         """The nightly run's scenario results that left their environment dirty (not restored after the faults)."""
@@ -161,7 +165,7 @@ def _build_sections(night: NightResults, previous: PreviousNight) -> Iterable[Se
         (
             "left dirty",
             [
-                Point(text=f"{one.scenario}{_format_clusters([one])}: {one.environment_class}", tone="bad")
+                Point(text=f"{one.scenario}{_format_places([one], night)}: {one.environment_class}", tone="bad")
                 for one in night.dirty
             ],
         ),
@@ -182,32 +186,30 @@ def _group_by_causes(results: Iterable[PastScenario]) -> list[list[PastScenario]
     return list(groups.values())
 
 
-def _format_clusters(results: Sequence[PastScenario]) -> str:
-    """Return " in A and B" for the clusters of these results, or "" if they have none."""
-    clusters = sorted(set(map(cluster_of, results)) - {""})
-    return f" in {format_list(clusters)}" if clusters else ""
+def _format_places(results: Sequence[PastScenario], night: NightResults) -> str:
+    """Return " in A and B" for the clusters or environments of these results, or "" if there is only one place."""
+    places = sorted(set(map(night.place_of, results)) - {""})
+    return f" in {format_list(places)}" if places else ""
 
 
-def _format_partial_clusters(results: Sequence[PastScenario]) -> str:
-    """Return ", at least in A and B" for these results' clusters. Only a few results were read, so there may be more."""
-    return f", at least{where}" if (where := _format_clusters(results)) else ""
-
-
-def _previous_verdict(previous: PreviousNight, scenario: str) -> VerdictName | None:
-    """Return a scenario's verdict in the previous nightly run, or None if it is unknown."""
-    return combine_verdicts(one.verdict for one in previous[scenario]) if scenario in previous else None
+def _describe_previous_night(results: Sequence[PastScenario], night: NightResults, previous: PreviousNight) -> str:
+    """Return a suffix with the scenario's previous verdict. A pass counts only in the places of these results."""
+    earlier = previous.get(results[0].scenario, ())
+    if not earlier:
+        return ""
+    verdict = combine_verdicts(one.verdict for one in earlier)
+    if verdict == "pass":
+        tested = {night.place_of(one) for one in earlier}
+        return " (previous nightly run: pass)" if tested.issuperset(map(night.place_of, results)) else ""
+    where = _format_places([one for one in earlier if one.verdict == verdict], night)
+    # Only a few results were read, so there may be more places.
+    return f" (previous nightly run: {VERDICT_LABELS[verdict].lower()}{where and f', at least{where}'})"
 
 
 def _failure_point(results: Sequence[PastScenario], night: NightResults, previous: PreviousNight) -> Point:
     """Return the nightly summary's bullet point for results with the same failure, noting the previous run's verdict."""
     result = results[0]
-    last_verdict = _previous_verdict(previous, result.scenario)
-    last_results = [other for other in previous.get(result.scenario, ()) if other.verdict == last_verdict != "pass"]
-    note = (
-        ""
-        if last_verdict is None
-        else f" (previous nightly run: {VERDICT_LABELS[last_verdict].lower()}{_format_partial_clusters(last_results)})"
-    )
+    note = _describe_previous_night(results, night, previous)
     later = find_later_pass(result, [other for other in night.valid_results if other.scenario == result.scenario])
     note += f"; the same build passed on {format_utc_minute(later.at)}" if later else ""
     if len({one.subject.get("commit") for one in night.invocations}) > 1 and (commit := result.subject.get("commit")):
@@ -215,7 +217,7 @@ def _failure_point(results: Sequence[PastScenario], night: NightResults, previou
     causes = causes_of(result)
     text = "; ".join(dict.fromkeys(describe_failure(result, cause) for cause in causes))
     return Point(
-        text=clip_line(f"{result.scenario}{_format_clusters(results)}: {text}{note}"), tone=VERDICT_TONES[result.verdict]
+        text=clip_line(f"{result.scenario}{_format_places(results, night)}: {text}{note}"), tone=VERDICT_TONES[result.verdict]
     )
 
 

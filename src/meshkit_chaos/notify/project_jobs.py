@@ -30,6 +30,8 @@ class ProjectJobs:
     """The lists in a project file. ``files`` maps each scenario file that runs nightly to the environment that it names."""
 
     files: Mapping[str, str] = field(default_factory=dict)
+    scenarios: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """By file, the ids of the scenarios that run nightly."""
     environments: tuple[str, ...] = ()
     clusters: tuple[str, ...] = ()
     cluster_files: Mapping[str, str] = field(default_factory=dict)

@@ -37,16 +37,19 @@ def load_project_jobs(commit: str) -> ProjectJobs:
 def _list_jobs(project: ProjectSettings, ref: str | None) -> ProjectJobs:
     """Return a project's jobs. A listed file that does not load still counts, because its results are missing."""
     files: dict[str, str] = {}
+    scenarios: dict[str, frozenset[str]] = {}
     for name in map(posixpath.normpath, project.scenarios):
         data = _read(project.folder, name, ref)
         loaded = load_scenarios(data, path=name).value if data else None
         if loaded is None:
             if data or project.scenarios != (SCENARIOS,):
                 files[name] = ""
-        elif select_scenarios(loaded.scenarios, patterns=(), tags=project.tags):
+        elif selected := select_scenarios(loaded.scenarios, patterns=(), tags=project.tags):
+            scenarios[name] = frozenset(one.id for one in selected)
             files[name] = posixpath.join(posixpath.dirname(name), loaded.environment) if loaded.environment else ""
     return ProjectJobs(
         files=files,
+        scenarios=scenarios,
         environments=tuple(map(posixpath.normpath, project.environments)),
         clusters=tuple(one.id for one in project.clusters),
         cluster_files={
