@@ -56,6 +56,26 @@ def test_only_a_change_to_a_named_file_changes_the_digest(tmp_path, monkeypatch)
         assert {name for name, commit in edits.items() if named_files_digest(environment, commit) != before} == named, command
 
 
+def test_the_files_of_a_launcher_need_no_suffix(tmp_path, monkeypatch):
+    """Sourced scripts, globs and variables are followed. A command's name does not select a file somewhere else."""
+    start_repository(tmp_path, monkeypatch)
+    named = {
+        "chaos/ctl.sh": '#!/usr/bin/env sh\n. ./.env\nread d <conf/delay\ncat flags "$d"/../VERSION\nexec etcd "nodes/$1.conf"',
+        "chaos/.env": ". ./.env; source lib/more",
+        "lib/more": 'cat extra.d/* "${FILE:-conf/default}" > "$out.log"',
+    } | {name: name for name in ("conf/delay", "conf/default", "chaos/flags", "VERSION", "nodes/a.conf", "extra.d/a")}
+    others = {name: name for name in ("docs/etcd", "docs/delay", "docs/env", "docs/a.conf", "chaos/notes", "etcd/a", "a.log")}
+    for name, text in (named | others).items():
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).write_text(text)
+    environment = environment_with("DIR/ctl.sh")
+    digest = named_files_digest(environment, commit_and_push())
+    for name, text in (named | others).items():
+        Path(name).write_text(f"{text}\n# edited")
+        before, digest = digest, named_files_digest(environment, commit_and_push())
+        assert (digest != before) == (name in named), name
+
+
 def test_a_run_records_the_digest(tmp_path, monkeypatch):
     """The digest outlives the commit, which a clone lacks once its branch is deleted."""
     commit = start_repository(tmp_path, monkeypatch)

@@ -7,7 +7,7 @@ import json
 import os
 import posixpath
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from itertools import pairwise
 from pathlib import Path
@@ -30,6 +30,9 @@ _OWN_PROGRAM: Final = re.compile(r"(?!/usr/|/bin/).*/(node|beam|bun|mono)\d*")
 _CODE_SUFFIXES: Final = (".js", ".mjs", ".cjs", ".ts", ".exe", ".dll")
 _COMMENT_LINE: Final = re.compile(r"(?m)^\s*#(?!!).*")
 _SCRIPT_WORD: Final = re.compile(r"[\w./-]+")
+_PATH_WORD: Final = re.compile(r"[\w./*][\w./*-]*")
+_SHELL_VARIABLE: Final = re.compile(r"\$\w+|\$\{\w+\}")
+_SOURCING: Final = re.compile(r"(^|[\s;&])(\.|source|sh|bash)\s")
 _VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
 _JOINED: Final = re.compile(r"\$\{joined\.([^}]+)\}")
 _PORT: Final = re.compile(r"\$\{[^}]*\.port\.[^}]+\}")
@@ -100,7 +103,7 @@ def named_files_digest(environment: EnvironmentDescription, revision: str) -> st
     return hashlib.sha256(b"\n".join(sorted(objects))).hexdigest()
 
 
-def _find_named_paths(environment: EnvironmentDescription, tracked: Collection[str], top: Path, tree: str) -> Iterator[str]:
+def _find_named_paths(environment: EnvironmentDescription, tracked: Mapping[str, str], top: Path, tree: str) -> Iterator[str]:
     """Yield the paths, from the repository's root ``top``, of the files and directories that members may read."""
     folder = os.path.relpath(Path(environment.path).parent.resolve(), top)
     for word in _words_in_settings(environment):
@@ -109,13 +112,33 @@ def _find_named_paths(environment: EnvironmentDescription, tracked: Collection[s
             yield from (path for path in tracked if fnmatchcase(path, pattern)) if "*" in pattern else (pattern,)
         elif word.startswith("/") and not word.startswith("//"):  # the runner's checkout is not the gate's
             yield from match_by_ending(_PLACEHOLDER.sub("*", word), tracked)
-    for launcher in _launcher_paths(environment, folder):
-        yield launcher
-        script = read_committed_file(top, tree, launcher) or b""
-        for word in _script_words(script.decode(errors="replace")) if script.startswith(b"#!") else ():
-            if "." in (name := posixpath.basename(word)).strip("."):
-                found, beside = match_by_ending(word, tracked), posixpath.join(posixpath.dirname(launcher), name)
-                yield from (beside,) if beside in found else found
+    files = [path for path, entry in tracked.items() if not entry.startswith("040000")]
+    pending = [(path, False) for path in _launcher_paths(environment, folder)]
+    for path, is_sourced in pending:  # the list grows, because a script may start or source another one
+        yield path
+        script = read_committed_file(top, tree, path) or b""
+        if is_sourced or script.startswith(b"#!"):
+            pending += sorted(set(_find_script_inputs(path, script.decode(errors="replace"), files)).difference(pending))
+
+
+def _find_script_inputs(path: str, script: str, files: Collection[str]) -> Iterator[tuple[str, bool]]:
+    """Yield each tracked file that a script names, and whether the script sources it."""
+    for line in _COMMENT_LINE.sub("", script).replace("\\\n", " ").splitlines():
+        if line.startswith("#!"):
+            continue
+        for word in _PATH_WORD.findall(_SHELL_VARIABLE.sub("*", line.replace('"', ""))):
+            directory, name = posixpath.split(word)
+            beside = posixpath.join(posixpath.dirname(path), name)
+            if "." in name.rstrip(".") and "*" not in name:
+                found = match_by_ending(word, files)
+                found = [beside] if beside in found else found
+            elif posixpath.basename(directory).strip("*."):  # without a suffix, the name alone could be that of any command
+                ending = f"*/{posixpath.basename(directory)}/{name}"
+                found = match_by_ending(word, [one for one in files if fnmatchcase(f"/{one}", ending)])
+            else:
+                near = (beside, name, posixpath.normpath(posixpath.join(posixpath.dirname(path), word.lstrip("*/"))))
+                found = [one for one in files if not name.startswith("*") and any(fnmatchcase(one, other) for other in near)]
+            yield from ((one, bool(_SOURCING.search(line))) for one in found)
 
 
 def match_by_ending(pattern: str, tracked: Collection[str]) -> list[str]:
