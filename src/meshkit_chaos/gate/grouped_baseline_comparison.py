@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from math import comb
 from typing import TypeVar
 
@@ -27,33 +28,37 @@ from meshkit_chaos.text_formatting import format_count, format_duration
 _Group = TypeVar("_Group")
 
 
-def describe_missing_runs(comparisons: Sequence[Comparison], build_results: Sequence[PastScenario], rules: Regression) -> str:
-    """Describe how many more runs of the build, or of the baseline, are needed to detect a regression.
+class Shortfall(Struct, frozen=True):
+    """Results of the build that are too few to compare. ``runs``: how many more would be enough, or 0 if no number would."""
+
+    sentence: str
+    results: tuple[PastScenario, ...]
+    runs: int = 0
+
+
+def _find_shortfall(
+    comparisons: Sequence[Comparison], results: Sequence[PastScenario], rules: Regression, prefix: str
+) -> Shortfall:
+    """Work out how many more runs of the build, or of the baseline, are needed to detect a regression.
 
     ``comparisons`` are of one objective, and all of them are underpowered.
     """
     if not comparisons:
-        windows = " or ".join(format_duration(window) for window in distinct_windows(build_results) if window > 0)
+        windows = " or ".join(format_duration(window) for window in distinct_windows(results) if window > 0)
         same_window = f" with the same injection window of {windows}" if windows else ""
-        return f"no earlier release has {format_count(rules.baseline.at_least, 'run')} of this scenario{same_window}"
-    new = sum(len(one.runs) for one in build_results)
+        runs = format_count(rules.baseline.at_least, "run")
+        return Shortfall(f"{prefix}no earlier release has {runs} of this scenario{same_window}", tuple(results))
     best = max(comparisons, key=lambda one: one.old)
-    old_needed = next(
-        (count for count in range(best.old, MAX_BASELINE_RUNS + 1) if _can_detect_regression(best.level, count, new, rules)),
-        None,
-    )
-    if old_needed is not None:
-        return f"{best.release} has {format_count(best.old, 'run')}, and {old_needed} are needed"
-    new_needed = next(
-        (count for count in range(new, MAX_BASELINE_RUNS + 1) if _can_detect_regression(best.level, best.old, count, rules)),
-        None,
-    )
-    needed = (
-        f", and {new_needed} are needed"
-        if new_needed is not None
-        else ", and no number of runs is enough with so few baseline runs"
-    )
-    return f"this build has {format_count(new, 'run')}{needed}"
+    more = range(1, MAX_BASELINE_RUNS)
+    of_build = next((count for count in more if _can_detect_regression(best.level, best.old, best.new + count, rules)), 0)
+    more = range(1, MAX_BASELINE_RUNS + 1 - best.old)
+    of_old = next((count for count in more if _can_detect_regression(best.level, best.old + count, best.new, rules)), 0)
+    if of_old:
+        sentence = f"{best.release} has {format_count(best.old, 'run')}, and {best.old + of_old} are needed"
+    else:
+        needed = f"{best.new + of_build} are needed" if of_build else "no number of runs is enough with so few baseline runs"
+        sentence = f"this build has {format_count(best.new, 'run')}, and {needed}"
+    return Shortfall(prefix + sentence, tuple(results), of_build)
 
 
 def _can_detect_regression(level: float, old_runs: int, new_runs: int, rules: Regression) -> bool:
@@ -70,12 +75,12 @@ def _can_detect_regression(level: float, old_runs: int, new_runs: int, rules: Re
 class ComparedObjective(Struct, frozen=True, kw_only=True):
     """The statistical comparisons of one objective between the build under test and earlier releases.
 
-    ``lacks``: why an environment class that the pass relies on cannot be compared. ``pooled``: the clusters that have too few
-    runs to be compared separately.
+    ``shortfalls``: the required comparisons that lack runs. ``pooled``: the clusters or environments that have too few runs to
+    be compared separately.
     """
 
     comparisons: tuple[Comparison, ...]
-    lacks: str
+    shortfalls: tuple[Shortfall, ...]
     pooled: tuple[str, ...]
 
 
@@ -98,7 +103,7 @@ def compare_objective(
         lambda new: _compare_by_window(case, objective, new=new, earlier=earlier, rules=share, prefix=""),
     )
     found: list[Comparison] = []
-    lacks = ""
+    shortfalls = []
     for environment_class in classes:
         new = _filter_by_class(case.own, environment_class)
         where = f"{environment_class}: " if len(classes) > 1 else ""
@@ -106,24 +111,23 @@ def compare_objective(
             case, objective, new=new, earlier=earlier, rules=_split_false_alarms(rules, methods * parts), prefix=where
         )
         if environment_class in needed and _all_underpowered(together):
-            lacks = lacks or where + describe_missing_runs(together, new, rules)
+            shortfalls.append(_find_shortfall(together, new, rules, where))
         found += together
-    alone = {
-        name: _compare_by_window(
-            case,
-            objective,
-            new=_filter_by_class(places[name], places[name][0].environment_class),
-            earlier=past.get(name, ()),
-            rules=_split_false_alarms(rules, methods * len(separate)),
-            prefix=f"cluster {name}: " if case.requirement.clusters else f"{name}: ",
-        )
-        for name in separate
-    }
-    ranked = sorted((one for ones in alone.values() for one in ones), key=lambda one: one.p)
+    alone: list[Comparison] = []
+    pooled = []
+    for name in separate:
+        new = _filter_by_class(places[name], places[name][0].environment_class)
+        where = f"cluster {name}: " if case.requirement.clusters else f"{name}: "
+        compare = partial(_compare_by_window, case, objective, new=new, earlier=past.get(name, ()), prefix=where)
+        own = compare(rules=_split_false_alarms(rules, methods * len(separate)))
+        alone += own
+        if _all_underpowered(own):
+            pooled.append(name)
+            if any(one.worse for one in compare(rules=rules)):  # it would be a regression if this were the only place
+                shortfalls.append(_find_shortfall(own, new, rules, f"{where}the runs look worse, but "))
+    ranked = sorted(alone, key=lambda one: one.p)
     found += [one for one in ranked if one.worse] or ranked[:1]
-    return ComparedObjective(
-        comparisons=tuple(found), lacks=lacks, pooled=tuple(one for one in separate if _all_underpowered(alone[one]))
-    )
+    return ComparedObjective(comparisons=tuple(found), shortfalls=tuple(shortfalls), pooled=tuple(pooled))
 
 
 def _group_by_place(case: RequiredScenario, results: Sequence[PastScenario]) -> dict[str, list[PastScenario]]:
@@ -159,7 +163,7 @@ def _compare_by_window(
 
     def compare(window: int, parts: int) -> tuple[Comparison, ...]:
         """Compare the runs of one window, as one of ``parts`` tests."""
-        sample = candidate_sample(filter_by_window(new, window), objective, failures_count_as_times=objective in case.waivers)
+        sample = candidate_sample(filter_by_window(new, window), objective, failures_accepted=objective in case.waivers)
         before = group_releases(filter_by_window(old, window), rules.baseline)
         return compare_with_releases(objective, new=sample, earlier=before, rules=_split_false_alarms(rules, parts))
 

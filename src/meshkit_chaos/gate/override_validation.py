@@ -197,17 +197,15 @@ def check_raised_limit(
     return _check_accepted_time(entry, (one for one in seen if one is not None and one.hi is not None))
 
 
-def covers_all_times(entry: Override, results: Iterable[PastScenario]) -> bool:
-    """Return whether every run's recovery time is within the time that a gate override accepts.
+def covers_passing_times(entry: Override, results: Iterable[PastScenario]) -> bool:
+    """Return whether the recovery time of every passing run is within the time that a gate override accepts.
 
     If so, the override also excuses a slowdown relative to earlier releases.
     """
-    with_objective = (result for result in results if entry.objective in result.objectives)  # others had another id for it
-    seen = [(run, find_objective(run, entry.objective)) for result in with_objective for run in result.runs]
+    seen = (find_objective(run, entry.objective) for result in results for run in result.runs)
+    timed = [one for one in seen if one is not None and one.verdict == "pass" and one.lo is not None]
     limit = entry.accept.within
-    return limit is not None and all(
-        one is not None and one.hi is not None and one.hi <= limit.ns and completed_cleanly(run) for run, one in seen
-    )
+    return limit is not None and bool(timed) and all(one.hi is not None and one.hi <= limit.ns for one in timed)
 
 
 def accepts_failed_nights(entry: Override, failed: Sequence[PastScenario], limit: FailureLimit | None) -> bool:

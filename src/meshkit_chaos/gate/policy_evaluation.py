@@ -40,7 +40,7 @@ from meshkit_chaos.gate.override_validation import (
     check_override,
     check_raised_limit,
     check_results_accepted,
-    covers_all_times,
+    covers_passing_times,
     describe_approver_proof,
 )
 from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
@@ -163,6 +163,7 @@ class _OverrideTracker:
         waivers: dict[str, Override] = {}
         standby: dict[str, Override] = {}
         usable: list[Override] = []
+        covering: dict[str, Override] = {}
         for entry in self.file.entries:
             if entry.scenario not in (case.scenario, *case.merged_ids) or not self._is_relevant(entry, case):
                 continue
@@ -171,6 +172,8 @@ class _OverrideTracker:
             why = why or check_raised_limit(entry, case.own, case.relaxed) or check_remaining_allowance(entry, case, policy)
             if not general and (why is None or why.code != "beyond"):
                 usable.append(entry)
+            if not general and covers_passing_times(entry, case.own):
+                covering.setdefault(entry.objective, entry)
             if entry.objective in waivers:
                 continue
             if why is None:
@@ -179,9 +182,11 @@ class _OverrideTracker:
                 continue
             if why.code == "unused":
                 why = check_raised_limit(entry, case.own, case.relaxed) or why
-            if why.code == "unused" and covers_all_times(entry, case.own):
+            if why.code == "unused" and covers_passing_times(entry, case.own):
                 standby.setdefault(entry.objective, entry)
             self.refused.setdefault(entry.id, why)
+        # An accepted number of failures says nothing about the times of the other runs.
+        standby |= {name: covering[name] for name, one in waivers.items() if one.accept.within is None and name in covering}
         case = replace(case, waivers=waivers)
         failed, _ = find_failed_nights(case, policy)
         limit = effective_failure_limit(case)

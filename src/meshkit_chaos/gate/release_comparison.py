@@ -39,6 +39,8 @@ class ObjectiveSample(Struct, frozen=True, kw_only=True):
     runs: int
     failures: int
     times: tuple[TimeInterval, ...]
+    accepted: int = 0
+    """The failed runs that an override accepts. They are no slowdown themselves, but must not hide one in the other runs."""
 
 
 class BaselineRelease(Struct, frozen=True):
@@ -102,11 +104,10 @@ def baseline_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
     return ObjectiveSample(runs=len(seen), failures=sum(one.verdict == "fail" for one in seen), times=times)
 
 
-def candidate_sample(results: Iterable[PastScenario], objective: str, *, failures_count_as_times: bool) -> ObjectiveSample:
+def candidate_sample(results: Iterable[PastScenario], objective: str, *, failures_accepted: bool) -> ObjectiveSample:
     """Count one objective's runs and failures in the build under test, and collect its recovery times for comparison.
 
-    An undecided run counts as the worst possible time, so that losing evidence never helps. Set ``failures_count_as_times`` if
-    an override accepts the failures, because nothing else would then notice how long they took.
+    An undecided run counts as the worst possible time, so that losing evidence never helps.
     """
     seen = [find_objective(run, objective) for result in results for run in result.runs]
     times: list[TimeInterval] = []
@@ -115,10 +116,9 @@ def candidate_sample(results: Iterable[PastScenario], objective: str, *, failure
             times.append(WORST_TIME)
         elif outcome.verdict == "pass" and outcome.lo is not None:
             times.append(TimeInterval(outcome.lo, outcome.hi))
-        elif outcome.verdict == "fail" and failures_count_as_times:
-            times.append(WORST_TIME)
+    accepted = sum(outcome is not None and outcome.verdict == "fail" for outcome in seen) if failures_accepted else 0
     failures = sum(outcome is None or outcome.verdict != "pass" for outcome in seen)
-    return ObjectiveSample(runs=len(seen), failures=failures, times=tuple(times))
+    return ObjectiveSample(runs=len(seen), failures=failures, times=tuple(times), accepted=accepted)
 
 
 def find_objective(run: PastRun, name: str) -> PastObjective | None:
@@ -158,7 +158,8 @@ def _compare_times(
     objective: str, release: str, *, old: ObjectiveSample, new: ObjectiveSample, level: float, rules: Regression
 ) -> Comparison:
     """Test with the rank test whether an objective's times are longer than in one earlier release."""
-    test = rank_test(old.times, new.times)
+    ranked = (*new.times, *[WORST_TIME] * new.accepted)
+    test = rank_test(old.times, ranked)
     before, after = interval_median(old.times, upper=True), interval_median(new.times, upper=False)
     is_large = after > before * (1 + rules.effect.value)
     return Comparison(
@@ -166,11 +167,11 @@ def _compare_times(
         kind="time",
         release=release,
         old=len(old.times),
-        new=len(new.times),
+        new=len(ranked),
         p=test.p,
         level=level,
         least=test.least,
-        power=rank_power(level, old_runs=len(old.times), new_runs=len(new.times), slower=rules.alternative.slower.value),
+        power=rank_power(level, old_runs=len(old.times), new_runs=len(ranked), slower=rules.alternative.slower.value),
         worse=test.p <= level and is_large,
         sentence=f"median at least {_format_lower_bound(after)}; at most {_format_upper_bound(before)} in {release}; "
         f"{_describe_slower_pairs(old, new)}",

@@ -18,7 +18,7 @@ from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.gate.usual_run_options import usual_options
-from meshkit_chaos.history.data_model import PastScenario, RunContext
+from meshkit_chaos.history.data_model import PastRun, PastScenario, RunContext
 from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.slo import Duration
@@ -98,6 +98,12 @@ def _within_option(ns: int) -> str:
 def nights_override_command(case: RequiredScenario, objectives: Sequence[str], nights: int) -> str:
     """Return the ``gate override`` command that accepts a number of failed nightly runs for these objectives."""
     return _format_override_command(case, objectives, f"--failing-runs {nights}")
+
+
+def invalidate_commands(runs: Iterable[PastRun], reason: str = "") -> list[str]:
+    """Return the commands that mark these runs as invalid."""
+    quoted = shlex.quote(reason) if reason else "…"
+    return [f"meshkit-chaos history invalidate {run.run} --reason {quoted}" for run in runs if not run.invalidated]
 
 
 def spread_rerun_command(case: RequiredScenario, repeats: int, window_ns: int, *, cluster: str) -> str:
@@ -271,9 +277,7 @@ def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
 def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: str, runs: int) -> str:
     """Build the ``meshkit-chaos run`` command for a required scenario, with its repeats and subject labels."""
     context, defined = _rerun_context(case, cluster), case.defined
-    # A scenario stops after this many passes, and fewer would be less strict.
-    planned = defined.scenario.repeats.up_to - defined.scenario.repeats.fail_at + 1 if defined is not None else 1
-    if not extra and (runs := runs or case.requirement.runs) > planned:
+    if not extra and (runs := runs or case.requirement.runs) > case.planned_runs:  # fewer would be less strict
         extra = ("--repeat", str(runs))
     if case.option_window and "--spread" not in extra:
         extra = (*extra, "--spread", str(Duration(case.option_window)))

@@ -28,7 +28,7 @@ class RequiredScenario:
     """A scenario that the release gate requires a build to pass, with all the results and overrides that bear on it.
 
     ``own``: the build's results, newest first. ``waivers``: by objective, the overrides that accept a result that did not pass.
-    ``standby``: the overrides for objectives that passed, which may accept that they are slower than in earlier releases.
+    ``standby``: the overrides that cover the times of the passing runs, and so accept that those are slower than before.
     ``attributed``: failures that count in addition to the build's own results. ``nightly_overrides``: the overrides that accept
     the number of failed nightly runs. ``branch``: the build's protected branch, if known. ``renewed``: the objectives for which
     another override on that branch needs a second approver. ``branch_remedy``: the remedy if the build's branch may not have
@@ -155,6 +155,17 @@ class RequiredScenario:
     def newest(self) -> PastScenario | None:
         """The build's newest result of this scenario, if any."""
         return self.own[0] if self.own else None
+
+    @property
+    def planned_runs(self) -> int:
+        """The number of passing runs after which the scenario's ``repeats`` setting stops."""
+        return self.defined.scenario.repeats.up_to - self.defined.scenario.repeats.fail_at + 1 if self.defined else 1
+
+    @property
+    def required_runs(self) -> int:
+        """The number of runs that must pass or be accepted. They make up for the repeats that a failure cut short."""
+        cut_short = any(was_cut_short(one, name) for one in self.own for name in self.counted_objectives(one))
+        return max(self.requirement.runs, self.planned_runs if cut_short else 1)
 
     def can_accept(self, run: PastRun) -> bool:
         """Return whether an override can accept a run's failure.
@@ -293,9 +304,17 @@ def make_item(
     )
 
 
+def was_cut_short(result: PastScenario, objective: str) -> bool:
+    """Return whether an objective was passing, and is undecided only because another one's failure ended the repeats."""
+    if result.verdict != "fail" or result.objectives.get(objective) != "inconclusive":
+        return False
+    verdicts = [one.verdict for run in result.runs for one in run.objectives if one.name == objective]
+    return "pass" in verdicts and "fail" not in verdicts
+
+
 def is_fully_waived(case: RequiredScenario, result: PastScenario) -> bool:
     """Return whether a result did not pass only because of objectives that overrides accept."""
-    bad = [name for name, verdict in result.objectives.items() if verdict != "pass"]
+    bad = [name for name, verdict in result.objectives.items() if verdict != "pass" and not was_cut_short(result, name)]
     return bool(bad) and bool(result.runs) and all(name in case.waivers for name in bad) and all(map(is_waivable, result.runs))
 
 
@@ -331,7 +350,8 @@ def meets_requirement(case: RequiredScenario, result: PastScenario) -> bool:
 
 def _is_objective_met(case: RequiredScenario, result: PastScenario, name: str) -> bool:
     """Return whether an objective passed in a result, or is accepted by an override."""
-    return result.objectives.get(name) == "pass" or (name in result.objectives and name in case.waivers)
+    passed = result.objectives.get(name) == "pass" or was_cut_short(result, name)
+    return passed or (name in result.objectives and name in case.waivers)
 
 
 def passed_without_override(case: RequiredScenario, result: PastScenario) -> bool:

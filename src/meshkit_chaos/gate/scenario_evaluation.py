@@ -18,18 +18,18 @@ from msgspec import structs
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.errors import BUILD_FAILED
-from meshkit_chaos.gate.decision_data_model import Comparison, Item, ItemCode, Sighting
+from meshkit_chaos.gate.decision_data_model import Item, ItemCode, Sighting
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE, Evidence
 from meshkit_chaos.gate.failure_streak_bounds import find_streak_bounds
-from meshkit_chaos.gate.grouped_baseline_comparison import ComparedObjective, compare_objective
 from meshkit_chaos.gate.nightly_failure_limit_check import apply_nightly_overrides, check_failure_rate
-from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.override_validation import find_runs_to_accept, has_late_measurement
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.release_comparison import find_objective, group_releases
+from meshkit_chaos.gate.regression_check import check_regression
+from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.remedy_commands import (
     earlier_time_notes,
     further_run_commands,
+    invalidate_commands,
     override_commands,
     rerun_command,
     restore_and_run_command,
@@ -48,11 +48,10 @@ from meshkit_chaos.gate.required_scenario_pass_rules import (
     passed_without_override,
 )
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
-from meshkit_chaos.gate.scenario_selection import explicit_scenarios, group_by_file, in_required_class, is_simulated_result
+from meshkit_chaos.gate.scenario_selection import explicit_scenarios, group_by_file, is_simulated_result
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario, find_relaxations
 from meshkit_chaos.gate.separate_environments import split_by_environment
 from meshkit_chaos.history.data_model import PastRun, PastScenario
-from meshkit_chaos.history.injection_window_grouping import filter_by_window
 from meshkit_chaos.history.rerun_command_line import subject_options
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, group_by_cluster, prefix_with_cluster
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
@@ -84,7 +83,7 @@ def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy
     elif item := item or next(_check_each_file_per_cluster(case), None):
         item = _with_remaining_runs(item, case, unpassed) if item.commands else item
     else:
-        item = apply_nightly_overrides(_check_regression(case, evidence, policy), case)
+        item = apply_nightly_overrides(check_regression(_check_passed(case), case, evidence, policy), case)
     item = with_digest_steps(with_environment_step(item, case), case)
     first_bad, last_good = find_streak_bounds(replace(case, trail=trail), item.code)
     newest = case.newest
@@ -202,7 +201,7 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
                 sentence += f"; it deployed {format_list(deployed)}"
             item = _first_run_item(case, "other-subject", sentence, _RERUN_REMEDY)
             hint = "for a launcher script, pass the --digest of the program that it starts with `exec`"
-            return _replace_item(item, notes=("pass a --digest for every member" if case.subject.members else hint,))
+            return structs.replace(item, notes=("pass a --digest for every member" if case.subject.members else hint,))
         return _first_run_item(
             case, "other-subject", f"the newest result is for {tested_build}, from {format_utc_minute(last.at)}", _RERUN_REMEDY
         )
@@ -293,7 +292,7 @@ def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remed
     item = with_environment_step(item, *parts)
     if case.defined is None or case.trail or case.defined.was:
         return item
-    return _replace_item(
+    return structs.replace(
         item, notes=(f"if {case.defined.file} is not meant for releases, list only the other files in the policy's `files`",)
     )
 
@@ -326,7 +325,7 @@ def _simulated_only_item(case: RequiredScenario, simulated: tuple[PastScenario, 
     )
     if any(one.classes for one in case.listed):
         item = _first_run_item(case, item.code, item.sentence, _RERUN_REMEDY)
-    return _replace_item(item, notes=(note,), simulated=True)
+    return structs.replace(item, notes=(note,), simulated=True)
 
 
 def _check_failures(case: RequiredScenario) -> Item | None:
@@ -366,7 +365,7 @@ def _override_item(case: RequiredScenario, result: PastScenario, sentence: str, 
         return make_item(case, "failed", sentence, remedy=_FIX_REMEDY, verdict="fail")
     notes = tuple(_other_commit_notes(case, result, objectives))
     done = sum(len(one.runs) for one in case.without_weaker_runs(case.current_results) if _is_fresh(case, one))
-    if 0 < done < (needed := case.requirement.runs):  # a later run may take longer than an override written now accepts
+    if 0 < done < (needed := case.required_runs):  # a later run may take longer than an override written now accepts
         remedy = f"{_FIX_REMEDY}; or, because an override needs {needed} runs, first {_RERUN_REMEDY}{_UNTIL_ENOUGH}"
         commands = [rerun_command(case, runs=needed - done)]
     else:
@@ -376,7 +375,7 @@ def _override_item(case: RequiredScenario, result: PastScenario, sentence: str, 
             f", and release {'this commit rather than the merge commit' if case.subject.given_commit else 'these binaries'}"
         )
         notes += tuple(earlier_time_notes(case))
-    return _replace_item(make_item(case, "failed", sentence, remedy=remedy, commands=commands, verdict="fail"), notes=notes)
+    return structs.replace(make_item(case, "failed", sentence, remedy=remedy, commands=commands, verdict="fail"), notes=notes)
 
 
 def _other_commit_notes(case: RequiredScenario, result: PastScenario, objectives: list[str]) -> Iterator[str]:
@@ -518,12 +517,12 @@ def _check_age_and_run_count(case: RequiredScenario) -> Item | None:
     weaker = frozenset() if _check_strictness(case) else case.weaker  # that check comes next, and explains more
     counting = [one for one in fresh if one.invocation not in weaker]
     passed = sum(_counts_as_passed(case, run) for one in counting for run in one.runs)
-    if passed < case.requirement.runs:
+    if passed < case.required_runs:
         accepted = f" or {'was' if passed == 1 else 'were'} accepted" if case.waivers else ""
-        sentence = f"{format_count(passed, 'run')} passed{accepted}; {case.requirement.runs} are required"
+        sentence = f"{format_count(passed, 'run')} passed{accepted}; {case.required_runs} are required"
         sentence += "; earlier runs were less strict, and do not count" if len(counting) < len(fresh) else ""
         # Less strict runs stop counting once the required scenario has run.
-        command = rerun_command(case, runs=case.requirement.runs - (0 if _check_strictness(case) else passed))
+        command = rerun_command(case, runs=case.required_runs - (0 if _check_strictness(case) else passed))
         remedy = "run it more times for this build" + (_UNTIL_ENOUGH if case.waivers else "")
         return make_item(case, "too-few-runs", sentence, remedy=remedy, commands=[command], verdict="pass")
     return None
@@ -565,7 +564,7 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
     commands = [restore_and_run_command(variant, cluster) for cluster in clusters or [""]]
     item = make_item(case, "missing", sentence, remedy=_RERUN_REMEDY, commands=commands)
     note = f"if {lacking.file} is not meant for releases, list only the other files in the policy's `files`"
-    return with_environment_step(_replace_item(item, notes=(note,)), variant)
+    return with_environment_step(structs.replace(item, notes=(note,)), variant)
 
 
 def _check_each_environment(case: RequiredScenario, evidence: Evidence) -> Item | None:
@@ -578,7 +577,7 @@ def _check_each_environment(case: RequiredScenario, evidence: Evidence) -> Item 
     remedy = "; and ".join(dict.fromkeys(item.remedy for item in items))
     sentence = "; ".join(item.sentence for item in items)
     commands = tuple(dict.fromkeys(line for item in items for line in item.commands))
-    return with_environment_step(_replace_item(items[0], sentence=sentence, remedy=remedy, commands=commands), *blocked)
+    return with_environment_step(structs.replace(items[0], sentence=sentence, remedy=remedy, commands=commands), *blocked)
 
 
 def _check_environment(case: RequiredScenario, evidence: Evidence) -> Item | None:
@@ -598,9 +597,9 @@ def _check_environment(case: RequiredScenario, evidence: Evidence) -> Item | Non
         item = make_item(case, "missing", "no result for this build", remedy=_RERUN_REMEDY, commands=[command])
         if case.by_digest:
             advice = "; if that environment has binaries of its own, check the gate again with their --digest too"
-            item = _replace_item(item, sentence=item.sentence + advice)
+            item = structs.replace(item, sentence=item.sentence + advice)
     name = case.environment or (case.defined.environment if case.defined else "the scenario's own environment")
-    return item and _replace_item(item, sentence=f"{name}: {item.sentence}")
+    return item and structs.replace(item, sentence=f"{name}: {item.sentence}")
 
 
 def _check_each_file(case: RequiredScenario) -> Item | None:
@@ -614,7 +613,7 @@ def _check_each_file(case: RequiredScenario) -> Item | None:
     for file, results in group_by_file(case.own, case.variants).items():
         file_case = replace(case, own=results, defined=variants[file])
         if item := _check_newest_result(file_case) or _check_age_and_run_count(file_case):
-            return _replace_item(item, sentence=f"{file}: {item.sentence}")
+            return structs.replace(item, sentence=f"{file}: {item.sentence}")
     return None
 
 
@@ -633,7 +632,7 @@ def _check_each_file_per_cluster(case: RequiredScenario) -> Iterator[Item]:
             own = tuple(one for one in results if cluster_of(one) == cluster)
             of_file = replace(case, own=own, defined=variants[file])
             if own and (item := _check_newest_result(of_file) or _check_age_and_run_count(of_file)):
-                yield _replace_item(item, sentence=f"cluster {cluster}: {file}: {item.sentence}")
+                yield structs.replace(item, sentence=f"cluster {cluster}: {file}: {item.sentence}")
             alike = [one for one in ran if file in case.project_files or one.environment == variants[file].environment]
             if alike and all(find_relaxations(variants[file].scenario, one.scenario) for one in alike):
                 sentence = f"cluster {cluster}: {file} has a different scenario with this id, which did not run there"
@@ -654,7 +653,7 @@ def _find_clusters_without_pass(case: RequiredScenario) -> dict[str, Item]:
         if not cluster_case.own:
             commands = [restore_and_run_command(case, cluster)] if was_run_in(case, cluster) else []
             sentence = "; ".join(filter(None, ("no result for this build", case.misplaced)))
-            lacking[cluster] = _replace_item(make_item(case, "missing", sentence), commands=tuple(commands))
+            lacking[cluster] = structs.replace(make_item(case, "missing", sentence), commands=tuple(commands))
         elif item := _check_newest_result(cluster_case) or _check_age_and_run_count(cluster_case):
             lacking[cluster] = item
     return lacking
@@ -680,8 +679,7 @@ def _future_result_item(case: RequiredScenario, result: PastScenario) -> Item:
 
     Such a result stays the newest until its time arrives, however often the scenario runs, so it must be marked as invalid.
     """
-    runs = [run.run for run in result.runs if not run.invalidated]
-    commands = [f"meshkit-chaos history invalidate {run} --reason 'the clock was ahead'" for run in runs]
+    commands = invalidate_commands(result.runs, "the clock was ahead")
     remedy = "correct the clock of the machine that ran it, run it again there, and mark this result as invalid"
     sentence = (
         f"its result is dated {format_utc_minute(result.at)}, which is in the future: the runner's clock was ahead, or this "
@@ -718,7 +716,7 @@ def _check_strictness(case: RequiredScenario) -> Item | None:
     merge = "" if cannot_merge else "; or, if the less strict version is intended, merge it there first"
     remedy = f"{again}{merge}{accept}"
     item = make_item(case, "no-objective", sentence, remedy=remedy, verdict="pass")
-    return _replace_item(item, eased=tuple(one.sentence for one in relaxations), commands=(*rerun, *commands))
+    return structs.replace(item, eased=tuple(one.sentence for one in relaxations), commands=(*rerun, *commands))
 
 
 def _is_fresh(case: RequiredScenario, result: PastScenario) -> bool:
@@ -736,49 +734,15 @@ def _counts_as_passed(case: RequiredScenario, run: PastRun) -> bool:
     return bool(seen) and all(one is not None and (one.verdict == "pass" or one.name in accepted) for one in seen)
 
 
-def _check_regression(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
-    """Return the gate check for a scenario that met its limits, after any required test for a regression.
-
-    That test compares the build's runs with those of earlier releases.
-    """
+def _check_passed(case: RequiredScenario) -> Item:
+    """Return the gate check for a scenario that met its limits, or whose results overrides accept."""
     result = case.newest
     assert result is not None
     # An older failure may have an objective's former id.
     counted = dict.fromkeys(name for one in case.every for name in case.counted_objectives(one))
     used = [name for name in counted if name in case.waivers]
     base = _passing_item(case, result, used)
-    if case.relaxed is not None:
-        base = _waive_raised_limits(base, case, case.relaxed)
-    rules = policy.regression
-    if not case.requirement.regression or rules is None:
-        return base
-    undecided = [one for one in case.own if one not in case.current_results or not meets_requirement(case, one)]
-    if undecided:
-        sentence = (
-            f"its result of {format_utc_minute(undecided[0].at)} neither passed nor failed, and a comparison must use every "
-            "result"
-        )
-        return make_item(case, "inconclusive", sentence, remedy="mark that result as invalid with `history invalidate`")
-    earlier = [one for one in evidence.baseline.get(case.scenario, ()) if in_required_class(case.requirement, one)]
-    key = rules.baseline.releases_by
-    own_release = case.subject.pairs.get(key) or result.subject.get(key)
-    if any(one.name == own_release for one in group_releases(earlier, rules.baseline)):  # it must not displace an earlier one
-        rules = structs.replace(rules, baseline=structs.replace(rules.baseline, releases=rules.baseline.releases + 1))
-    in_full = replace(case, own=case.without_weaker_runs(case.own))
-    found = {name: compare_objective(in_full, name, earlier, rules) for name in case.counted_objectives(result)}
-    item = _apply_comparisons(base, case, policy, by_objective=found)
-    window = case.option_window
-    done = sum(len(one.runs) for one in filter_by_window(in_full.own, window))
-    uncompared = item.code != "regression" and any(one.lacks for one in found.values())
-    if (
-        uncompared
-        and window
-        and done < case.requirement.runs
-        and group_releases(filter_by_window(earlier, window), rules.baseline)
-    ):
-        sentence = f"earlier releases ran with --spread {Duration(window)}, and only runs with that window can be compared"
-        return _rerun_item(case, "too-few-runs", sentence, verdict="pass")
-    return item
+    return base if case.relaxed is None else _waive_raised_limits(base, case, case.relaxed)
 
 
 def _waive_raised_limits(item: Item, case: RequiredScenario, relaxed: RelaxedScenario) -> Item:
@@ -789,7 +753,7 @@ def _waive_raised_limits(item: Item, case: RequiredScenario, relaxed: RelaxedSce
     overrides = [entry for name, entry in case.standby.items() if any(one.objective == name for one in relaxed.easings)]
     accepted_by = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in overrides)
     sentence = f"over its limit {relaxed.than}, but accepted by override: {accepted_by}" if overrides else item.sentence
-    return _replace_item(
+    return structs.replace(
         item, code="waived", sentence=sentence, overrides=(*item.overrides, *(entry.id for entry in overrides))
     )
 
@@ -804,63 +768,4 @@ def _passing_item(case: RequiredScenario, result: PastScenario, waived: list[str
         item = make_item(case, "passed", f"it passed in each of {clusters} clusters", verdict="pass")
     else:
         item = make_item(case, "passed", result.sentence or "it passed", verdict="pass")
-    return _replace_item(item, overrides=tuple(case.waivers[name].id for name in waived), notes=flaky)
-
-
-def _apply_comparisons(
-    item: Item, case: RequiredScenario, policy: Policy, *, by_objective: dict[str, ComparedObjective]
-) -> Item:
-    """Update a passing gate check with the statistical comparisons of the build against earlier releases.
-
-    The check may become a regression, be waived by an override, block for lack of baseline runs, or gain a remark.
-    """
-    assert policy.regression is not None
-    comparisons = tuple(one for detail in by_objective.values() for one in detail.comparisons)
-    accepted = {
-        one.objective: entry for one in comparisons if one.worse and (entry := _find_accepting_override(case, one)) is not None
-    }
-    worse = [one for one in comparisons if one.worse and _find_accepting_override(case, one) is None]
-    if worse:
-        first = min(worse, key=lambda one: one.p)
-        sentence = f"{first.objective} is worse than in {first.release}: {first.sentence} (p = {first.p:.2g})"
-        remedy = "fix it and test the new build, or accept the time with an override"
-        slower = dict.fromkeys(one.objective for one in worse if one.kind == "time")
-        commands = tuple(time_override_command(case, name) for name in slower)
-        remedy += f": {'; and '.join(commands)}" if commands else ""
-        return _replace_item(
-            item, code="regression", sentence=sentence, remedy=remedy, commands=commands, comparisons=comparisons
-        )
-    if waivers := [entry for name, entry in accepted.items() if name in case.standby]:
-        ids = (*item.overrides, *(entry.id for entry in waivers))
-        detail = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in waivers)
-        item = _replace_item(item, code="waived", sentence=f"slower than before, accepted by override: {detail}", overrides=ids)
-    uncompared = [name for name, detail in by_objective.items() if detail.lacks]
-    if uncompared:
-        why = f"there are too few runs to compare {format_list(uncompared)} with earlier releases: "
-        why += by_objective[uncompared[0]].lacks
-        if policy.regression.until_baseline == "closed":
-            remedy = (
-                "run this build more times, or wait for more runs of earlier builds; "
-                "or merge `until_baseline: absolute-only` into the policy's `regression`"
-            )
-            return _replace_item(item, code="no-baseline", sentence=why, remedy=remedy, comparisons=comparisons)
-        return _replace_item(item, notes=(*item.notes, f"{why}; only its own limits were checked"), comparisons=comparisons)
-    if pooled := dict.fromkeys(cluster for detail in by_objective.values() for cluster in detail.pooled):
-        note = f"compared only together with other clusters, because each has too few runs: {format_list(pooled)}"
-        item = _replace_item(item, notes=(*item.notes, note))
-    return _replace_item(item, comparisons=comparisons)
-
-
-def _find_accepting_override(case: RequiredScenario, comparison: Comparison) -> Override | None:
-    """Return the override that accepts a regression, if any.
-
-    An accepted time covers a slowdown, and an accepted number of failed runs covers a higher failure rate.
-    """
-    entry = case.waivers.get(comparison.objective) or case.standby.get(comparison.objective)
-    fits = entry is not None and (entry.accept.within is not None) == (comparison.kind == "time")
-    return entry if fits else None
-
-
-def _replace_item(item: Item, **changes: object) -> Item:
-    """Return a copy of a gate check result with the given fields replaced."""
-    return structs.replace(item, **changes)
+    return structs.replace(item, overrides=tuple(case.waivers[name].id for name in waived), notes=flaky)
