@@ -22,7 +22,8 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
     """Return validated settings. ``options`` are the fields that come from the command line. Raises UsageError."""
     folder, environments = project.folder, nightly_environments(project)
     if not environments:
-        raise UsageError("no environment was specified", hint="add --env FILE for each environment, or use --matrix")
+        hint = "add --env FILE for each environment, use --matrix, or fix the errors that `meshkit-chaos lint` reports"
+        raise UsageError("no environment was specified, and no valid scenario file names one", hint=hint)
     clusters = tuple(_with_environment_secrets(cluster, project, platform) for cluster in project.clusters)
     run_secrets = (
         tuple(dict.fromkeys(name for cluster in clusters for name in cluster.secrets))
