@@ -134,7 +134,7 @@ class Repository:
         with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
             code = app.run(list(words))
         self.log("meshkit-chaos", *words, f"-> {code}")
-        assert code < 3, (self.seed, words, err.buffer.getvalue())
+        assert code < 2 or (code == 2 and out.tell()), (self.seed, words, err.buffer.getvalue())
         return code, out.buffer.getvalue().decode()
 
     def log(self, *words: str) -> None:

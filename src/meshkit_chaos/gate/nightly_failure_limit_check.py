@@ -161,7 +161,7 @@ def _unconfirmed_fixes(case: RequiredScenario, policy: Policy, limit: FailureLim
     relevant, since = _relevant_nightly_results(case, policy), first_night_start(limit, now=case.now)
     failing = {cluster_of(one) for one in relevant if one.verdict == "fail" and one.at >= since}
     required = case.defined.scenario.spread.ns if case.defined is not None else 0  # `--spread` cannot widen it
-    accepted = apply_accepted_failures(case.own, _accepted_times(case))
+    accepted = apply_accepted_failures(map(case.ignoring_other_objectives, case.own), _accepted_times(case))
     found: list[tuple[int, int, str]] = []
     for cluster in (*sorted(failing.intersection(case.requirement.clusters)), ""):
         own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (accepted, relevant))
@@ -257,7 +257,7 @@ def _relevant_nightly_results(case: RequiredScenario, policy: Policy) -> Sequenc
         inherited = own in policy.default_branches or result.at <= case.subject.forked + _ONE_NIGHT_NS
         return branch == own or (of_default and inherited)
 
-    relevant = list(filter(is_relevant, case.nights))
+    relevant = list(filter(is_relevant, map(case.ignoring_other_objectives, case.nights)))
     if case.requirement.failures is not None:
         return relevant
     own_failures = {one.invocation for one in case.own if one.verdict == "fail"}

@@ -231,13 +231,13 @@ def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> 
 
 
 def _check_accepted_count(entry: Override, outcomes: list[PastObjective], *, runs: list[str]) -> OverrideRejection | None:
-    """Reject an override if more runs failed than it accepts, or if a run is undecided."""
+    """Reject an override if more runs failed than it accepts, or if an undecided run has no measured time."""
     assert entry.accept.failing_runs is not None
     if len(outcomes) > entry.accept.failing_runs:
         return OverrideRejection(
             "beyond", f"it accepts {entry.accept}, but {len(outcomes)} failed: the runs {format_list(runs)}"
         )
-    if any(one.verdict != "fail" for one in outcomes):
+    if any(one.verdict != "fail" and one.hi is None for one in outcomes):
         return OverrideRejection("not-run", "a run has no pass or fail verdict that an override could accept")
     return None
 

@@ -197,6 +197,7 @@ class _OverrideTracker:
         return replace(
             case,
             unconfirmed=find_unconfirmed_failures(case, policy),
+            to_accept=case.every,
             standby=standby,
             nightly_overrides=tuple(nightly.values()) if each_night else (),
             branch=branch,
@@ -217,7 +218,7 @@ class _OverrideTracker:
         return (
             not required
             or entry.objective in required
-            or any(entry.objective in case.counted_objectives(one) for one in case.every)
+            or any(entry.objective in case.counted_objectives(one) for one in (*case.every, *case.nights))
         )
 
     def report_uses(self) -> tuple[OverrideUse, ...]:

@@ -40,7 +40,7 @@ def override_commands(case: RequiredScenario, objectives: Sequence[str]) -> list
     times: dict[str, int] = {}
     counts: dict[str, int] = {}
     for name in objectives:
-        bad = [one for _, one in find_runs_to_accept(case.every, name) if one is not None]
+        bad = [one for _, one in find_runs_to_accept(case.to_accept, name) if one is not None]
         ends = [one.hi for one in bad if one.hi is not None]
         if ends and len(ends) == len(bad):
             times[name] = max((*ends, *_times_under_raised_limit(case, name), *_unconfirmed_times(case, name)))

@@ -20,7 +20,7 @@ from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
 from meshkit_chaos.gate.usual_run_options import usual_environment_first, usual_window
 from meshkit_chaos.history.data_model import DEFAULT_FILE, PastInvocation, PastRun, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,6 +46,8 @@ class RequiredScenario:
     """The newest results of the scenario for any build."""
     now: int
     subject: Subject
+    to_accept: tuple[PastScenario, ...] = ()
+    """The value of ``every`` before ``own`` was restricted to a cluster, environment or file. An override covers them all."""
     set_aside: tuple[PastScenario, ...] = ()
     waivers: dict[str, Override] = field(default_factory=dict)
     standby: dict[str, Override] = field(default_factory=dict)
@@ -200,6 +202,22 @@ class RequiredScenario:
         current = next((ids for ids in id_sets if ids.issuperset(required)), set(required))
         return (*required, *(name for name, verdict in result.objectives.items() if verdict == "fail" and name not in current))
 
+    def ignoring_other_objectives(self, result: PastScenario) -> PastScenario:
+        """Return a result with the verdicts that it would have if it had only the objectives that the requirement checks."""
+        counted = {name: result.objectives[name] for name in self.counted_objectives(result) if name in result.objectives}
+        if not counted or counted == result.objectives:
+            return result
+
+        def restrict(run: PastRun) -> PastRun:
+            kept = tuple(one for one in run.objectives if one.name in counted)
+            if not kept or not completed_cleanly(run) or run.verdict not in ("fail", "inconclusive"):
+                return run
+            return structs.replace(run, objectives=kept, verdict=worst_verdict([one.verdict for one in kept]))
+
+        verdicts: list[VerdictName] = ["pass" if was_cut_short(result, name) else one for name, one in counted.items()]
+        verdict = worst_verdict(verdicts) if result.verdict in ("fail", "inconclusive") else result.verdict
+        return structs.replace(result, objectives=counted, runs=tuple(map(restrict, result.runs)), verdict=verdict)
+
 
 def build_required_scenario(
     requirement: Requirement, scenario: str, evidence: Evidence, *, now: int, subject: Subject
@@ -343,12 +361,12 @@ def meets_requirement(case: RequiredScenario, result: PastScenario) -> bool:
     names = case.counted_objectives(result)
     if not result.runs or not names or result.environment != "clean":
         return False
-    if not all(_is_objective_met(case, result, name) for name in names):
+    if not all(is_objective_met(case, result, name) for name in names):
         return False
     return bool(case.requirement.objectives) or result.verdict == "pass" or is_fully_waived(case, result)
 
 
-def _is_objective_met(case: RequiredScenario, result: PastScenario, name: str) -> bool:
+def is_objective_met(case: RequiredScenario, result: PastScenario, name: str) -> bool:
     """Return whether an objective passed in a result, or is accepted by an override."""
     passed = result.objectives.get(name) == "pass" or was_cut_short(result, name)
     return passed or (name in result.objectives and name in case.waivers)

@@ -12,6 +12,7 @@ import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from itertools import starmap
 from typing import Final
 
 from msgspec import structs
@@ -43,6 +44,7 @@ from meshkit_chaos.gate.required_scenario_pass_rules import (
     completed_cleanly,
     describe_pass,
     is_failure_accepted,
+    is_objective_met,
     make_item,
     meets_requirement,
     passed_without_override,
@@ -484,7 +486,19 @@ def _check_newest_result(case: RequiredScenario) -> Item | None:
     why = next((f": {one.sentence}" for one in found if one is not None and one.verdict == verdict and one.sentence), "")
     why = "" if why in result.sentence else why
     sentence, remedy = f"{result.sentence or verdict}{why}", f"{_older_build_advice(case)}{_RERUN_REMEDY}"
-    return _rerun_item(case, codes.get(verdict, "inconclusive"), sentence, remedy=remedy, verdict=verdict)
+    item = _rerun_item(case, codes.get(verdict, "inconclusive"), sentence, remedy=remedy, verdict=verdict)
+    return _with_borderline_override(item, case, result)
+
+
+def _with_borderline_override(item: Item, case: RequiredScenario, result: PastScenario) -> Item:
+    """Also offer an override if a result is undecided only because its times are close to a limit, as a rerun's may be."""
+    names = [name for name in case.counted_objectives(result) if not is_objective_met(case, result, name)]
+    runs = [find_runs_to_accept((result,), name) for name in names]
+    if not runs or not all(ones and all(starmap(has_late_measurement, ones)) for ones in runs):
+        return item
+    commands = override_commands(case, names)
+    remedy = f"{item.remedy}; or accept the measured time with an override: {'; and '.join(commands)}"
+    return structs.replace(item, remedy=remedy, commands=(*item.commands, *commands))
 
 
 def _older_build_advice(case: RequiredScenario) -> str:
@@ -766,6 +780,9 @@ def _passing_item(case: RequiredScenario, result: PastScenario, waived: list[str
         item = make_item(case, "waived", f"accepted by override: {accepted}", verdict=result.verdict)
     elif (clusters := len(case.requirement.clusters)) > 1:
         item = make_item(case, "passed", f"it passed in each of {clusters} clusters", verdict="pass")
+    elif result.verdict != "pass":
+        sentence = f"{format_list(case.requirement.objectives)} passed; not required: {result.sentence or result.verdict}"
+        item = make_item(case, "passed", sentence, verdict="pass")
     else:
         item = make_item(case, "passed", result.sentence or "it passed", verdict="pass")
     return structs.replace(item, overrides=tuple(case.waivers[name].id for name in waived), notes=flaky)
