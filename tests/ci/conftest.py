@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from pathlib import Path
 
 import pytest
+
+from meshkit_chaos.cli.app import run
 
 for directory in ("pipelines", "notify", "history", "run"):
     sys.path.insert(0, str(Path(__file__).parents[1] / directory))
@@ -27,3 +30,17 @@ def team(tmp_path, monkeypatch, capsys):
     from team_repository import TeamRepository  # noqa: PLC0415  # needs the path above
 
     return TeamRepository(tmp_path, monkeypatch, capsys)
+
+
+@pytest.fixture
+def gate(team, capsys):
+    """A function that returns the gate's decision. The repository gets a second environment, big.yaml."""
+
+    def check(commit="HEAD"):
+        capsys.readouterr()
+        refs = ("--policy-ref=origin/main", "--overrides-ref=origin/main")
+        run(["gate", "check", *refs, f"--subject=commit={commit}", "--format=json"])
+        return json.loads(capsys.readouterr().out)
+
+    Path("big.yaml").write_text(Path("simulated-mesh.yaml").read_text().replace("name: simulated-mesh", "name: big"))
+    return check

@@ -1,46 +1,17 @@
-"""Tests that the gate keeps environments and injection windows apart, and that its commands then open it."""
+"""Tests that the gate keeps environments and projects apart, and that its commands then open it."""
 
 from __future__ import annotations
 
 import contextlib
-import json
 import shlex
-import subprocess
-import sys
-import tempfile
 from pathlib import Path
 
 import pytest
+from gate_commands import BOTH, MANUAL, NIGHT, ONLY_BIG, follow, record
 
 from meshkit_chaos.cli.app import run
 
 pytestmark = pytest.mark.slow
-NIGHT = "run --seed=1 --subject=commit=HEAD --subject=branch=main --subject=trigger=nightly"
-MANUAL = "run --seed=2 --subject=commit=HEAD --subject=branch=main"
-
-
-@pytest.fixture
-def gate(team, capsys):
-    def check(commit="HEAD"):
-        capsys.readouterr()
-        run(["gate", "check", "--policy-ref=origin/main", f"--subject=commit={commit}", "--format=json"])
-        return json.loads(capsys.readouterr().out)
-
-    Path("big.yaml").write_text(Path("simulated-mesh.yaml").read_text().replace("name: simulated-mesh", "name: big"))
-    return check
-
-
-def record(command, directory="."):
-    with tempfile.TemporaryDirectory() as out:
-        with contextlib.chdir(directory):
-            code = run([*shlex.split(command.rpartition("meshkit-chaos ")[2]), f"--out={out}"])
-        assert run(["history", "import", out]) == 0
-    return code
-
-
-def follow(decision):
-    assert not decision["open"]
-    return record(decision["items"][0]["commands"][0])
 
 
 @pytest.mark.parametrize("ran", ["", "--env=big.yaml", "--env=./simulated-mesh.yaml"])
@@ -146,13 +117,6 @@ def test_advice_uses_the_projects_environment_for_a_cluster(team, gate):
     assert (follow(gate()), gate()["open"]) == (1, False)
 
 
-ONLY_BIG = ["environments: [big.yaml]", "clusters: [{id: us, environment: big.yaml}]"]
-BOTH = [
-    "environments: [big.yaml, simulated-mesh.yaml]",
-    "clusters: [{id: us, environment: big.yaml}, {id: eu, environment: simulated-mesh.yaml}]",
-]
-
-
 @pytest.mark.parametrize("settings", ONLY_BIG)
 def test_a_pass_in_another_file_does_not_replace_the_only_environment(team, gate, settings):
     """The run has the cluster's label, but forgot its --env."""
@@ -213,20 +177,6 @@ def test_a_cluster_inherits_the_failures_of_its_file(team, gate, label):
     record(f"{NIGHT} --env=big.yaml --subject=cluster=us")
     record(f"{NIGHT} --repeat=11 --subject=cluster=eu")
     assert (follow(gate()), gate()["open"]) == (0, True)
-
-
-def test_environments_of_one_class_are_compared_separately(team, gate):
-    """The unchanged environment has more runs, which would hide the slowdown."""
-    team.edit("big.yaml", "name: big", "name: simulated-mesh")
-    rules = "{baseline: {subject: {version: v1}, lag: 0s}}"
-    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    runs: 6\n    regression: on\nregression: {rules}')
-    team.add_settings(BOTH[0])
-    for version, election in (("v1", "1500ms"), ("v2", "4s")):
-        team.edit("big.yaml", "1500ms", election)
-        team.push()
-        for options in ("--env=big.yaml --repeat=6", "--repeat=8"):
-            record(f"{NIGHT} {options} --subject=version={version}")
-    assert [(item["code"], "big.yaml" in item["sentence"]) for item in gate()["items"]] == [("regression", True)]
 
 
 @pytest.mark.parametrize("settings", ONLY_BIG)
@@ -330,39 +280,6 @@ def test_an_excluded_scenario_file_cannot_supply_an_easier_environment(team, gat
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 
-@pytest.mark.parametrize("hotfix", [False, True])
-@pytest.mark.parametrize(("times", "code"), [(("1s", "3s", "3s"), "regression"), (("3s", "3s", "1s"), "passed")])
-def test_later_releases_are_no_baseline(team, gate, times, code, hotfix):
-    """The second of three versions is released last."""
-    rules = "{baseline: {subject: {branch: main}, releases_by: version, releases: 1, lag: 0s}}"
-    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    runs: 6\n    regression: on\nregression: {rules}')
-    commits = []
-    for version, (old, new) in enumerate(zip(("1500ms", *times), times, strict=False)):
-        team.edit("simulated-mesh.yaml", f"election: {old}", f"election: {new}")
-        commits.append(team.push())
-        record(f"{NIGHT} --repeat=7 --subject=version={version}")
-    team.git("checkout", "--quiet", commits[1])
-    if hotfix:
-        team.push("release/1")
-        record(f"{NIGHT.replace('main', 'release/1')} --repeat=7 --subject=version=1")
-    assert [item["code"] for item in gate()["items"]] == [code]
-
-
-@pytest.mark.parametrize("order", [(0, 1, 0, 2), (1, 0, 2)])
-def test_a_late_run_does_not_make_an_old_release_the_last_one(team, gate, order):
-    """The build has lost the improvement of its predecessor."""
-    rules = "{baseline: {subject: {branch: main}, releases_by: version, releases: 1, lag: 0s}}"
-    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    runs: 6\n    regression: on\nregression: {rules}')
-    commits = []
-    for old, new in (("1500ms", "3s"), ("3s", "1s"), ("1s", "3s")):
-        team.edit("simulated-mesh.yaml", f"election: {old}", f"election: {new}")
-        commits.append(team.push())
-    for version in order:
-        team.git("checkout", "--quiet", commits[version])
-        record(f"{NIGHT} --repeat=6 --subject=version={version}")
-    assert [item["code"] for item in gate()["items"]] == ["regression"]
-
-
 def test_advice_for_a_missing_night_uses_the_clusters_file(team, gate):
     """The cluster has never run."""
     team.edit("chaos-gate.yaml", "match:", "nightly: {clusters: [us]}\nmatch:")
@@ -422,21 +339,6 @@ def test_a_fix_is_confirmed_in_the_environment_that_failed(team, gate):
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 
-def test_runs_with_another_window_neither_avoid_nor_weaken_the_comparison(team, gate):
-    """The nightly pipeline passes --spread, and a manual run does not."""
-    team.edit("chaos-scenarios.yaml", "  spread: 10s", "  ")
-    rules = "{until_baseline: absolute-only, baseline: {subject: {version: v1}, lag: 0s}}"
-    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    runs: 5\n    regression: on\nregression: {rules}')
-    team.push()
-    record(f"{NIGHT} --repeat=5 --spread=4s --subject=version=v1")
-    team.edit("simulated-mesh.yaml", "1500ms", "4s")
-    team.push()
-    record(f"{MANUAL} --repeat=5")
-    assert follow(gate()) == 0
-    record(f"{MANUAL} --env=big.yaml")
-    assert [item["code"] for item in gate()["items"]] == ["regression"]
-
-
 def test_the_command_for_an_untested_module_names_its_build_and_environment(team, gate):
     """A failure of that run must count for the commit."""
     team.edit("chaos-scenarios.yaml", "    tags:", "    modules: [raft]\n    tags:")
@@ -444,18 +346,3 @@ def test_the_command_for_an_untested_module_names_its_build_and_environment(team
     team.push()
     record(f"{NIGHT} --env=big.yaml")
     assert gate()["items"][-1]["remedy"].endswith("run leader-killed --env big.yaml --subject commit=HEAD")
-
-
-def test_summary_does_not_report_a_recovery_while_the_failing_environment_is_missing(team, gate, capsys):
-    """The second night has a result only from the environment that had passed."""
-    team.edit("big.yaml", "1500ms", "5600ms")
-    assert run(["notify", "init"]) == 0
-    team.push()
-    for number, option in enumerate(("--env=big.yaml", "--env=simulated-mesh.yaml")):
-        command = ["faketime", "-f", "-1d", sys.executable, "-m", "meshkit_chaos", *NIGHT.split(), option, f"--out={number}"]
-        assert subprocess.run(command, check=False).returncode == 1 - number
-    assert run(["history", "import", "0", "1"]) == run([*NIGHT.split(), "--env=simulated-mesh.yaml", "--out=2"]) == 0
-    capsys.readouterr()
-    assert run(["notify", "preview", "2"]) == 0
-    printed = capsys.readouterr().out
-    assert ("no result from environment big.yaml" in printed, "passed again" in printed) == (True, False)

@@ -8,6 +8,7 @@ import pytest
 from digest_model import HELPERS, DigestRepository
 from environments_model import EnvironmentsRepository
 from life_model import FAST, MESH, SLOW, check_seeds
+from policy_model import PolicyRepository
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
 
@@ -44,6 +45,14 @@ def test_matching_by_digest_agrees_with_its_oracle_and_has_no_dead_end(seeds):
 def test_several_environments_agree_with_the_oracle_and_have_no_dead_end(seeds):
     """The same holds for a project whose environments or clusters change."""
     findings = check_seeds(seeds, model=EnvironmentsRepository)
+    assert findings.wrong == []
+    assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts
+
+
+@pytest.mark.parametrize("seeds", [*seed_batches(18, 24, pytest.mark.slow), *seed_batches(24, 224, pytest.mark.nightly)])
+def test_combinations_of_policy_options_have_no_dead_end(seeds):
+    """Overrides can release every slow, flaky or broken build, and nothing else does."""
+    findings = check_seeds(seeds, model=PolicyRepository)
     assert findings.wrong == []
     assert min(findings.counts[name] for name in ("open", "closed", "forbidden", "followed")) > 0, findings.counts
 

@@ -49,7 +49,7 @@ def _scan_streak(
         if not passed_without_override(case, result):
             failed = "fail" in (result.verdict, *result.objectives.values())
             first_bad = _to_sighting(result) if failed or code != "failed" else first_bad
-        elif first_bad is not None or code != "failed":
+        elif first_bad is not None or (code != "failed" and not (code == "missing" and result in case.own)):
             return first_bad, _to_sighting(result)
     return first_bad, None
 

@@ -1,0 +1,30 @@
+"""Commands and project settings for tests that record runs and follow the gate's advice."""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+import tempfile
+
+from meshkit_chaos.cli.app import run
+
+NIGHT = "run --seed=1 --subject=commit=HEAD --subject=branch=main --subject=trigger=nightly"
+MANUAL = "run --seed=2 --subject=commit=HEAD --subject=branch=main"
+ONLY_BIG = ["environments: [big.yaml]", "clusters: [{id: us, environment: big.yaml}]"]
+BOTH = [
+    "environments: [big.yaml, simulated-mesh.yaml]",
+    "clusters: [{id: us, environment: big.yaml}, {id: eu, environment: simulated-mesh.yaml}]",
+]
+
+
+def record(command, directory="."):
+    with tempfile.TemporaryDirectory() as out:
+        with contextlib.chdir(directory):
+            code = run([*shlex.split(command.rpartition("meshkit-chaos ")[2]), f"--out={out}"])
+        assert run(["history", "import", out]) == 0
+    return code
+
+
+def follow(decision):
+    assert not decision["open"]
+    return record(decision["items"][0]["commands"][0])
