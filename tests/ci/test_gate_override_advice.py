@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import shlex
 from itertools import pairwise
+from pathlib import Path
 
 import pytest
-from gate_commands import NIGHT, record
+from gate_commands import BOTH, NIGHT, record
 
 from meshkit_chaos.cli.app import run
 
@@ -52,3 +53,24 @@ def test_earlier_nights_count_only_for_required_objectives(team, gate, limit, re
     team.edit("simulated-mesh.yaml", "5600ms", "1500ms")
     team.push()
     assert (record(NIGHT), gate()["open"]) == (0, opens)
+
+
+@pytest.mark.parametrize(
+    ("settings", "option"), [(BOTH[0], "--env=big.yaml"), ("", "--env=big.yaml"), ("", "--file=other.yaml")]
+)
+@pytest.mark.parametrize("accept", ["--within=6s", "--failing-runs=1"])
+def test_an_override_does_not_cover_an_unmeasured_result_elsewhere(team, gate, settings, option, accept):
+    """The accepted failure is newer. In the other environment, no scrape saw the fault's effect."""
+    Path("other.yaml" if "other" in option else "other.txt").write_text(
+        Path("chaos-scenarios.yaml").read_text().replace("simulated-mesh.yaml", "big.yaml")
+    )
+    team.edit("big.yaml", "1500ms", "1ms")
+    team.slow_down()
+    team.add_settings(settings)
+    team.edit("chaos-gate.yaml", '["*"]', '["*"]\n    objectives: [converge-one-leader]')
+    build = team.push()
+    assert (record(f"{NIGHT} {option}"), record(NIGHT)) == (2, 1)
+    people = map("=".join, PEOPLE.items())
+    assert run(["gate", "override", "leader-killed", "converge-one-leader", accept, f"--subject=commit={build}", *people]) == 0
+    team.push()
+    assert not gate(build)["open"]

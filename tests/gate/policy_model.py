@@ -48,6 +48,7 @@ class PolicyRepository(Repository):
         self.requirement |= pick([{}, {}, {"objectives": [pick(objectives)["id"]]}])
         self.requirement |= pick([{}, {}, {"failures": {"at_most": pick([0, 1]), "nights": 10}}])
         policy = {"version": 1, "match": "commit", "simulated": "accepted", "requirements": [self.requirement]}
+        policy["requirements"] += pick([[], [], [{"id": "named", "scenarios": ["s"], "runs": 2, "objectives": ["quick"]}]])
         policy["regression"] = {"baseline": {"subject": {"version": "1"}, "lag": "0s"}}
         step = {"fault": "kill", "target": {"role": "leader"}, "hold": "6s"}
         scenario = {
@@ -81,12 +82,20 @@ class PolicyRepository(Repository):
         labels += [f"cluster={environment[0]}"] * (self.layout == "clusters")
         self.run(self.tip, "run", "--env", environment, *options, *(f"--subject={label}" for label in labels))
 
+    def undecided_night(self, environment: str) -> None:
+        """Record a run in which no scrape saw the fault, or which never reached its steady state."""
+        Path(environment).write_text((MESH % FAST).replace("election: 1s", f"election: {self.rng.choice(['1ms', '70s'])}"))
+        self.night(environment)
+        self.write(self.next_commit)
+
     def run(self, commit: str, *words: str) -> tuple[int, str]:
         out = f"chaos-results/{len(self.runs)}"
         code, text = self.tool(*words, "--out", out, f"--seed={self.seed * 1000 + len(self.runs)}", "--format=json")
         self.tool("history", "import", out)
         (result,) = json.loads(text)["scenarios"]
-        self.runs += [(commit, dict(pairwise(words)).get("--env", "a.yaml"))] * len(result["runs"])
+        environment = dict(pairwise(words)).get("--env", "a.yaml")
+        is_measured = BEHAVIOURS[self.behaviours[environment]] in Path(environment).read_text()
+        self.runs += [(commit, environment if is_measured else "")] * len(result["runs"])
         self.failed |= {(commit, name) for name, verdict in result["objectives"].items() if verdict == "fail"}
         return code, out
 
@@ -129,6 +138,8 @@ class PolicyRepository(Repository):
             for name in self.behaviours:
                 if self.rng.random() < 0.85:
                     self.night(name, *self.rng.choice([[], ["--repeat=3"]]))
+                if self.rng.random() < 0.25:
+                    self.undecided_night(name)
             if not (decision := self.ask(self.tip))["open"]:
                 self.follow(self.tip, decision)
 

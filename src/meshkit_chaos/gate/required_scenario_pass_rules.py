@@ -143,14 +143,17 @@ class RequiredScenario:
     def current_results(self) -> tuple[PastScenario, ...]:
         """The build's results of this scenario, without inconclusive or invalid ones that a newer result has replaced.
 
-        Only a pass or failure in the same cluster replaces a result.
+        Only a pass or failure in the same cluster replaces a result. In a listed environment, it must be from there too.
         """
-        decided: set[str] = set()
+        listed = {one.path for one in self.listed if not one.cluster}
+        decided: set[tuple[str, str]] = set()
         kept = []
         for result in self.own:
-            if result.verdict in ("pass", "fail") or "fail" in result.objectives.values() or cluster_of(result) not in decided:
+            cluster, path = cluster_of(result), self.environment_of(result)
+            place, is_decided = (cluster, path if path in listed else ""), result.verdict in ("pass", "fail")
+            if is_decided or "fail" in result.objectives.values() or place not in decided:
                 kept.append(result)
-            decided |= {cluster_of(result)} if result.verdict in ("pass", "fail") else set()
+            decided |= {place, (cluster, "")} if is_decided else set()
         return tuple(kept)
 
     @property
@@ -367,9 +370,9 @@ def meets_requirement(case: RequiredScenario, result: PastScenario) -> bool:
 
 
 def is_objective_met(case: RequiredScenario, result: PastScenario, name: str) -> bool:
-    """Return whether an objective passed in a result, or is accepted by an override."""
+    """Return whether an objective passed in a result, or an override was checked against that result and accepts it."""
     passed = result.objectives.get(name) == "pass" or was_cut_short(result, name)
-    return passed or (name in result.objectives and name in case.waivers)
+    return passed or (name in result.objectives and name in case.waivers and result in case.to_accept)
 
 
 def passed_without_override(case: RequiredScenario, result: PastScenario) -> bool:

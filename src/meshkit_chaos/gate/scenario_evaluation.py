@@ -494,7 +494,8 @@ def _with_borderline_override(item: Item, case: RequiredScenario, result: PastSc
     """Also offer an override if a result is undecided only because its times are close to a limit, as a rerun's may be."""
     names = [name for name in case.counted_objectives(result) if not is_objective_met(case, result, name)]
     runs = [find_runs_to_accept((result,), name) for name in names]
-    if not runs or not all(ones and all(starmap(has_late_measurement, ones)) for ones in runs):
+    is_measured = runs and all(ones and all(starmap(has_late_measurement, ones)) for ones in runs)
+    if not is_measured or result not in case.to_accept:
         return item
     commands = override_commands(case, names)
     remedy = f"{item.remedy}; or accept the measured time with an override: {'; and '.join(commands)}"
@@ -745,6 +746,7 @@ def _counts_as_passed(case: RequiredScenario, run: PastRun) -> bool:
     names = case.requirement.objectives or tuple(one.name for one in run.objectives if not one.informational)
     seen = [find_objective(run, name) for name in names]
     accepted = {*case.waivers} if run.verdict != "invalid" else set()
+    accepted &= {one.name for one in run.objectives if one.verdict == "fail" or has_late_measurement(run, one)}
     return bool(seen) and all(one is not None and (one.verdict == "pass" or one.name in accepted) for one in seen)
 
 
