@@ -25,7 +25,7 @@ from meshkit_chaos.gate.override_data_model import (
 from meshkit_chaos.gate.override_renewals import SECOND_APPROVER_FROM
 from meshkit_chaos.gate.policy_data_model import FailureLimit
 from meshkit_chaos.gate.release_comparison import find_objective
-from meshkit_chaos.gate.required_scenario_pass_rules import completed_cleanly
+from meshkit_chaos.gate.required_scenario_pass_rules import completed_cleanly, has_late_measurement
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
@@ -170,16 +170,6 @@ def find_runs_to_accept(results: Iterable[PastScenario], objective: str) -> list
             if (outcome is None or outcome.verdict != "pass") and (evidence or result.verdict not in ("pass", "fail")):
                 found.append((run, outcome))
     return found
-
-
-def has_late_measurement(run: PastRun, objective: PastObjective | None) -> bool:
-    """Return whether a completed run measured a recovery time that exceeded the limit, or was too close to it to pass."""
-    return (
-        objective is not None
-        and objective.verdict in _ACCEPTABLE_VERDICTS
-        and objective.hi is not None
-        and completed_cleanly(run)
-    )
 
 
 def check_raised_limit(

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
+from itertools import starmap
 
 from msgspec import structs
 
@@ -18,7 +20,7 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
 from meshkit_chaos.gate.usual_run_options import usual_environment_first, usual_window
-from meshkit_chaos.history.data_model import DEFAULT_FILE, PastInvocation, PastRun, PastScenario
+from meshkit_chaos.history.data_model import DEFAULT_FILE, PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
 
@@ -143,17 +145,17 @@ class RequiredScenario:
     def current_results(self) -> tuple[PastScenario, ...]:
         """The build's results of this scenario, without inconclusive or invalid ones that a newer result has replaced.
 
-        Only a pass or failure in the same cluster replaces a result. In a listed environment, it must be from there too.
+        A result is replaced only by a more conclusive one from the same cluster, and from the same listed environment.
         """
         listed = {one.path for one in self.listed if not one.cluster}
-        decided: set[tuple[str, str]] = set()
+        best: Counter[tuple[str, str]] = Counter()
         kept = []
         for result in self.own:
-            cluster, path = cluster_of(result), self.environment_of(result)
-            place, is_decided = (cluster, path if path in listed else ""), result.verdict in ("pass", "fail")
-            if is_decided or "fail" in result.objectives.values() or place not in decided:
+            cluster, path, rank = cluster_of(result), self.environment_of(result), _conclusiveness(result)
+            place = (cluster, path if path in listed else "")
+            if rank >= best[place] or "fail" in result.objectives.values():
                 kept.append(result)
-            decided |= {place, (cluster, "")} if is_decided else set()
+            best |= Counter({place: rank, (cluster, ""): rank})
         return tuple(kept)
 
     @property
@@ -322,6 +324,25 @@ def make_item(
         remedy=f"{remedy}: {'; and '.join(commands)}" if commands else remedy,
         commands=tuple(commands),
         verdict=verdict,
+    )
+
+
+def _conclusiveness(result: PastScenario) -> int:
+    """Return 2 for a pass or failure, 1 if the times were measured but are too close to a limit, and 0 otherwise."""
+    if result.verdict in ("pass", "fail"):
+        return 2
+    seen = [(run, one) for run in result.runs for one in run.objectives if not one.informational]
+    undecided = [(run, one) for run, one in seen if one.verdict not in ("pass", "fail")]
+    return int(bool(undecided) and all(starmap(has_late_measurement, undecided)))
+
+
+def has_late_measurement(run: PastRun, objective: PastObjective | None) -> bool:
+    """Return whether a completed run measured a recovery time that exceeded the limit, or was too close to it to pass."""
+    return (
+        objective is not None
+        and objective.verdict in ("fail", "inconclusive")
+        and objective.hi is not None
+        and completed_cleanly(run)
     )
 
 

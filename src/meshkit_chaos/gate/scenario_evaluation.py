@@ -23,7 +23,7 @@ from meshkit_chaos.gate.decision_data_model import Item, ItemCode, Sighting
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE, Evidence
 from meshkit_chaos.gate.failure_streak_bounds import find_streak_bounds
 from meshkit_chaos.gate.nightly_failure_limit_check import apply_nightly_overrides, check_failure_rate
-from meshkit_chaos.gate.override_validation import find_runs_to_accept, has_late_measurement
+from meshkit_chaos.gate.override_validation import find_runs_to_accept
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.regression_check import check_regression
 from meshkit_chaos.gate.release_comparison import find_objective
@@ -43,6 +43,7 @@ from meshkit_chaos.gate.required_scenario_pass_rules import (
     RequiredScenario,
     completed_cleanly,
     describe_pass,
+    has_late_measurement,
     is_failure_accepted,
     is_objective_met,
     make_item,
@@ -497,6 +498,10 @@ def _with_borderline_override(item: Item, case: RequiredScenario, result: PastSc
     is_measured = runs and all(ones and all(starmap(has_late_measurement, ones)) for ones in runs)
     if not is_measured or result not in case.to_accept:
         return item
+    if elsewhere := _find_unmeasured_result(replace(case, own=case.to_accept), names):
+        command = rerun_command(replace(case, own=(elsewhere,), environment=None))
+        remedy = f"{item.remedy}; an override of the measured time first needs a complete run: {command}"
+        return structs.replace(item, remedy=remedy, commands=(*item.commands, command))
     commands = override_commands(case, names)
     remedy = f"{item.remedy}; or accept the measured time with an override: {'; and '.join(commands)}"
     return structs.replace(item, remedy=remedy, commands=(*item.commands, *commands))
