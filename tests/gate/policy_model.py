@@ -105,7 +105,8 @@ class PolicyRepository(Repository):
         ]
         counted = self.requirement.get("objectives", ["quick", "slow"])
         reasons += [f"{name} failed" for name in counted if (commit, name) in self.failed - self.overridden]
-        is_slower = "healthy" not in self.behaviours.values() and self.requirement["regression"] == "on"
+        # The fastest runs of a flaky build overlap with the baseline.
+        is_slower = {"healthy", "flaky"}.isdisjoint(self.behaviours.values()) and self.requirement["regression"] == "on"
         return reasons + ["it is slower"] * (is_slower and (commit, counted[0]) not in self.overridden)
 
     def ask(self, commit: str, *_: str) -> dict:
