@@ -301,6 +301,16 @@ def test_last_good_commit_is_from_the_environment_that_failed(team, gate):
     assert [gate()["items"][0][key]["subject"]["commit"] for key in ("last_good", "first_bad")] == commits[:2]
 
 
+@pytest.mark.parametrize("label", ["tag=v1", "version=1", "branch=release/1"])
+def test_last_good_commit_of_an_untested_build_is_the_newest_pass(team, gate, label):
+    """An older commit passed without main's label."""
+    record(MANUAL.replace("branch=main", label))
+    parent = team.push()
+    record(NIGHT)
+    team.push()
+    assert gate()["items"][0]["last_good"]["subject"]["commit"] == parent
+
+
 def test_an_older_build_needs_no_pass_in_a_new_cluster(team, gate):
     """The decision names the cluster."""
     record(f"{NIGHT} --subject=cluster=eu")

@@ -20,7 +20,7 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
     """
     if code in ("regression", "no-objective"):
         return None, None
-    branch = case.newest.subject.get("branch") if case.newest is not None else None
+    branch = case.newest.subject.get("branch") if case.newest is not None else case.branch
     failed = next((one for one in (*case.own, *case.trail) if one.verdict == "fail"), None)
     series = cluster_series(failed, case.trail) if failed is not None and code == "failed" else case.trail
     if failed is not None and code == "failed" and not cluster_of(failed):
@@ -28,7 +28,7 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
         series = tuple(one for one in series if case.environment_of(one) not in others)
     trail = _order_by_first_test([one for one in series if one in case.own or case.subject.may_descend_from(one)])
     own = _scan_streak(case, code, [one for one in trail if one.subject.get("branch") == branch])
-    return own if own[1] is not None else _scan_streak(case, code, trail)
+    return own if branch and own[1] is not None else _scan_streak(case, code, trail)
 
 
 def _order_by_first_test(results: Sequence[PastScenario]) -> list[PastScenario]:
