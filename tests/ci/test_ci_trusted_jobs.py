@@ -75,6 +75,17 @@ def test_report_without_results_fails_although_the_gate_is_open(team):
     assert team.ci("report") == 2
 
 
+@pytest.mark.parametrize(("name", "code"), [("HEAD", 2), ("@", 2), ("HEAD^0", 2), ("HEAD~1", 0)])
+def test_head_in_the_workflow_input_is_the_pipelines_commit(team, monkeypatch, name, code):
+    """The job checks out main, which has passed, but the pipeline is for an untested commit."""
+    assert team.night() == (0, 0)
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_SHA", team.push("feature"))
+    monkeypatch.setenv("CHAOS_SUBJECT", f"commit={name}")
+    team.start_job()
+    assert team.ci("gate") == code, team.log
+
+
 def test_pull_request_cannot_delete_the_project_file(team):
     """Jobs would fall back to another history."""
     team.git("rm", "--quiet", "chaos-project.yaml")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 from dataclasses import dataclass, field
@@ -33,6 +34,7 @@ GATE: Final = Path("chaos-gate")
 GATE_LOG: Final = GATE / "chaos-gate-log.jsonl"
 RECENT_RESULTS: Final = GATE / "recent-results"
 _SUMMARY, _JUNIT, _OUTPUTS = GATE / "decision.md", GATE / "junit.xml", GATE / "outputs.env"
+_HEAD: Final = re.compile(r"^(HEAD|@)(?=$|[~^])")
 _PLAIN_VALUE: Final = re.compile(r"[\w.,/+@:-]*")
 
 
@@ -67,7 +69,7 @@ def gate_release(job: TrustedJob, request: GateRequest) -> dict[str, str]:
     """Decide on a release. Return the outputs, which are set only after the gate has opened and its decision is stored."""
     if request.labels and "commit" not in request.labels and request.digests in ((), (TESTED,)):
         raise UsageError("the subject names no commit", hint="add commit=HASH or commit=TAG, or pass no subject")
-    given = request.labels.get("commit", job.context.commit)
+    given = _requested_commit(job, request)
     labels = request.labels | {"commit": full_hash(given, job.workspace) or given}
     _check_digest_option(job, request.digests)
     if request.override is not None and not _commit_override(job, request.override, labels["commit"]):
@@ -85,6 +87,16 @@ def gate_release(job: TrustedJob, request: GateRequest) -> dict[str, str]:
     set_outputs(job.steps, job.context, outputs)
     logger.info("outputs: " + " ".join(f"{name}={value}" for name, value in outputs.items() if value))
     return outputs
+
+
+def _requested_commit(job: TrustedJob, request: GateRequest) -> str:
+    """Return the name of the commit to release.
+
+    In the input of a generated workflow, ``HEAD`` means the pipeline's commit, although the job checks out the trusted branch.
+    """
+    given = request.labels.get("commit", job.context.commit)
+    is_input = job.context.platform in ("github", "azure") and f"commit={given}" in os.environ.get("CHAOS_SUBJECT", "")
+    return _HEAD.sub(job.context.commit, given) if is_input else given
 
 
 def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *, overrides_ref: str) -> Decision | None:
