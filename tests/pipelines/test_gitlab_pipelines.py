@@ -129,7 +129,7 @@ def test_a_merge_request_is_checked_unless_it_could_read_the_token(repository) -
     """With a token in every environment, the job fails before the user's own steps, and does not print the token."""
     repository.tool("pipelines", "init", "gitlab", "--simulated=simulated-mesh.yaml", f"--install={INSTALL}")
     prepare = repository.work / ".gitlab/chaos-prepare.yml"
-    prepare.write_text(prepare.read_text().replace('"true"', "echo own-step"))
+    prepare.write_text(prepare.read_text().replace('"true"', "echo own-step; cd .gitlab"))
     repository.push("Add chaos tests")
     checked = run_pipeline(repository, CI_PIPELINE_SOURCE="merge_request_event")
     assert checked.jobs == {"chaos-check": "PASS"}, checked.log
