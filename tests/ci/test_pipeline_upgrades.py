@@ -112,3 +112,17 @@ def test_watch_follows_the_nightly_schedule(generated, cron, watch):
     """The schedule is stated once."""
     assert run([*INIT, "--force", f"--cron={cron}"]) == 0
     assert f'"{watch} * * *"' in NIGHTLY.with_name("chaos-watch.yml").read_text()
+
+
+@pytest.mark.parametrize("platform", ["github", "azure", "gitlab"])
+def test_check_notices_a_command_that_the_pipelines_do_not_allow(team, capsys, platform):
+    """Following the hint ends the warning."""
+    Path("real.yaml").write_text(
+        "version: 1\nname: real\nkind: process\nready: {command: ['true']}\nmembers: [{name: a, command: [sleep, '9']}]\n"
+    )
+    assert run(["lint", "real.yaml"]) == 0
+    for options, warns in ((["--env=real.yaml", "--install=true"], True), (["--force", "--allow-commands"], False)):
+        assert run(["pipelines", "init", platform, *options]) == 0
+        capsys.readouterr()
+        run(["pipelines", "check"])
+        assert ("do not allow" in "".join(capsys.readouterr())) is warns

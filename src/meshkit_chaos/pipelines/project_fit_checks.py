@@ -11,6 +11,7 @@ from meshkit_chaos.pipelines.job_classification import (
     USER_CODE_COMMANDS,
     as_warning,
     called_file,
+    calls_of,
     file_name,
     mentions,
     nested_entries,
@@ -29,7 +30,9 @@ from meshkit_chaos.pipelines.policy_fit_checks import warning_at_key
 from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.pipelines.setup.repository_settings import nightly_environments
 from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets, load_route_secrets
+from meshkit_chaos.pipelines.setup.unmet_environment_requirements import describe_command_count
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 from meshkit_chaos.text_formatting import format_list
 
 _GENERATED_PREFIXES: Final = ("./.github/workflows/chaos-", "./.github/actions/chaos-")
@@ -52,6 +55,7 @@ def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: 
         if not project.found:
             continue
         nightly = find_nightly_pipelines(files)
+        yield from _find_rejected_commands(files, project) if nightly.follows_project else ()
         differences = list(_nightly_differences(nightly, project)) if nightly.follows_project else []
         if platform in _EXPLICIT_SECRETS:
             differences += _missing_access(files, project, channels=channels, environments=environments)
@@ -71,6 +75,20 @@ def _find_missing_files(definitions: Sequence[PipelineDefinition], project: Proj
                 yield as_warning(
                     problem_at(definition, node_position(node), "outdated-pipeline", f"{path} does not exist", hint)
                 )
+
+
+def _find_rejected_commands(definitions: Sequence[PipelineDefinition], project: ProjectSettings) -> Iterator[Problem]:
+    """Find environments whose runs need ``--allow-commands``, if no scenario job passes that option."""
+    calls = [call for one in definitions for job in one.jobs for _, call in calls_of(job, "ci run")]
+    if not calls or any("--allow-commands" in call.arguments for call in calls):
+        return
+    for name in nightly_environments(project):
+        path = project.folder / name
+        environment = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        if environment is not None and (count := describe_command_count(environment, project)):
+            message = f"the nightly runs in {name} need {count}, which the pipelines do not allow"
+            hint = f"run `meshkit-chaos pipelines init {definitions[0].platform} --force --allow-commands`"
+            yield warning_at_key(project.folder / PROJECT_FILE, ("environments",), "outdated-pipeline", message, hint)
 
 
 def _read_secrets(project: ProjectSettings, platform: str) -> tuple[list[str], list[str]]:

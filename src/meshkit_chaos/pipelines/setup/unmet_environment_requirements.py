@@ -15,6 +15,7 @@ from meshkit_chaos.environments.install_hints import package_of
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.pipelines.setup.required_secret_variables import find_secret_files
+from meshkit_chaos.project.settings import ProjectSettings
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 
@@ -36,7 +37,7 @@ def describe_unmet_needs(environment: EnvironmentDescription, name: str, setting
 
 def _unmet_by_settings(environment: EnvironmentDescription, settings: PipelineSettings) -> Iterator[str]:
     """Yield a sentence for each pipeline option or secret file that would keep the environment from running in CI."""
-    if not settings.allow_commands and (count := _describe_command_count(environment, settings.project.scenario_file)):
+    if not settings.allow_commands and (count := describe_command_count(environment, settings.project)):
         yield f"its nightly runs need {count}, which are rejected unless you add --allow-commands"
     built = any(binary.build for binary in environment.binaries.values())
     if built and not settings.native:
@@ -73,16 +74,16 @@ def _unmet_by_runner(environment: EnvironmentDescription, settings: PipelineSett
         )
 
 
-def _describe_command_count(environment: EnvironmentDescription, scenario_file: Path) -> str:
+def describe_command_count(environment: EnvironmentDescription, project: ProjectSettings) -> str:
     """Return a phrase such as "2 commands from your YAML files", or "" if there are none.
 
     It counts the external commands in the environment and the scenarios that need ``--allow-commands``.
     """
+    paths = filter(Path.is_file, (project.folder / name for name in project.scenarios))
+    files = (load_scenarios(path.read_bytes(), path=str(path), environment=environment).value for path in paths)
     uses = environment_commands(environment)
-    if scenario_file.is_file():
-        scenarios = load_scenarios(scenario_file.read_bytes(), path=str(scenario_file), environment=environment).value
-        if scenarios is not None:
-            uses = (*environment_commands(environment, used_by=scenarios.scenarios), *scenario_commands(scenarios.scenarios))
+    if scenarios := [one for file in files if file is not None for one in file.scenarios]:
+        uses = (*environment_commands(environment, used_by=scenarios), *scenario_commands(scenarios))
     return f"{len(uses)} command{'s' if len(uses) > 1 else ''} from your YAML files" if uses else ""
 
 
