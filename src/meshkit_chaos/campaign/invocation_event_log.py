@@ -48,6 +48,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     which ``recover`` needs. ``environment_file``: the file that was deployed, relative to the working directory if possible.
     ``scripts``: the digests of the scripts that measure the system or inject faults, by path from that file's directory.
     ``named_files``: a digest of the files in ``tree`` that the members' settings name.
+    ``checkout``: the commit whose binaries or files were deployed, if that is known to differ from the subject's.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
 
@@ -74,6 +75,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     scripts: dict[str, str] = {}
     named_files: str = ""
     directory: str = ""
+    checkout: str = ""
 
 
 class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):

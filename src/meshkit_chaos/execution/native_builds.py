@@ -13,6 +13,7 @@ from msgspec import structs
 from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.errors import BUILD_FAILED, CannotRun, UsageError
 from meshkit_chaos.exit_status import note_stop_signal
+from meshkit_chaos.git import git_output
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.build_report import BuildReport
@@ -89,6 +90,7 @@ def _run_builds(
     finally:
         for number, handler in old_handlers.items():
             signal.signal(number, handler)
+    is_from_checkout = any(one.command for one in results) and not description.given
     return BuildReport(
         environment=description.name,
         environment_digest=description.digest,
@@ -96,6 +98,7 @@ def _run_builds(
         tool=importlib.metadata.version("meshkit-chaos"),
         ok=bool(results) and all(one.ok for one in results),
         binaries=tuple(results),
+        commit=git_output(Path(), "rev-parse", "--verify", "HEAD") if is_from_checkout else "",
     )
 
 

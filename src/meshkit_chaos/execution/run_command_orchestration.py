@@ -21,6 +21,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
+from meshkit_chaos.execution.checkout_mismatch import find_other_checkout
 from meshkit_chaos.execution.environment_lease_holder import HeldLease
 from meshkit_chaos.execution.environment_per_run import (
     DeployedRunTarget,
@@ -165,6 +166,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     ci_run=ci_run_url(os.environ),
                     tree=tree_hash(options.subject.get("commit", ""), Path()),
                     named_files=named_files_digest(run_target.description, options.subject.get("commit", "")),
+                    checkout=find_other_checkout(run_target.description, options.subject.get("commit", ""), target.built),
                     environment_file=portable_path(run_target.description.path),
                     control=options.control,
                     moment=options.moment,

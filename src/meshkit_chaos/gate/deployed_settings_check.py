@@ -1,7 +1,8 @@
 """The check that a build's recorded runs used the settings in the build's own environment file.
 
-The gate cannot verify ``--subject commit=…``, but a record holds the environment that was deployed. A pass with the settings of
-another commit does not count. Any other difference, such as ``--var``, is the operator's choice, and the decision shows it.
+The gate cannot verify ``--subject commit=…``, but a record holds the environment that was deployed. A pass with the settings,
+binaries or files of another commit does not count. Any other difference, such as ``--var``, is the operator's choice, and the
+decision shows it.
 """
 
 from __future__ import annotations
@@ -22,25 +23,27 @@ from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.project.settings import PROJECT_FILE
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 from meshkit_chaos.text_formatting import format_list
 
 
-def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Evidence:
-    """Remove from the build's own results those that ran with the environment settings of another commit.
+def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSources, *, overrides_file: str) -> Evidence:
+    """Remove from the build's own results those that ran with the binaries, files or settings of another commit.
 
     Other differences from the build's environment file are added as remarks for the decision.
     """
-    if policy.match != "commit" or evidence.files is None:
+    if policy.match != "commit" or (files := evidence.files) is None:
         return evidence
-    tested, trail, misplaced = dict(evidence.tested), dict(evidence.trail), {}
-    against, notes = dict(evidence.against), dict[str, list[str]]()
+    tooling = (overrides_file, policy.path.partition(" at ")[0], PROJECT_FILE, *(one.file for one in files.defined))
+    evidence = _without_other_checkouts(evidence, sources, ignored={Path(path).name for path in tooling})
+    notes: dict[str, list[str]] = {}
     for name, results in evidence.tested.items():
         samples = {_settings_key(one): one for one in reversed(results) if one.runs}
         for key, sample in samples.items():
             if (run := _compare_settings(evidence, sources, sample, listed=policy.environments.paths)) is None:
-                defined = evidence.files.find(evidence.stands_for.get(name, name))
+                defined = files.find(evidence.stands_for.get(name, name))
                 if defined is not None and (broken := defined.broken_environment):
                     notes.setdefault(f"settings that were not checked, because the build's {broken} does not load", []).append(
                         name
@@ -48,23 +51,8 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
                 continue
             dropped = tuple(one for one in results if one.verdict in ("pass", "fail") and _settings_key(one) == key)
             if dropped and (source := run.source_of_settings(sources)):
-                tested[name] = tuple(one for one in tested[name] if one not in dropped)
-                trail[name] = tuple(
-                    sorted(_unique_by_invocation((*dropped, *trail.get(name, ()))), key=lambda one: one.at, reverse=True)
-                )
-                # A failure still blocks, but an override of it must not stand in for a run with the build's own settings.
-                failures = [one for one in dropped if one.verdict == "fail"]
-                why = f"it failed with the settings in {source}"
-                against[name] = (*against.get(name, ()), *(AttributedFailure(result=one, why=why) for one in failures))
-                which = (
-                    "a failed run does not count as this build's own"
-                    if len(failures) == len(dropped)
-                    else "a passing run does not count"
-                )
-                misplaced[name] = (
-                    f"{which}, because it used the "
-                    f"settings in {source}, which differ from this build's {run.own.path} in: {format_list(run.changed)}"
-                )
+                detail = f", which differ from this build's {run.own.path} in: {format_list(run.changed)}"
+                evidence = _disown(evidence, name, dropped, used=f"the settings in {source}", detail=detail)
             else:
                 is_listed = run.own.path in policy.environments.paths
                 other_file = () if is_listed else _describe_other_file(evidence, sources, sample, run.own)
@@ -72,12 +60,42 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
                     notes.setdefault(difference, []).append(name)
     return structs.replace(
         evidence,
-        tested={name: results for name, results in tested.items() if results},
-        trail=trail,
-        against={name: failures for name, failures in against.items() if failures},
-        misplaced=misplaced,
         other_settings=tuple(f"{format_list(dict.fromkeys(names))} ran with {how}" for how, names in notes.items()),
-        foreign_environments=frozenset(_foreign_environment_paths(evidence, sources, chain.from_iterable(trail.values()))),
+        foreign_environments=frozenset(_foreign_environment_paths(evidence, sources, chain(*evidence.trail.values()))),
+    )
+
+
+def _without_other_checkouts(evidence: Evidence, sources: ScenarioSources, *, ignored: set[str]) -> Evidence:
+    """Remove the results from a checkout of another commit, unless it differs only in files with the ``ignored`` names.
+
+    A commit that git does not know, such as a CI job's local version bump, is taken to be the build.
+    """
+    for name, results in evidence.tested.items():
+        for result in (one for one in results if one.context.checkout and one.verdict in ("pass", "fail")):
+            changed = sources.changed_files(result.context.tree, result.context.checkout) or ()
+            if any(Path(path).name not in ignored for path in changed):
+                used = f"binaries or files of commit {result.context.checkout[:12]}"
+                evidence = _disown(evidence, name, (result,), used=used)
+    return evidence
+
+
+def _disown(evidence: Evidence, name: str, dropped: tuple[PastScenario, ...], *, used: str, detail: str = "") -> Evidence:
+    """Treat results of the scenario ``name`` as those of another build. ``used`` describes what they deployed.
+
+    A failure still blocks, but an override of it must not stand in for a run of the build itself.
+    """
+    failures = tuple(AttributedFailure(result=one, why=f"it failed with {used}") for one in dropped if one.verdict == "fail")
+    passes = {one.invocation for one in dropped if one.verdict == "pass"}
+    which = "a passing run does not count" if passes else "a failed run does not count as this build's own"
+    tested = evidence.tested | {name: tuple(one for one in evidence.tested.get(name, ()) if one not in dropped)}
+    trail = sorted(_unique_by_invocation((*dropped, *evidence.trail.get(name, ()))), key=lambda one: one.at, reverse=True)
+    return structs.replace(
+        evidence,
+        tested={scenario: results for scenario, results in tested.items() if results},
+        trail=evidence.trail | {name: tuple(trail)},
+        nights=evidence.nights | {name: tuple(one for one in evidence.nights.get(name, ()) if one.invocation not in passes)},
+        against=evidence.against | ({name: (*evidence.against.get(name, ()), *failures)} if failures else {}),
+        misplaced=evidence.misplaced | {name: f"{which}, because it used {used}{detail}"},
     )
 
 

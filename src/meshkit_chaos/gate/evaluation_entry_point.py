@@ -57,7 +57,7 @@ def evaluate_gate(
             evidence = gather_evidence(reader, policy, subject, now=now, files=files, later_labels=sources.later_labels)
         evidence = with_ordered_baseline(evidence, policy, sources)
         evidence = with_environment_files(evidence, sources)
-        evidence = check_run_settings(evidence, policy, sources)
+        evidence = check_run_settings(evidence, policy, sources, overrides_file=overrides.source)
         evidence = without_withdrawn_digest_matches(evidence, policy, subject, sources)
         evidence = restrict_to_branch(evidence, reader, policy, subject, sources)
         evidence = merge_renamed_results(evidence, reader, policy, subject, sources)

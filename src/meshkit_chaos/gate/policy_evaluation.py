@@ -107,7 +107,7 @@ def decide(
         untested=_never_failed_scenarios(items, evidence),
         notes=(
             *_limit_source_notes(evidence),
-            *clean_checkout_notes(blocking),
+            *clean_checkout_notes(blocking, subject),
             *evidence.other_settings,
             *_other_commit_notes(policy, evidence, subject),
             *_rebuild_notes(policy, evidence, subject),

@@ -10,6 +10,7 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Item
 from meshkit_chaos.gate.environment_file_diff import CLASS_KEY
 from meshkit_chaos.gate.override_validation import find_runs_to_accept
@@ -342,8 +343,10 @@ def _format_override_command(case: RequiredScenario, objectives: Sequence[str], 
     return f"meshkit-chaos gate override {names} {accept_option} {build} {_APPROVAL_OPTIONS}{second}"
 
 
-def clean_checkout_notes(items: Iterable[Item]) -> Iterator[str]:
-    """Yield a remark if some suggested runs restore files from another commit, while others need the build's own."""
+def clean_checkout_notes(items: Iterable[Item], subject: Subject) -> Iterator[str]:
+    """Yield a remark on where to start the suggested runs. Some may restore files that others need unchanged."""
     runs = [line for item in items for line in item.commands if _run_target(line) is not None]
     if len({line.startswith("git restore") for line in runs}) > 1:
         yield "start each suggested command in a clean checkout of the build, because `git restore` changes its files"
+    elif runs and subject.aliases and not subject.all_digests:
+        yield f"start the suggested runs in a checkout of commit {subject.commit[:12]}"

@@ -42,6 +42,8 @@ class BuildReport(Struct, frozen=True, kw_only=True, tag_field="document", tag="
     tool: str
     ok: bool
     binaries: tuple[BuiltBinary, ...]
+    commit: str = ""
+    """The commit that was checked out. Empty if nothing was built, or if ``--var`` may have selected other sources."""
 
 
 def read_report(data: bytes, *, path: str) -> BuildReport:

@@ -1,0 +1,90 @@
+"""Tests that a suggested command proves nothing about a build if it runs in a checkout of another commit."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+from gate_commands import NIGHT, follow, record
+
+from meshkit_chaos.cli.app import run
+
+pytestmark = pytest.mark.slow
+ENVIRONMENT = """\
+version: 1
+name: lab
+kind: process
+members: [a]
+binaries: {server: {path: ./chaos-bin/server, build: [gcc, -o, chaos-bin/server, server.c]}}
+command: ["${binary.server}", "${environment.dir}/server.conf"]
+"""
+SCENARIOS = """\
+version: 1
+environment: lab.yaml
+indicators: {up: {probe: {command: ["true"], every: 1s}}}
+scenarios:
+  - id: killed
+    title: A member is killed
+    steady_state: {for: 3s, indicators: [up]}
+    steps: [{fault: kill, target: {names: [a]}, hold: 4s}]
+    objectives: [{stay: up, during: hold}]
+"""
+
+
+@pytest.fixture
+def build(team):
+    """The commit of a real server that is built from source, and has a configuration file."""
+    Path("lab.yaml").write_text(ENVIRONMENT)
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS)
+    Path("server.c").write_text("#include <unistd.h>\nint main(void) { return pause(); }\n")
+    Path("server.conf").write_text("timeout 1\n")
+    Path("chaos-bin").mkdir()
+    return team.push()
+
+
+@pytest.mark.parametrize(
+    ("changed", "built_in", "ran_in", "opens"),
+    [
+        ("server.c", "main", "main", False),
+        ("server.c", "main", "main~1", False),
+        ("server.c", "main~1", "main", True),
+        ("server.conf", "main~1", "main", False),
+        ("chaos-gate.yaml", "main", "main", True),
+    ],
+)
+def test_a_pass_needs_the_builds_own_binaries_and_files(team, gate, build, changed, built_in, ran_in, opens):
+    """Main has changed one file since the build."""
+    Path(changed).write_text(Path(changed).read_text() + "\n")
+    team.push()
+    team.git("checkout", "--quiet", built_in)
+    assert run(shlex.split("native build --env=lab.yaml --allow-commands --out=chaos-build")) == 0
+    team.git("checkout", "--quiet", ran_in)
+    assert record(f"run --allow-commands --built=chaos-build --subject=commit={build}") == 0
+    assert gate(build)["open"] is opens
+
+
+def test_an_equal_environment_file_in_another_directory_is_another_system(team, gate, build):
+    """A branch points the scenario at a copy, whose paths name other files."""
+    for name in ("lab.yaml", "server.c", "server.conf"):
+        Path("dev/chaos-bin").mkdir(parents=True, exist_ok=True)
+        Path("dev", name).write_text(Path(name).read_text())
+    team.edit("chaos-scenarios.yaml", "lab.yaml", "dev/lab.yaml")
+    assert team.push("feature") != build
+    assert run(shlex.split("native build --env=dev/lab.yaml --allow-commands --out=chaos-build")) == 0
+    assert (record("run --allow-commands --subject=commit=HEAD"), gate()["open"]) == (0, False)
+
+
+def test_passes_in_another_checkout_do_not_confirm_a_fix(team, gate):
+    """The build has one pass of its own, and needs eleven."""
+    team.slow_down()
+    team.push()
+    assert record(NIGHT) == 1
+    team.edit("simulated-mesh.yaml", "5600ms", "2s")
+    build = team.push()
+    record(NIGHT)
+    team.edit("simulated-mesh.yaml", "election: 2s", "election: 1s")
+    team.push()
+    for checkout in ("main", build):
+        team.git("checkout", "--quiet", checkout)
+        assert (follow(gate(build)), gate(build)["open"]) == (0, checkout == build)
