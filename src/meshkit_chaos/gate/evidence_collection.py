@@ -17,7 +17,7 @@ from meshkit_chaos.gate.failed_night_counts import first_night_start
 from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure, find_attributed_failures, results_under_id
 from meshkit_chaos.gate.intermittent_fix_confirmation import DEFAULT_FAILURE_LIMIT, results_with_offsets
 from meshkit_chaos.gate.nightly_due_times import last_due_time, missing_clusters
-from meshkit_chaos.gate.override_data_model import is_glob
+from meshkit_chaos.gate.override_data_model import MAX_OVERRIDE_DURATION, is_glob
 from meshkit_chaos.gate.policy_data_model import Policy, Requirement
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
 from meshkit_chaos.gate.scenario_label_changes import LaterLabels, missing_on_trunk, no_later_labels, with_later_labels
@@ -99,6 +99,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """Whether records are compared with the scenario definitions on a protected branch."""
     against: dict[str, tuple[AttributedFailure, ...]] = {}
     nights: dict[str, tuple[PastScenario, ...]] = {}
+    former_nights: dict[str, tuple[PastScenario, ...]] = {}
+    """The earlier failures of scenarios that may block. An override may have been written for those."""
     absent_from_branch: tuple[str, ...] = ()
     belongs: str = ""
     branch_remedies: dict[str, str] = {}
@@ -194,6 +196,7 @@ def gather_evidence(
         simulated=frozenset(one.invocation for one in found if one.simulated),
         against=against,
         nights=_load_recent_nights(reader, selections, names, now=now),
+        former_nights=_load_former_nights(reader, policy, explained, names, now=now),
         names=names,
         files=files,
         sharing=sharing,
@@ -345,6 +348,19 @@ def _load_recent_nights(
     failed = load_results(every, "fail")  # most scenarios have no failures, so their passes are never loaded
     counting = [name for name in every if name in with_limit or results_with_offsets(failed.get(name, ()))]
     return load_results(counting, "pass", "fail") if counting else {}
+
+
+def _load_former_nights(
+    reader: HistoryReader, policy: Policy, scenarios: Sequence[str], renamed: Mapping[str, tuple[str, ...]], *, now: int
+) -> dict[str, tuple[PastScenario, ...]]:
+    """Load the failures that counted as recent when the oldest override that can still be valid was written."""
+    if not scenarios:
+        return {}
+    limits = (one.failures or DEFAULT_FAILURE_LIMIT for one in policy.requirements)
+    since = min(first_night_start(limit, now=now - MAX_OVERRIDE_DURATION.ns) for limit in limits)
+    query = ResultQuery(scenarios=_with_other_ids(scenarios, renamed), since=since, verdicts=("fail",), invalidated=True)
+    found = (*reader.results(query), *reader.pruned_failures())
+    return {name: tuple(results_under_id(name, found, (name, *renamed.get(name, ())))) for name in scenarios}
 
 
 def _load_commit_results(reader: HistoryReader, subject: Subject) -> tuple[PastScenario, ...]:

@@ -221,8 +221,9 @@ def check_remaining_allowance(entry: Override, case: RequiredScenario, policy: P
 
     The override accepts a fixed number of failures, and the nights that failed before it was created use up part of that.
     """
-    own, earlier = (tuple(one for one in results if one.at < entry.created) for results in (case.own, case.nights))
-    at_creation = replace(case, own=own, nights=earlier, waivers={entry.objective: entry})
+    nights = (*case.nights, *case.former_nights)
+    own, earlier = (tuple(one for one in results if one.at < entry.created) for results in (case.own, nights))
+    at_creation = replace(case, own=own, nights=earlier, now=entry.created, waivers={entry.objective: entry})
     failed, _ = find_failed_nights(at_creation, policy)
     later = find_runs_to_accept((one for one in case.every if one.at >= entry.created), entry.objective)
     if accepts_failed_nights(entry, failed, effective_failure_limit(at_creation)) and len(failed) + len(later) > (

@@ -192,6 +192,7 @@ class _OverrideTracker:
         limit = effective_failure_limit(case)
         nightly = {entry.objective: entry for entry in reversed(usable) if accepts_failed_nights(entry, failed, limit)}
         each_night = all(any(one.objectives.get(name) == "fail" for name in nightly) for one in failed)
+        self.used |= {entry.id for entry in nightly.values() if each_night}
         named = (self.subject.branch, self.subject.pairs.get("branch", ""), *self.subject.branches)
         branch = next((name for name in named if name and policy.protects(name)), "")
         return replace(

@@ -56,6 +56,8 @@ class RequiredScenario:
     relaxed: RelaxedScenario | None = None
     attributed: tuple[AttributedFailure, ...] = ()
     nights: tuple[PastScenario, ...] = ()
+    former_nights: tuple[PastScenario, ...] = ()
+    """See ``Evidence``."""
     unconfirmed: tuple[PastScenario, ...] = ()
     """The timing-dependent failures of other builds that this build may also have."""
     nightly_overrides: tuple[Override, ...] = ()
@@ -267,6 +269,7 @@ def build_required_scenario(
         misplaced=evidence.misplaced.get(scenario, ""),
         foreign_environments=evidence.foreign_environments,
         attributed=tuple(one for one in evidence.against.get(scenario, ()) if in_required_class(requirement, one.result)),
+        former_nights=tuple(one for one in evidence.former_nights.get(scenario, ()) if in_required_class(requirement, one)),
         nights=tuple(one for one in evidence.nights.get(scenario, ()) if in_required_class(requirement, one)),
     )
 

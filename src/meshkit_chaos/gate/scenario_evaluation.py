@@ -352,6 +352,8 @@ def _check_failures(case: RequiredScenario) -> Item | None:
             ):
                 needs = "a recent result" if undecided is _find_stale_result(case) else "a complete run"
                 remedy = f"{_FIX_REMEDY}; or, because an override needs {needs}, first {_RERUN_REMEDY}"
+                if undecided is _find_interrupted_result(case):
+                    remedy += " (no override can release a build that never recovers after the rollback)"
                 command = rerun_command(replace(case, own=(undecided,)))
                 return make_item(case, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
             if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
