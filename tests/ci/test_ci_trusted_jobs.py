@@ -84,6 +84,7 @@ def test_head_in_the_workflow_input_is_the_pipelines_commit(team, monkeypatch, n
     monkeypatch.setenv("CHAOS_SUBJECT", f"commit={name}")
     team.start_job()
     assert team.ci("gate") == code, team.log
+    assert team.ci("gate", "--subject=commit=HEAD") == 0  # on the command line, HEAD is the checkout
 
 
 def test_pull_request_cannot_delete_the_project_file(team):
@@ -149,6 +150,29 @@ def test_an_override_needs_another_approver_and_lasts_one_run(team, monkeypatch)
             assert team.ci("gate", *OVERRIDE) == code, team.log
     assert team.ci("gate") == 1
     assert git(team.origin, "rev-parse", "main").strip() == tip
+
+
+def test_attempts_of_one_pipeline_run_are_no_renewals(team, monkeypatch):
+    """The third pipeline run still needs a second approver."""
+    team.slow_down()
+    team.push()
+    team.night()
+    variables = {"ACTIONS": "true", "SERVER_URL": "https://git.invalid", "REPOSITORY": "a/b", "ACTOR": "kim", "TOKEN": "t" * 9}
+    approvals = [{"state": "approved", "environments": [{"name": "chaos-override"}], "user": {"login": "lee"}}]
+    with serve_github_approvals(approvals, token=variables["TOKEN"]) as address:
+        for attempt, (number, code) in enumerate((("7", 0), ("7", 0), ("7", 0), ("8", 0), ("8", 0), ("9", 1)), 1):
+            for name, value in (variables | {"API_URL": address, "RUN_ID": number, "RUN_ATTEMPT": str(attempt)}).items():
+                monkeypatch.setenv(f"GITHUB_{name}", value)
+            team.start_job()
+            assert team.ci("gate", *OVERRIDE, f"--override-reason=attempt {attempt}") == code, team.log
+
+
+def test_the_subject_can_name_a_branch_that_is_not_checked_out(team):
+    """A job's clone has it only as a remote branch."""
+    build = team.push("release/1")
+    assert team.night("release/1") == (0, 0)
+    team.start_job()
+    assert (team.ci("gate", "--subject=commit=release/1"), team.result["outputs"]["commit"]) == (0, build)
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 from dataclasses import dataclass, field
@@ -56,6 +55,8 @@ class GateRequest:
     labels: dict[str, str] = field(default_factory=dict)
     digests: tuple[str, ...] = ()
     override: OverrideRequest | None = None
+    is_pipeline_input: bool = False
+    """Whether the labels come from a variable of the job, and not from its command line."""
 
 
 def remove_earlier_decision() -> None:
@@ -70,7 +71,8 @@ def gate_release(job: TrustedJob, request: GateRequest) -> dict[str, str]:
     if request.labels and "commit" not in request.labels and request.digests in ((), (TESTED,)):
         raise UsageError("the subject names no commit", hint="add commit=HASH or commit=TAG, or pass no subject")
     given = _requested_commit(job, request)
-    labels = request.labels | {"commit": full_hash(given, job.workspace) or given}
+    commit = full_hash(given, job.workspace) or full_hash(f"refs/remotes/origin/{given}", job.workspace)
+    labels = request.labels | {"commit": commit or given}
     _check_digest_option(job, request.digests)
     if request.override is not None and not _commit_override(job, request.override, labels["commit"]):
         return {}
@@ -95,8 +97,7 @@ def _requested_commit(job: TrustedJob, request: GateRequest) -> str:
     In the input of a generated workflow, ``HEAD`` means the pipeline's commit, although the job checks out the trusted branch.
     """
     given = request.labels.get("commit", job.context.commit)
-    is_input = job.context.platform in ("github", "azure") and f"commit={given}" in os.environ.get("CHAOS_SUBJECT", "")
-    return _HEAD.sub(job.context.commit, given) if is_input else given
+    return _HEAD.sub(job.context.commit, given) if request.is_pipeline_input else given
 
 
 def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *, overrides_ref: str) -> Decision | None:

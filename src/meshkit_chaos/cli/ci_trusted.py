@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 import click
+from click.core import ParameterSource
 
 from meshkit_chaos.ci.bisect_jobs import comment_on_tickets
 from meshkit_chaos.ci.gate_job import GATE, GateRequest, OverrideRequest, gate_release, remove_earlier_decision
@@ -110,6 +111,7 @@ def gate_command(
         labels=parse_key_values(subject, option="--subject"),
         digests=tuple(part for one in digest for part in ([one] if Path(one[:200]).is_file() else one.split(",")) if part),
         override=OverrideRequest(**fields) if any(fields.values()) else None,
+        is_pipeline_input=click.get_current_context().get_parameter_source("subject") is not ParameterSource.COMMANDLINE,
     )
     with _open(steps, trusted_branch, history) as job:
         return gate_release(job, request)

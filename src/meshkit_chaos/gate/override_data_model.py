@@ -90,6 +90,8 @@ class OverrideRecord(Struct, frozen=True, kw_only=True):
     created: int
     expires: int
     branch: str = ""
+    pipeline_run: str = ""
+    """The CI run that approved the override, and its build. All attempts of that run count as one override."""
 
 
 class Overrides(Struct, frozen=True, kw_only=True):

@@ -35,9 +35,16 @@ def snapshot_overrides(file: Overrides) -> OverridesSnapshot:
             branch=one.subject.get("branch", ""),
             created=one.created,
             expires=one.expires,
+            pipeline_run=_identify_pipeline_run(one),
         )
         for one in file.entries
     )
+
+
+def _identify_pipeline_run(entry: Override) -> str:
+    """Return a key for an override's build and the CI run whose URL or number ends its approval record, or else ""."""
+    run = entry.proof.reference.rpartition(" ")[2]
+    return f"{run} {sorted(entry.subject.items())}" if entry.proof.kind == "environment" and run[-1:].isdigit() else ""
 
 
 def snapshots_from_log(entries: Iterable[LogEntry], project: Project) -> tuple[OverridesSnapshot, ...]:
@@ -156,12 +163,13 @@ def _count_renewals(entry: OverrideRecord, earlier: Iterable[OverrideRecord]) ->
     """
     same = (previous for previous in earlier if (previous.scenario, previous.objective) == (entry.scenario, entry.objective))
     chain = [previous for previous in same if not previous.branch or not entry.branch or previous.branch == entry.branch]
-    began, count = entry.created, 0
+    began, counted = entry.created, set[str]()
     for previous in sorted(chain, key=lambda previous: previous.expires, reverse=True):
         if previous.expires + MAX_RENEWAL_GAP.ns < began:
             break
-        began, count = min(began, previous.created), count + 1
-    return count
+        began = min(began, previous.created)
+        counted.add(previous.pipeline_run or previous.digest)
+    return len(counted - {entry.pipeline_run})
 
 
 def _snapshots_before(snapshots: Sequence[OverridesSnapshot], digest: str) -> Sequence[OverridesSnapshot]:
