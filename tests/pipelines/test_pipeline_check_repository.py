@@ -579,6 +579,26 @@ def test_requirement_must_select_enough_scenarios(check, capsys, system, keys):
     assert run(["ci", "check"]) == 0
 
 
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("    objectives: [nope]", ["error MP134"]),
+        ("    objectives: [converge-writes]", []),
+        ("files: [nope/*.yaml]", ["error MP134"]),
+        ("files: [./chaos-*.yaml]", []),
+        ("exercised_within: {nope: 4d}", ["error MP134"]),
+        ("environment_class: nope-*", ["warning MP131"]),
+        ("environment_class: simulated-mesh", ["warning MP131"]),
+        ("environment_class: simulated-mesh-*", []),
+    ],
+)
+def test_policy_that_no_build_can_meet(check, line, expected):
+    """The gate would be closed from the merge on."""
+    assert run(["init", "--simulated"]) == run(["pipelines", "init", "github", "--install", INSTALL]) == 0
+    edit(POLICY, r"\Z", f"{line}\n")
+    assert summary(check()) == expected
+
+
 def test_compare_job_uploads_all_results(check, platform):
     """The artifact is the whole output directory."""
     assert run(["pipelines", "init", platform, "--force", "--compare=simulated-mesh.yaml"]) == 0

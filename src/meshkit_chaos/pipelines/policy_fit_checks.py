@@ -36,9 +36,11 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     scalar_text,
 )
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.pipelines.setup.repository_settings import nightly_environments
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
+from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 from meshkit_chaos.text_formatting import format_count, format_list
 from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
@@ -99,6 +101,7 @@ def find_policy_mismatches(
     yield from _find_cluster_mismatches(policy, clusters)
     if pipelines.follows_project:
         yield from find_unrun_scenarios(project, policy)
+        yield from _find_class_mismatches(project, policy)
 
 
 def _starts_between(schedules: Sequence[Schedule], earliest: datetime, end: datetime) -> bool:
@@ -184,7 +187,10 @@ def find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[P
     found = git_output(project.folder, "grep", "--untracked", "-lzw", "objectives", "--", "*.yaml", "*.yml", "*.json").split(
         "\0"
     )
-    counted = [name for name in found if any(fnmatchcase(name, one.removeprefix("./")) for one in policy.files or ("*",))]
+    prefix = git_output(project.folder, "rev-parse", "--show-prefix")
+    patterns = [one.removeprefix("./") for one in policy.files or ("*",)]
+    counted = [name for name in (*project.scenarios, *found) if any(fnmatchcase(prefix + name, one) for one in patterns)]
+    scenarios: list[Scenario] = []
     defined: set[str] = set()
     labels: list[PastScenario] = []
     for name in dict.fromkeys((*project.scenarios, *counted)):
@@ -196,6 +202,7 @@ def find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[P
         listed = name in project.scenarios
         own = [DefinedScenario(scenario=one, file=name, commit="").labels for one in file.scenarios]
         labels += own
+        scenarios += file.scenarios
         left_out = {
             one.scenario: one for one in own if not listed or (project.tags and not have_common_name(project.tags, one.tags))
         }
@@ -210,6 +217,39 @@ def find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[P
     for number, requirement in enumerate(policy.requirements if defined else ()):
         for message, hint in _selection_problems(requirement, defined, labels) if requirement.mode == "blocking" else ():
             yield warning_at_key(project.policy_file, ("requirements", number), "unknown-scenario", message, hint)
+    if policy.files and not counted and not prefix:  # below the root, the patterns may name files outside the project
+        hint = f"use paths from the repository's root, such as {format_list(project.scenarios)}"
+        yield warning_at_key(project.policy_file, ("files",), "unknown-scenario", "`files` matches no scenario file", hint)
+    for keys, message, hint in _unknown_names(policy, scenarios, labels) if scenarios else ():
+        yield warning_at_key(project.policy_file, keys, "unknown-scenario", message, hint)
+
+
+def _unknown_names(
+    policy: Policy, scenarios: Sequence[Scenario], labels: Sequence[PastScenario]
+) -> Iterator[tuple[tuple[str | int, ...], str, str]]:
+    """Yield the policy's keys, a message and a hint for each required module or objective that the scenarios lack."""
+    for module in policy.exercised_within:
+        if not any(have_common_name([module], one.modules) for one in labels):
+            yield ("exercised_within", module), f"no scenario tests the module {module}", "add it to a scenario's `modules`"
+    for number, requirement in enumerate(policy.requirements):
+        selected = select_scenarios(requirement, labels) if requirement.mode == "blocking" else ()
+        for scenario in (one for one in scenarios if one.id in selected):
+            available = [one.id for one in scenario.objectives if not one.informational]
+            if unknown := [name for name in requirement.objectives if name not in available]:
+                message = f"{scenario.id} has no objective {format_list(unknown)} that counts towards its verdict"
+                yield ("requirements", number, "objectives"), message, f"available: {format_list(available)}"
+
+
+def _find_class_mismatches(project: ProjectSettings, policy: Policy) -> Iterator[Problem]:
+    """Find blocking requirements whose environment class no nightly job has."""
+    paths = [project.folder / name for name in nightly_environments(project)]
+    loaded = [load_environment(path.read_bytes(), path=str(path)).value for path in paths if path.is_file()]
+    classes = [one.class_name for one in loaded if one is not None]
+    for number, requirement in enumerate(policy.requirements if 0 < len(classes) == len(paths) else ()):
+        if requirement.mode == "blocking" and not any(map(requirement.accepts_class, classes)):
+            message = f"{requirement.id} requires the class {requirement.environment_class}, in which no nightly job runs"
+            hint = f"write `environment_class: {classes[0]}-*`, or add such an environment to {PROJECT_FILE}"
+            yield warning_at_key(project.policy_file, ("requirements", number), "policy-mismatch", message, hint)
 
 
 def _selection_problems(requirement: Requirement, ids: set[str], labels: Sequence[PastScenario]) -> Iterator[tuple[str, str]]:
