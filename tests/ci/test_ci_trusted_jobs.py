@@ -165,6 +165,9 @@ def test_attempts_of_one_pipeline_run_are_no_renewals(team, monkeypatch):
                 monkeypatch.setenv(f"GITHUB_{name}", value)
             team.start_job()
             assert team.ci("gate", *OVERRIDE, f"--override-reason=attempt {attempt}") == code, team.log
+        team.start_job()
+        monkeypatch.setenv("GITHUB_RUN_ID", "7")
+        assert team.ci("gate", *OVERRIDE, "--override-accept=1 night") == 1  # the build itself has failed
 
 
 def test_the_subject_can_name_a_branch_that_is_not_checked_out(team):

@@ -19,6 +19,11 @@ REGRESSION = "runs: 5\n    regression: on\nregression: {baseline: {subject: {ver
 PEOPLE = {"--reason": "known", "--ticket": "T-1", "--author": "ann", "--approver": "bo", "--second-approver": "cy"}
 
 
+def merge_override(team, command):
+    assert run([PEOPLE[option] if word == "…" else word for option, word in pairwise(shlex.split(command))]) == 0
+    team.push()
+
+
 @pytest.fixture(autouse=True)
 def lenient_objective(team):
     """Only converge-one-leader fails in a slow build."""
@@ -37,8 +42,7 @@ def test_an_override_releases_a_build_whose_repeats_were_cut_short(team, gate, r
     for _ in range(6):  # up to four runs, and an override for each objective
         for command in gate(build)["items"][0]["commands"]:
             if " gate override " in command:
-                assert run([PEOPLE[option] if word == "…" else word for option, word in pairwise(shlex.split(command))]) == 0
-                team.push()
+                merge_override(team, command)
             else:
                 record(command)
     assert [item["code"] for item in gate(build)["items"]] == ["waived"]
@@ -98,3 +102,22 @@ def test_a_night_keeps_its_share_of_an_override_after_it_has_stopped_counting(te
     assert record(NIGHT) == 1
     team.push()
     assert gate(build)["open"] is opens
+
+
+@pytest.mark.parametrize("limit", ["", "failures: {at_most: 0, nights: 10}"])
+def test_the_override_for_a_night_accepts_no_failure_of_the_build(team, gate, limit):
+    """That failure happened before the override was written, but was imported afterwards."""
+    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    {limit}')
+    team.slow_down()
+    team.push()
+    assert record(NIGHT) == 1
+    team.edit("simulated-mesh.yaml", "5600ms", "1500ms")
+    build = team.push()
+    team.edit("simulated-mesh.yaml", "1500ms", "5500ms")
+    assert run([*NIGHT.split(), "--out=chaos-results"]) == 1
+    team.git("restore", ".")
+    record(NIGHT)
+    merge_override(team, gate()["items"][0]["commands"][-1])
+    assert (gate(build)["open"], run(["history", "import", "chaos-results"]), gate(build)["open"]) == (True, 0, False)
+    merge_override(team, gate(build)["items"][0]["commands"][-1])
+    assert gate(build)["open"]

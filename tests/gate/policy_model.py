@@ -123,7 +123,7 @@ class PolicyRepository(Repository):
     def carry_out(self, commit: str, line: str, _: str) -> None:
         if override := re.search(r" gate override s (.+?) --", line):
             self.merge_override(line)
-            self.overridden |= {(commit, name) for name in override[1].split()}
+            self.overridden |= {(commit, name) for name in override[1].split() if "--failing-nights" not in line}
         elif " history invalidate " in line:
             self.tool(*shlex.split(line.replace("…", "undecided"))[1:])
         else:

@@ -39,7 +39,7 @@ _PLAIN_VALUE: Final = re.compile(r"[\w.,/+@:-]*")
 
 @dataclass(frozen=True, kw_only=True)
 class OverrideRequest:
-    """An override for one pipeline run. ``accept`` is a duration, or a number of failing runs."""
+    """An override for one pipeline run. ``accept`` is a duration, a number of failing runs, or "N nights"."""
 
     scenario: str
     objective: str
@@ -148,6 +148,8 @@ def _commit_override(job: TrustedJob, request: OverrideRequest, commit: str) -> 
     """Add an approved override in a commit on top of the trusted branch, which is never pushed. Return whether it is valid."""
     approval = look_up_approval(job.context.platform)
     accepted = options(failing_runs=request.accept) if request.accept.isdecimal() else options(within=request.accept)
+    if nights := re.fullmatch(r"(\d+) ?nights?", request.accept):
+        accepted = options(failing_nights=nights[1])
     details = options(subject=f"commit={commit}", reason=request.reason, ticket=request.ticket)
     people = options(author=approval.author, approver=approval.approver, approval_record=approval.record)
     if job.steps.run("gate", "override", "--quiet", *accepted, *details, *people, "--", request.scenario, request.objective):

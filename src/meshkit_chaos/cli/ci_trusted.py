@@ -92,7 +92,7 @@ def report_command(
 )
 @job_input("--override-scenario", default="", help="Override this scenario's failure for this pipeline run, once approved.")
 @job_input("--override-objective", default="", help="The objectives that the scenario missed, separated by spaces.")
-@job_input("--override-accept", default="", help="The time to accept, such as 9s, or the number of failing runs, such as 1.")
+@job_input("--override-accept", default="", help="What to accept: a time (9s), failing runs (1) or failing nights (2 nights).")
 @job_input("--override-reason", default="", help="Why the build may be released.")
 @job_input("--override-ticket", default="", help="The ticket that tracks the fix.")
 @job_command

@@ -35,6 +35,11 @@ from meshkit_chaos.logs import logger
 @click.option("--within", metavar="DURATION", help="Accept a recovery time of up to DURATION for the objective.")
 @click.option("--failing-runs", type=click.IntRange(1, 1000), help="Accept up to this many runs in which the objective failed.")
 @click.option(
+    "--failing-nights",
+    type=click.IntRange(1, 1000),
+    help="Accept up to this many recent nights with a failure. The build's own failures need another override.",
+)
+@click.option(
     "--subject",
     "stated",
     metavar="KEY=VALUE",
@@ -89,6 +94,7 @@ def override_command(
     objectives: tuple[str, ...],
     within: str | None,
     failing_runs: int | None,
+    failing_nights: int | None,
     stated: tuple[str, ...],
     reason: str | None,
     ticket: str | None,
@@ -119,12 +125,13 @@ def override_command(
     if statement:
         return _print_statement(overrides, name, scenario, objectives[0])
     now = SystemClock().wall_ns() // 10**9 * 10**9
+    accepted = {"within": within, "failing_runs": failing_runs, "failing_nights": failing_nights}
     entry: dict[str, Any] = {
-        "id": name or _generate_override_id(scenario, now, (objectives, stated, within, failing_runs)),
+        "id": name or _generate_override_id(scenario, now, (objectives, stated, accepted)),
         "subject": parse_pinned_subject(stated),
         "scenario": scenario,
         "objective": objectives[0],
-        "accept": {key: value for key, value in (("within", within), ("failing_runs", failing_runs)) if value is not None},
+        "accept": {key: value for key, value in accepted.items() if value is not None},
         "reason": reason,
         "ticket": ticket,
         "author": author,
@@ -136,7 +143,7 @@ def override_command(
     }
     missing = [key for key in ("reason", "ticket", "author", "approver", "subject", "accept") if not entry[key]]
     if missing:
-        options = {"accept": "--within or --failing-runs", "subject": "--subject commit=…"}
+        options = {"accept": "--within, --failing-runs or --failing-nights", "subject": "--subject commit=…"}
         raise UsageError(f"an override needs {', '.join(options.get(key, f'--{key}') for key in missing)}")
     given = {key: value for key, value in entry.items() if value is not None}
     entries = [given | {"objective": one, "id": f"{given['id']}-{number}"} for number, one in enumerate(objectives, 1)]

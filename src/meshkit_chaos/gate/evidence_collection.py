@@ -163,9 +163,8 @@ def gather_evidence(
     labels += relabel(failures, results=by_commit)
     unknown = tuple(name for name in unknown if name not in defined)
     selected = ((one, select_scenarios(one, labels, unknown=unknown)) for one in policy.requirements)
-    selections = tuple(
-        SelectedScenarios(requirement=one, scenarios=_add_trunk_selection(one, ids, files, renamed)) for one, ids in selected
-    )
+    selected = ((one, _add_trunk_selection(one, ids, files, renamed)) for one, ids in selected)
+    selections = tuple(SelectedScenarios(requirement=one, scenarios=ids) for one, ids in selected)
     # With scenario files from git, the build may have run a scenario under another id.
     scenarios = _with_other_ids((name for one in selections for name in one.scenarios), renamed if files else {})
     names = {name: renamed[name] for name in scenarios if name in renamed}

@@ -90,8 +90,7 @@ def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
             f"pipeline with {REQUIRED_PASSES} repeats and keep the results, or run this and import the results: {command}"
         )
     names = dict.fromkeys(name for one in failed for name, verdict in one.objectives.items() if verdict == "fail")
-    own_runs = (len(find_runs_to_accept(case.every, name)) for name in names)  # the same number must cover these too
-    accept = [nights_override_command(case, tuple(names), max(len(failed), *own_runs))] if names else []
+    accept = [nights_override_command(case, tuple(names), len(failed))] if names else []
     remedy += f"; or accept the {format_count(len(failed), 'failing night')} with an override" if accept else ""
     item = make_item(
         case, "failed", f"{describe_pass(case)}, but {sentence}; {allowed}", remedy=remedy, commands=accept, verdict="pass"

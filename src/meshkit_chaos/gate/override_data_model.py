@@ -10,10 +10,11 @@ import hashlib
 import unicodedata
 from typing import Final, Literal
 
-from msgspec import Struct, structs
+from msgspec import UNSET, Struct, UnsetType, structs
 
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count
 
 ProofKind = Literal["review", "environment", "signature", "none"]
 MAX_OVERRIDE_DURATION: Final = Duration.parse("90d")
@@ -22,17 +23,25 @@ SIGNATURE_NAMESPACE: Final = "meshkit-chaos-override"
 
 
 class Accepted(Struct, frozen=True, kw_only=True):
-    """The worst result that an override accepts. Exactly one field is set: the longest recovery time, or the number of
-    failed runs.
+    """The worst result that an override accepts. Exactly one field is set: the longest recovery time, the number of
+    failed runs, or the number of failed nights.
     """
 
     within: Duration | None = None
     failing_runs: int | None = None
+    failing_nights: int | UnsetType = UNSET  # not None, which would change the digests and signatures of existing overrides
+
+    @property
+    def kind(self) -> str:
+        """The name of the field that is set."""
+        return "within" if self.within is not None else "failing_runs" if self.failing_nights is UNSET else "failing_nights"
 
     def __str__(self) -> str:
         """Describe what a gate override accepts, such as ``up to 9s`` or ``up to 2 failing runs``."""
         if self.within is not None:
             return f"up to {self.within}"
+        if self.failing_nights is not UNSET:
+            return f"up to {format_count(self.failing_nights, 'failing night')}"
         return f"up to {self.failing_runs} failing run{'' if self.failing_runs == 1 else 's'}"
 
 

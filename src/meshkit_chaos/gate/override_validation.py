@@ -141,6 +141,8 @@ def check_results_accepted(
     bad = find_runs_to_accept(results, entry.objective)
     if not bad:
         return OverrideRejection("unused", "the objective passed, so no override is needed")
+    if entry.accept.failing_nights:
+        return OverrideRejection("beyond", f"it accepts {entry.accept}, but not the results of this build's own runs")
     for run, outcome in bad:
         if (
             outcome is None
@@ -200,7 +202,7 @@ def covers_passing_times(entry: Override, results: Iterable[PastScenario]) -> bo
 
 def accepts_failed_nights(entry: Override, failed: Sequence[PastScenario], limit: FailureLimit | None) -> bool:
     """Return whether a gate override accepts an objective's failed nightly runs, which exceed the policy's ``limit``."""
-    most = entry.accept.failing_runs
+    most = entry.accept.failing_nights or entry.accept.failing_runs
     if limit is None or most is None or not limit.at_most < len(failed) <= most:
         return False
     return any(one.objectives.get(entry.objective) == "fail" for one in failed)

@@ -170,7 +170,7 @@ class _OverrideTracker:
             general = check_override(entry, self.file, self.subject, now=self.now, checked=self.checked)
             why = general or check_results_accepted(entry, case.every, repeated=case.repeated_run_ids)
             why = why or check_raised_limit(entry, case.own, case.relaxed) or check_remaining_allowance(entry, case, policy)
-            if not general and (why is None or why.code != "beyond"):
+            if not general and (why is None or why.code != "beyond" or entry.accept.failing_nights):
                 usable.append(entry)
             if not general and covers_passing_times(entry, case.own):
                 covering.setdefault(entry.objective, entry)

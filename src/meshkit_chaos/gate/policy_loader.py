@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.exact_statistics import fisher_min_p_value, rank_critical_pairs
@@ -288,7 +288,9 @@ def _build_override(text: OverrideText) -> Override:
         subject=text.subject,
         scenario=text.scenario,
         objective=text.objective,
-        accept=Accepted(within=text.accept.within, failing_runs=text.accept.failing_runs),
+        accept=Accepted(
+            within=text.accept.within, failing_runs=text.accept.failing_runs, failing_nights=text.accept.failing_nights or UNSET
+        ),
         reason=text.reason,
         ticket=text.ticket,
         author=text.author,

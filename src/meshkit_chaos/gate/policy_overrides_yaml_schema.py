@@ -286,20 +286,23 @@ class GateText(StrictModel):
 
 
 class AcceptedText(StrictModel):
-    """The worst result that a gate override accepts: a recovery time or a number of failed runs. Set exactly one key."""
+    """The worst result that a gate override accepts: a recovery time, or failed runs or nights. Set exactly one key."""
 
     within: PositiveDuration | None = optional_key(
         "Accept a recovery time of up to this duration. Every run must have a measured time.", examples=["9s"]
     )
     failing_runs: Whole | None = optional_key("Accept up to this many runs in which the objective failed.", examples=[1])
+    failing_nights: Whole | None = optional_key(
+        "Accept up to this many recent nights with a failure. The build's own failures need another override.", examples=[1]
+    )
 
     @model_validator(mode="after")
     def _require_exactly_one_key(self) -> AcceptedText:
-        """Validate that exactly one of ``within`` and ``failing_runs`` is set."""
-        if (self.within is None) != (self.failing_runs is None):
+        """Validate that exactly one key is set."""
+        given = [key for key in ("within", "failing_runs", "failing_nights") if getattr(self, key) is not None]
+        if len(given) == 1:
             return self
-        got = "neither" if self.within is None else "both"
-        message = f"expected one of within and failing_runs, got {got}"
+        message = f"expected one of within, failing_runs and failing_nights, got {' and '.join(given) or 'none'}"
         raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": "for example, accept: {within: 9s}"})
 
 

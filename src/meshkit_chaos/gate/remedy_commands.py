@@ -98,7 +98,7 @@ def _within_option(ns: int) -> str:
 
 def nights_override_command(case: RequiredScenario, objectives: Sequence[str], nights: int) -> str:
     """Return the ``gate override`` command that accepts a number of failed nightly runs for these objectives."""
-    return _format_override_command(case, objectives, f"--failing-runs {nights}")
+    return _format_override_command(case, objectives, f"--failing-nights {nights}")
 
 
 def invalidate_commands(runs: Iterable[PastRun], reason: str = "") -> list[str]:
@@ -332,7 +332,7 @@ def restore_commands(defined: DefinedScenario | None) -> list[str]:
 
 
 def _format_override_command(case: RequiredScenario, objectives: Sequence[str], accept_option: str) -> str:
-    """Build a ``gate override`` command for the build. ``accept_option`` is ``--within …`` or ``--failing-runs …``."""
+    """Build a ``gate override`` command for the build. ``accept_option`` is, for example, ``--within 9s``."""
     subject = case.subject
     digest = ",".join(subject.all_digests) or "…"  # later builds may share some
     pairs = {"commit": subject.commit} if subject.given_commit else {}

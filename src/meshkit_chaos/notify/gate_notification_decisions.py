@@ -307,7 +307,7 @@ def decide_overrides(
 def _is_renewal(later: Override, earlier: Override) -> bool:
     """Return whether ``later`` extends the override ``earlier``: it covers the same failure and expires later."""
     same = all(getattr(later, key) == getattr(earlier, key) for key in ("scenario", "objective", "subject"))
-    return same and later.expires > earlier.expires and (later.accept.within is None) == (earlier.accept.within is None)
+    return same and later.expires > earlier.expires and later.accept.kind == earlier.accept.kind
 
 
 def _build_override_action(
