@@ -599,6 +599,14 @@ def test_policy_that_no_build_can_meet(check, line, expected):
     assert summary(check()) == expected
 
 
+@pytest.mark.parametrize("system", ["github", "azure"])
+def test_deleted_nightly_pipeline(check, system):
+    """The gate would get no more results."""
+    assert run(["init", "--simulated"]) == run(["pipelines", "init", system, "--install", INSTALL]) == 0
+    next(Path().rglob("chaos-nightly.yml")).unlink()
+    assert summary(check()) == ["warning MP132"]
+
+
 def test_compare_job_uploads_all_results(check, platform):
     """The artifact is the whole output directory."""
     assert run(["pipelines", "init", platform, "--force", "--compare=simulated-mesh.yaml"]) == 0

@@ -105,7 +105,7 @@ def github_approver(data: bytes, *, environment: str, authors: tuple[str, ...]) 
     others = [login for login in approved if not any(_is_same_name(login, author) for author in authors)]
     if not others:
         raise CannotRun(
-            f"only {approved[-1]}, who requested the override, approved {environment}"
+            f"only {approved[-1]}, who started or reran the pipeline, approved {environment}"
             if approved
             else f"{environment} has no approval",
             hint="protect the environment with required reviewers, and ask one of them to approve",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import ChaosError, Problem
@@ -42,6 +43,7 @@ _EXPLICIT_SECRETS: Final = ("github", "azure")
 
 def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: ProjectSettings) -> Iterator[Problem]:
     """Find project settings that the pipelines lack, and secrets that reach the code under test."""
+    yield from _find_deleted_nightly(definitions, project)
     for platform in dict.fromkeys(one.platform for one in definitions):
         files = [one for one in definitions if one.platform == platform]
         channels, environments = _read_secrets(project, platform)
@@ -62,6 +64,17 @@ def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: 
         hint = f"run `meshkit-chaos pipelines init {platform} --force`"
         for key, message in differences:
             yield warning_at_key(project.folder / PROJECT_FILE, (key,), "outdated-pipeline", message, hint)
+
+
+def _find_deleted_nightly(definitions: Sequence[PipelineDefinition], project: ProjectSettings) -> Iterator[Problem]:
+    """Find generated pipelines whose nightly pipeline is gone without a replacement."""
+    if not project.found or find_nightly_pipelines(definitions).files:
+        return
+    for path in (Path(one.path) for one in definitions if file_name(one.path) == "chaos-release-gate.yml"):
+        if not (nightly := path.with_name("chaos-nightly.yml")).exists():
+            message = f"{nightly} does not exist, and no other pipeline runs the scenarios every night"
+            hint = "restore it from git, because it also records the options of `pipelines init`"
+            yield warning_at_key(project.folder / PROJECT_FILE, ("schedule",), "outdated-pipeline", message, hint)
 
 
 def _find_missing_files(definitions: Sequence[PipelineDefinition], project: ProjectSettings) -> Iterator[Problem]:
