@@ -16,6 +16,7 @@ from real_repository import commit_and_push, imported_run, start_repository, wri
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.fault_coverage import can_repeat_faults
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
@@ -77,6 +78,8 @@ def is_open(
         ("hold: 5s", "hold: 9s", False),
         ("fault: kill", "fault: pause", True),
         ("id: dies", "id: renamed", False),
+        ("role: leader", "role: leader, count: 1", False),
+        ("role: leader", "role: leader, share: 100%", False),
         ("role: leader", "role: renamed", False),
         ("role: leader", "not_role: leader", True),
         ("{converge:", "{id: renamed, converge:", False),
@@ -271,3 +274,27 @@ def test_a_failure_beside_other_programs_belongs_to_the_digest(deployed, opens):
     failed = structs.replace(failed, runs=tuple(structs.replace(run, binaries=deployed) for run in failed.runs))
     reader, policy = make_history(failed, make_result("pass")), structs.replace(make_policy(), match="digest")
     assert evaluate_gate(reader, policy, structs.replace(SUBJECT, pairs={}), NOW, Overrides()).open == opens
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "repeats"),
+    [
+        (["count: 1"], ["names: [a]"], True),
+        (["names: [a]"], ["names: [b, a]"], True),
+        (["count: 2"], ["share: 40%"], True),
+        (["names: [a]"], ["names: [b]", "names: [a]"], True),
+        (["names: [a]"], ["names: [b]"], False),
+        (["count: 2"], ["names: [a]"], False),
+        (["names: [a]", "names: [a]"], ["names: [a]"], False),
+    ],
+)
+def test_a_respelled_target_or_an_added_fault_clears_no_failure(old, new, repeats):
+    """Each list has the targets of a scenario's faults."""
+
+    def scenario(targets):
+        texts = (FAILED_SCENARIO.replace("role: leader", target) for target in targets)
+        loaded = [load_scenarios(text.encode(), path="s.yaml").value.scenarios[0] for text in texts]
+        return structs.replace(loaded[0], steps=tuple(one.steps[0] for one in loaded))
+
+    text = (ENVIRONMENT % "meshd").replace("{count: 1, name: node}", "[a, b, c, d, e]")
+    assert can_repeat_faults(scenario(new), scenario(old), load_environment(text.encode(), path="lab.yaml").value) == repeats

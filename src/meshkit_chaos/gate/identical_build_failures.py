@@ -15,11 +15,11 @@ from msgspec import structs
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evidence_collection import LOOKBACK, Evidence, is_of_other_commit, is_on_other_unprotected_branch
+from meshkit_chaos.gate.fault_coverage import can_repeat_faults
 from meshkit_chaos.gate.hidden_failure_detection import same_binary_failure, with_former_id
 from meshkit_chaos.gate.intermittent_fix_confirmation import would_pass
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, no_committed_scenario
-from meshkit_chaos.gate.scenario_strictness import has_gentler_steps
 from meshkit_chaos.gate.system_inputs import runs_interpreter, system_settings
 from meshkit_chaos.gate.untimed_failures import without_misleading_times
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
@@ -99,7 +99,12 @@ def _without_withdrawn_tests(evidence: Evidence, sources: ScenarioSources) -> Ev
     against = _filter_groups(
         evidence.against, lambda failure: not (failure.of_other_commit and _is_withdrawn(failure.result, evidence, sources))
     )
-    return structs.replace(evidence, against=against)
+    notes = (
+        f"{name} failed with the same binaries under another commit; its limit or fault has changed, so that is ignored"
+        for name, failures in evidence.against.items()
+        if failures and name not in against
+    )
+    return structs.replace(evidence, against=against, other_settings=(*evidence.other_settings, *notes))
 
 
 def _filter_groups(groups: Mapping[str, tuple[_T, ...]], keep: Callable[[_T], bool]) -> dict[str, tuple[_T, ...]]:
@@ -126,7 +131,7 @@ def _was_harder_than(failed: PastScenario, required: Scenario, evidence: Evidenc
     ran = next((record.scenarios[name] for name in names if name in record.scenarios), None) if record else None
     if record is None or ran is None:
         return False
-    return has_gentler_steps(required, than=ran, ran_in=record.environments.get(ran.id))
+    return not can_repeat_faults(required, ran, record.environments.get(ran.id))
 
 
 def _has_same_files(failed: PastScenario, own: PastScenario, sources: ScenarioSources, overrides_file: str) -> bool:
