@@ -43,6 +43,7 @@ def is_open(
     held_to_git=True,
     in_git=("", ""),
     recorded=("", ""),
+    later=(),
 ):
     """Return whether the gate opens for a build that passed, after another commit took 8 s against a limit of 5 s."""
     old, new = (load_scenarios(text.encode(), path="s.yaml").value.scenarios[0] for text in (FAILED_SCENARIO, required))
@@ -56,7 +57,9 @@ def is_open(
         for invocation, form, more, digest in zip(("old", "new"), (old, new), dependencies, recorded, strict=True)
     }
     reader = make_history(
-        make_result("fail", commit="002471e", hours=30, invocation="old"), make_result("pass", hours=1, invocation="new")
+        make_result("fail", commit="002471e", hours=30, invocation="old"),
+        make_result("pass", hours=1, invocation="new"),
+        *later,
     )
     files = ScenarioFiles(where="main", defined=(DefinedScenario(scenario=new, file="s.yaml", commit="1" * 40),))
     evidence = structs.replace(gather_evidence(reader, make_policy(), SUBJECT, now=NOW, files=files), held_to_git=held_to_git)
@@ -298,3 +301,33 @@ def test_a_respelled_target_or_an_added_fault_clears_no_failure(old, new, repeat
 
     text = (ENVIRONMENT % "meshd").replace("{count: 1, name: node}", "[a, b, c, d, e]")
     assert can_repeat_faults(scenario(new), scenario(old), load_environment(text.encode(), path="lab.yaml").value) == repeats
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"context": RunContext(options=("--var", "log=debug"))},
+        {"context": RunContext(options=("--env", "dev.yaml"))},
+        {"context": RunContext(settings="edited")},
+        {"subject": {"commit": "c0ffee", "branch": "main", "cluster": "eu"}},
+    ],
+)
+def test_a_later_pass_with_other_settings_hides_no_failure(changes):
+    """The build's earlier pass shows that it has the binaries and settings that failed."""
+    assert not is_open(later=[make_result("pass", hours=0.5, **changes)])
+
+
+@pytest.mark.parametrize(("options", "opens"), [(("--env", "arm.yaml"), False), ((), True)])
+def test_only_a_rebuild_in_the_same_environment_replaces_a_declared_binary(options, opens):
+    """The build first deployed the binary that had failed, and then another one."""
+
+    def result(verdict, digest, **details):
+        made = make_result(verdict, **details)
+        facts = BinaryFacts(path="meshd", digest=digest, size=1, format="elf", binary_class="native", name="meshd")
+        return structs.replace(made, runs=tuple(structs.replace(run, executables=(facts,)) for run in made.runs))
+
+    newest = result("pass", "b", hours=1, context=RunContext(options=options))
+    reader = make_history(result("fail", "a", commit="002471e", hours=9), result("pass", "a"), newest)
+    assert (
+        evaluate_gate(reader, make_policy(), SUBJECT, NOW, Overrides(), sources=ScenarioSources(lambda _: None)).open == opens
+    )

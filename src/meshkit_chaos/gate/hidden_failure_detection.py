@@ -14,6 +14,7 @@ from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.policy_data_model import Match
 from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 
 
 class AttributedFailure(Struct, frozen=True, kw_only=True):
@@ -107,13 +108,13 @@ def _same_binary_failures(own: tuple[PastScenario, ...], failing: Iterable[PastS
     """Yield the failures of other builds that deployed the same binaries as this build.
 
     Only binaries that the environment declares identify a build. An interpreter or a third-party server is the same for all
-    builds.
+    builds. Each environment may have its own binaries, and a rebuild replaces them.
     """
-    newest = {one.scenario: _executable_digests(one) for one in reversed(own) if _executable_digests(one)}
+    newest = {(one.scenario, one.context.options, cluster_of(one)): one for one in reversed(own) if _executable_digests(one)}
+    deployed = {(one.scenario, _executable_digests(one)) for one in newest.values()}
     known = {(one.invocation, one.scenario) for one in own}
     for result in failing:
-        same = _executable_digests(result) and _executable_digests(result) == newest.get(result.scenario)
-        if same and (result.invocation, result.scenario) not in known:
+        if (result.scenario, _executable_digests(result)) in deployed and (result.invocation, result.scenario) not in known:
             yield same_binary_failure(result)
 
 

@@ -8,7 +8,7 @@ configuration files that it names, must be the same too. For an interpreter, all
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
 from msgspec import structs
@@ -23,6 +23,7 @@ from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, no_committed_s
 from meshkit_chaos.gate.system_inputs import runs_interpreter, system_settings
 from meshkit_chaos.gate.untimed_failures import without_misleading_times
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
@@ -43,18 +44,19 @@ def add_identical_build_failures(
 
     With ``match: digest``, those failures already belong to the build.
     """
-    newest = {name: results[0] for name, results in evidence.tested.items() if results[0].runs and not results[0].simulated}
+    newest = {name: found for name, results in evidence.tested.items() if (found := _newest_per_setup(results))}
     if policy.match == "digest" or not newest:
         return _without_withdrawn_tests(evidence, sources)
     against = dict(evidence.against)
-    since = min(one.at for one in newest.values()) - LOOKBACK.ns
+    since = min(own[0].at for own in newest.values()) - LOOKBACK.ns
     names = {name: (name, *evidence.names.get(name, ())) for name in newest}
     every = tuple(dict.fromkeys(other for others in names.values() for other in others))
     stored = reader.results(ResultQuery(scenarios=every, verdicts=("fail",), since=since, invalidated=True))
     pruned = (one for one in reader.pruned_failures() if one.at >= since)
     failures = [one for one in (*stored, *pruned) if not subject.tested_by(one, policy.match)]
-    for name, failed in ((name, one) for name, others in names.items() for one in failures if one.scenario in others):
-        own = newest[name]
+    relevant = ((name, one) for name, others in names.items() for one in failures if one.scenario in others)
+    pairs = ((name, failed, own) for name, failed in relevant for own in newest[name])
+    for name, failed, own in pairs:
         is_known = any(one.result.invocation == failed.invocation for one in against.get(name, ()))
         if is_known or failed.simulated or not failed.runs or _binary_digests(failed) != _binary_digests(own):
             continue
@@ -66,6 +68,15 @@ def add_identical_build_failures(
             failure = failure if failed.scenario == name else with_former_id(failed.scenario, failure)
             against[name] = (*against.get(name, ()), failure)
     return _without_withdrawn_tests(structs.replace(evidence, against=against), sources)
+
+
+def _newest_per_setup(results: Iterable[PastScenario]) -> list[PastScenario]:
+    """Return the newest real result for each way in which the build was deployed. Input and output are newest first."""
+    newest: dict[object, PastScenario] = {}
+    for result in (one for one in results if one.runs and not one.simulated):
+        setup = (result.context.settings, result.context.options, cluster_of(result), result.verdict in ("pass", "fail"))
+        newest.setdefault(setup, result)
+    return list(newest.values())
 
 
 def without_withdrawn_digest_matches(

@@ -320,6 +320,8 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
             f"{format_list(invalid)} of {evidence.files.invalid_in} cannot be loaded, so the required scenarios are not known"
         )
         remedy = "fix what `meshkit-chaos lint` reports; or list only your scenario files in the policy, with `files: […]`"
+        if evidence.files.unlisted:  # a later fix does not change the files at the fork point
+            remedy += f"; if the error is at the fork point, start {evidence.files.unlisted} again from a commit with the fix"
         remedy += evidence.files.unlisted_branch_advice(policy.own_branch or "main")
         yield _policy_item("too-few-scenarios", sentence, remedy=remedy)
     if needs_files and evidence.files is not None and (unmatched := evidence.files.unmatched):

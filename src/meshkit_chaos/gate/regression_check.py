@@ -38,7 +38,7 @@ def check_regression(passed: Item, case: RequiredScenario, evidence: Evidence, p
         return make_item(case, "inconclusive", sentence, remedy=remedy, commands=_invalidate_undecided(undecided))
     earlier = [one for one in evidence.baseline.get(case.scenario, ()) if in_required_class(case.requirement, one)]
     key = rules.baseline.releases_by
-    own_release = case.subject.pairs.get(key) or case.own[0].subject.get(key)
+    own_release = case.subject.pairs.get(key) or next((one.subject[key] for one in case.own if key in one.subject), None)
     if any(one.name == own_release for one in group_releases(earlier, rules.baseline)):  # it must not displace an earlier one
         rules = structs.replace(rules, baseline=structs.replace(rules.baseline, releases=rules.baseline.releases + 1))
     in_full = replace(case, own=case.without_weaker_runs(case.own) or case.own)
