@@ -88,3 +88,20 @@ def test_passes_in_another_checkout_do_not_confirm_a_fix(team, gate):
     for checkout in ("main", build):
         team.git("checkout", "--quiet", checkout)
         assert (follow(gate(build)), gate(build)["open"]) == (0, checkout == build)
+
+
+@pytest.mark.usefixtures("build")
+@pytest.mark.parametrize(
+    "settings", ["", "environments: [lab.yaml, plain.yaml]", "clusters: [{id: eu, environment: plain.yaml}]"]
+)
+def test_advice_builds_nothing_for_an_environment_without_binaries(team, gate, settings):
+    """The run whose options it copies had a native build."""
+    Path("plain.yaml").write_text(ENVIRONMENT.partition("binaries")[0] + "command: [sleep, '60']\n")
+    Path("other.yaml").write_text(SCENARIOS.replace("lab.yaml", "plain.yaml").replace("id: killed", "id: other"))
+    team.add_settings(settings)
+    team.push()
+    assert run(shlex.split("native build --env=lab.yaml --allow-commands --out=chaos-build")) == 0
+    record(f"{NIGHT} --allow-commands --built=chaos-build")
+    commands = [line for item in gate()["items"] for line in item["commands"]]
+    assert commands
+    assert not [line for line in commands if "native build --env plain.yaml" in line]

@@ -399,10 +399,7 @@ class GitScenarios:
         loaded = {}
         for name in self._candidate_files(commit):
             data, path = read_committed_file(self._folder, commit, name) or b"", os.path.relpath(top / name)
-            if (
-                PurePath(name).name == _DEFAULT_NAME
-                or sum(not key.search(data.replace(b"\0", b"")) for key in _SCENARIO_KEYS) <= 1
-            ):
+            if is_meant_as_scenario_file(name, data):
                 loaded[path] = load_scenarios(data, path=path).value
         return loaded
 
@@ -497,3 +494,8 @@ def _scenario_ids(defined: Iterable[DefinedScenario]) -> set[str]:
 def _exclude_known(defined: Iterable[DefinedScenario], known_ids: set[str]) -> list[DefinedScenario]:
     """Return the scenarios whose current and former ids are both missing from ``known_ids``."""
     return [one for one in defined if known_ids.isdisjoint((one.scenario.id, one.was))]
+
+
+def is_meant_as_scenario_file(name: str, data: bytes) -> bool:
+    """Return whether the gate reads a file as a scenario file, and stays closed if that file does not load."""
+    return PurePath(name).name == _DEFAULT_NAME or sum(not key.search(data.replace(b"\0", b"")) for key in _SCENARIO_KEYS) <= 1

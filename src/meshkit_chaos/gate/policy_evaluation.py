@@ -6,6 +6,7 @@ opens a closed gate. From best to worst, the order is: a pass, missing evidence 
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -319,7 +320,8 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
         sentence = (
             f"{format_list(invalid)} of {evidence.files.invalid_in} cannot be loaded, so the required scenarios are not known"
         )
-        remedy = "fix what `meshkit-chaos lint` reports; or list only your scenario files in the policy, with `files: […]`"
+        lint = shlex.join(["meshkit-chaos", "lint", *invalid])
+        remedy = f"fix what `{lint}` reports; or list only your scenario files in the policy, with `files: […]`"
         if evidence.files.unlisted:  # a later fix does not change the files at the fork point
             remedy += f"; if the error is at the fork point, start {evidence.files.unlisted} again from a commit with the fix"
         remedy += evidence.files.unlisted_branch_advice(policy.own_branch or "main")

@@ -291,7 +291,8 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
     if planned_run is not None and planned_run.runs_commands:  # the run whose options are copied may have had none
         context = allowing_commands(context)
     builds = planned_run is not None and planned_run.builds
-    if case.by_digest:
+    is_planned = planned_run is not defined or (defined is not None and context.environment in ("", defined.environment))
+    if case.by_digest or (is_planned and planned_run is not None and planned_run.lacks_binaries):
         context = structs.replace(context, built_from="")
     elif (context.built_from or builds) and defined is not None and not context.environment:  # build what the run will deploy
         context = structs.replace(context, built_from=defined.own_environment or defined.environment or "…")

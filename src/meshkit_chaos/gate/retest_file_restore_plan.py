@@ -68,9 +68,7 @@ class RestorePlanner:
                 built_environment=own,
                 runs_commands=_runs_commands(scenario, required),
             )
-            scenario = structs.replace(
-                scenario, builds=_declares_build((own and self._environment(own, self._build)) or required)
-            )
+            scenario = _with_build_facts(scenario, (own and self._environment(own, self._build)) or required)
             return self._with_link_targets(self._with_scripts(self._with_environment_needs(scenario, own)))
 
         return tuple(map(plan, defined))
@@ -89,9 +87,8 @@ class RestorePlanner:
             defined, environment=required_path, needs=(), copies=(), own_environment="", lacks=(), copy_of=""
         )
         defined = structs.replace(
-            defined,
+            _with_build_facts(defined, own or required),
             environment_class=required.class_name if required else "",
-            builds=_declares_build(own or required),
             runs_commands=_runs_commands(defined, required),
         )
         defined = structs.replace(
@@ -340,6 +337,7 @@ def _runs_commands(defined: DefinedScenario, environment: EnvironmentDescription
     return bool(scenario_commands(scenarios) or (environment and environment_commands(environment, used_by=scenarios)))
 
 
-def _declares_build(environment: EnvironmentDescription | None) -> bool:
-    """Return whether ``native build`` has anything to build in an environment."""
-    return environment is not None and any(one.build for one in environment.binaries.values())
+def _with_build_facts(defined: DefinedScenario, environment: EnvironmentDescription | None) -> DefinedScenario:
+    """Record whether ``native build`` is needed, or impossible, in a scenario's environment."""
+    builds = environment is not None and any(one.build for one in environment.binaries.values())
+    return structs.replace(defined, builds=builds, lacks_binaries=environment is not None and not environment.binaries)

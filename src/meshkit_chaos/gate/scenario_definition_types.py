@@ -53,6 +53,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     """Whether a run needs ``--allow-commands``."""
     builds: bool = False
     """Whether the environment declares a command that builds its binaries."""
+    lacks_binaries: bool = False
+    """Whether the environment is known to declare no binaries, so that ``native build`` would reject it."""
     copy_of: str = ""
     """The build's environment file, if ``own_environment`` must first be created as a copy of it."""
     broken_environment: str = ""
