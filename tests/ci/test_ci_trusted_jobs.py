@@ -87,6 +87,15 @@ def test_head_in_the_workflow_input_is_the_pipelines_commit(team, monkeypatch, n
     assert team.ci("gate", "--subject=commit=HEAD") == 0  # on the command line, HEAD is the checkout
 
 
+@pytest.mark.parametrize(("old", "new"), [("hold:", "hld:"), ("objectives:", "objective:"), ("version: 1", "version: [1")])
+def test_pull_request_fails_with_an_invalid_scenario_file_that_the_project_does_not_list(team, old, new):
+    """The gate reads that file unless the policy excludes it."""
+    Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace(old, new))
+    assert (team.ci("check"), "lint more.yaml" in team.log) == (4, True)
+    team.edit("chaos-gate.yaml", "match:", "files: [chaos-scenarios.yaml]\nmatch:")
+    assert team.ci("check") == 0
+
+
 def test_pull_request_cannot_delete_the_project_file(team):
     """Jobs would fall back to another history."""
     team.git("rm", "--quiet", "chaos-project.yaml")

@@ -607,6 +607,14 @@ def test_deleted_nightly_pipeline(check, system):
     assert summary(check()) == ["warning MP132"]
 
 
+@pytest.mark.parametrize(("stages", "expected"), [("build, deploy", ["warning MP132"]), ("test, deploy", [])])
+def test_gitlab_stages_must_include_that_of_the_chaos_jobs(check, stages, expected):
+    """The two settings are in different files."""
+    assert run(["init", "--simulated"]) == run(["pipelines", "init", "gitlab", "--install", INSTALL]) == 0
+    edit(".gitlab-ci.yml", r"\Z", f"stages: [{stages}]\n")
+    assert summary(check()) == expected
+
+
 def test_compare_job_uploads_all_results(check, platform):
     """The artifact is the whole output directory."""
     assert run(["pipelines", "init", platform, "--force", "--compare=simulated-mesh.yaml"]) == 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
@@ -10,10 +11,11 @@ from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
+from meshkit_chaos.gate.git_scenario_loader import is_meant_as_scenario_file
 from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
-from meshkit_chaos.gate.scenario_selection import select_scenarios
+from meshkit_chaos.gate.scenario_selection import select_scenarios, selects_by_filter
 from meshkit_chaos.git import git_output
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.input_files import read_document
@@ -184,9 +186,9 @@ def _find_digest_mismatches(definitions: Sequence[PipelineDefinition], policy: P
 
 def find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[Problem]:
     """Find required scenarios that ``ci run`` leaves out, or that no file defines."""
-    found = git_output(project.folder, "grep", "--untracked", "-lzw", "objectives", "--", "*.yaml", "*.yml", "*.json").split(
-        "\0"
-    )
+    search = ("-lzw", "-e", "objectives", "-e", "scenarios", "--", "*.yaml", "*.yml", "*.json")
+    found = git_output(project.folder, "grep", "--untracked", *search).split("\0")
+    needs_files = any(selects_by_filter(one) for one in policy.requirements if one.mode == "blocking")
     prefix = git_output(project.folder, "rev-parse", "--show-prefix")
     patterns = [one.removeprefix("./") for one in policy.files or ("*",)]
     counted = [name for name in (*project.scenarios, *found) if any(fnmatchcase(prefix + name, one) for one in patterns)]
@@ -196,6 +198,11 @@ def find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[P
     for name in dict.fromkeys((*project.scenarios, *counted)):
         path = project.folder / name
         file = load_scenarios(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        is_invalid = file is None and path.is_file() and is_meant_as_scenario_file(name, path.read_bytes())
+        if is_invalid and needs_files and name not in project.scenarios:  # `lint` reports the listed files
+            message = f"{name} has errors, so the gate cannot determine the required scenarios"
+            hint = f"run `meshkit-chaos lint {shlex.quote(name)}`, or list only your scenario files in the policy's `files`"
+            yield warning_at_key(project.policy_file, ("files",), "unknown-scenario", message, hint)
         if file is None or (policy.files and name not in counted):
             continue
         defined |= {*(one.id for one in file.scenarios), *file.was.values()}

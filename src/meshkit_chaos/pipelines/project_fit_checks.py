@@ -24,6 +24,7 @@ from meshkit_chaos.pipelines.nightly_pipeline_facts import NightlyPipelines, Sch
 from meshkit_chaos.pipelines.parsed_workflow_model import (
     PipelineDefinition,
     node_at,
+    scalar_or_list,
     scalar_text,
 )
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
@@ -54,6 +55,7 @@ def find_project_mismatches(definitions: Sequence[PipelineDefinition], project: 
         yield from _find_incomplete_calls(files)
         yield from _find_missing_permissions(files)
         yield from _find_missing_files(files, project)
+        yield from _find_missing_stage(files)
         if not project.found:
             continue
         nightly = find_nightly_pipelines(files)
@@ -75,6 +77,16 @@ def _find_deleted_nightly(definitions: Sequence[PipelineDefinition], project: Pr
             message = f"{nightly} does not exist, and no other pipeline runs the scenarios every night"
             hint = "restore it from git, because it also records the options of `pipelines init`"
             yield warning_at_key(project.folder / PROJECT_FILE, ("schedule",), "outdated-pipeline", message, hint)
+
+
+def _find_missing_stage(definitions: Sequence[PipelineDefinition]) -> Iterator[Problem]:
+    """Find a GitLab stage of the generated jobs that ``stages`` does not list. GitLab then rejects every pipeline."""
+    listed = {name for one in definitions for name in scalar_or_list(one.root.child("stages"))}
+    chosen = [(one, node) for one in definitions if (node := node_at(one.root, ".chaos-defaults", "stage"))]
+    if listed and all(scalar_text(node) not in {*listed, ".pre", ".post"} for _, node in chosen):
+        for definition, node in chosen:
+            message, hint = f"`stages` does not list {scalar_text(node)}", f"choose one of {format_list(sorted(listed))}"
+            yield as_warning(problem_at(definition, node_position(node), "outdated-pipeline", message, hint))
 
 
 def _find_missing_files(definitions: Sequence[PipelineDefinition], project: ProjectSettings) -> Iterator[Problem]:
