@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from gate_commands import BOTH, NIGHT
+from gate_commands import BOTH, NIGHT, record
 
 from meshkit_chaos.cli.app import run
 
@@ -57,3 +57,13 @@ def test_a_skipped_scenario_is_named(summary):
     text = Path("chaos-scenarios.yaml").read_text()
     Path("chaos-scenarios.yaml").write_text(text + text.partition("\nscenarios:\n")[2].replace("leader-killed", "another"))
     assert "no result from scenario another" in summary(["leader-killed"])
+
+
+def test_an_earlier_commit_does_not_make_up_for_a_lost_shard(team, summary):
+    """Both commits ran in one night."""
+    text = Path("chaos-scenarios.yaml").read_text()
+    Path("chaos-scenarios.yaml").write_text(text + text.partition("\nscenarios:\n")[2].replace("leader-killed", "another"))
+    team.push()
+    assert record(f"{NIGHT} --shard=1/2") == record(f"{NIGHT} --shard=2/2") == 0
+    Path("code").write_text("changed")
+    assert "no result from shard 1/2" in summary(["--shard=2/2"])

@@ -227,6 +227,8 @@ def test_configuration_fix_is_not_treated_as_flakiness(commit, settings, digest,
         runs = tuple(structs.replace(run, binaries={"node-1": digest}) for run in one.runs)
         return structs.replace(one, runs=runs, context=RunContext(settings=settings))
 
+    configured = (structs.replace(tested(FAILS, "c0ffee0", "s", "aaa"), context=RunContext(named_files=one)) for one in "ab")
+    assert not is_same_build(*configured)
     assert is_same_build(tested(FAILS, "c0ffee0", "s", "aaa"), tested(PASSES, commit, settings, digest)) == same
 
 

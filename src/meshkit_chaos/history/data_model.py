@@ -105,6 +105,8 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The directory that the paths start from, as a path from the repository's root. Empty if it is unknown."""
     default_environment: str = ""
     """The environment file that was used without ``--env``, if it is known."""
+    named_files: str = ""
+    """A digest of the committed files that the members' settings name."""
     checkout: str = ""
     """The commit whose binaries or files were deployed, if that is known to differ from the result's label."""
 

@@ -103,6 +103,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         settings=plan_digest(record, binaries=False) if record is not None else "",
         ci_run=started.ci_run,
         tree=started.tree,
+        named_files=started.named_files,
         checkout=started.checkout,
         directory=started.directory,
         default_environment=started.environment_file if started.directory and "--env" not in options else "",

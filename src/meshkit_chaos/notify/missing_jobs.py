@@ -88,7 +88,9 @@ def _find_missing_shards(project: ProjectJobs, results: Sequence[PastScenario]) 
         jobs.setdefault(Job(cluster_of(result), job.environment or result.context.environment, job.file), []).append(result)
     several_files = len({job.file for job in jobs}) > 1
     several_environments = len({*project.environments, *(job.environment for job in jobs)}) > 1
-    for job, own in jobs.items():
+    for job, every in jobs.items():
+        newest = max(every, key=lambda one: (bool(one.context.shard), one.at))  # shards that ran earlier code do not count
+        own = [one for one in every if one.at > newest.at or one.context.tree == newest.context.tree]
         sharded, whole = ({one.scenario for one in own if bool(one.context.shard) == flag} for flag in (True, False))
         shards = {one.context.shard for one in own} if not sharded < whole else set()
         counts = sorted({int(count) for shard in shards if (count := shard.partition("/")[2]).isdecimal()})

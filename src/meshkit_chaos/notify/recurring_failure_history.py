@@ -577,7 +577,8 @@ def is_same_build(first: PastScenario, second: PastScenario) -> bool:
     Different commits are one build only if the environment declares the binaries, because an interpreter or a third-party
     server stays the same while a commit fixes its script or its configuration.
     """
-    if first.context.settings and second.context.settings and first.context.settings != second.context.settings:
+    settings = ((first.context.settings, second.context.settings), (first.context.named_files, second.context.named_files))
+    if any(one and other and one != other for one, other in settings):
         return False
     digests = [
         {digest for run in result.runs if not run.simulated for digest in run.binaries.values()} for result in (first, second)
