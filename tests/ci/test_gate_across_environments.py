@@ -356,3 +356,22 @@ def test_the_command_for_an_untested_module_names_its_build_and_environment(team
     team.push()
     record(f"{NIGHT} --env=big.yaml")
     assert gate()["items"][-1]["remedy"].endswith("run leader-killed --env big.yaml --subject commit=HEAD")
+
+
+@pytest.mark.parametrize("branches", ["", "branches: [main, release/1]"])
+@pytest.mark.parametrize("has_commits", [False, True])
+def test_a_hotfix_at_the_fork_point_has_the_limits_of_its_release_branch(team, gate, branches, has_commits):
+    """Main has relaxed them since."""
+    team.edit("chaos-gate.yaml", "match:", f"{branches}\nmatch:")
+    fork = team.push()
+    team.git("push", "--quiet", "origin", "main:release/1")
+    if has_commits:
+        team.push("release/1")
+    team.git("checkout", "--quiet", "main")
+    team.edit("chaos-scenarios.yaml", "within: 5s", "within: 9s")
+    team.push()
+    team.git("checkout", "--quiet", fork)
+    team.slow_down()
+    team.push("hotfix")
+    team.git("restore", "--source=main", "chaos-scenarios.yaml")
+    assert (record(MANUAL.replace("main", "release/1")), gate()["open"]) == (0, False)

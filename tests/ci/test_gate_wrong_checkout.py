@@ -105,3 +105,13 @@ def test_advice_builds_nothing_for_an_environment_without_binaries(team, gate, s
     commands = [line for item in gate()["items"] for line in item["commands"]]
     assert commands
     assert not [line for line in commands if "native build --env plain.yaml" in line]
+
+
+@pytest.mark.usefixtures("build")
+def test_advice_for_a_missing_night_rebuilds_the_binaries(team, gate):
+    """The cluster has never run, and the checkout may hold an outdated binary."""
+    team.edit("chaos-gate.yaml", "match:", "nightly: {clusters: [eu]}\nmatch:")
+    team.add_settings("clusters: [{id: eu, environment: lab.yaml}]")
+    team.push()
+    record(f"{NIGHT} --allow-commands")
+    assert gate()["items"][-1]["commands"][0].startswith("meshkit-chaos native build --env lab.yaml")

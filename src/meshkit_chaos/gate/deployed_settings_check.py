@@ -56,7 +56,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
             else:
                 is_listed = run.own.path in policy.environments.paths
                 other_file = () if is_listed else _describe_other_file(evidence, sources, sample, run.own)
-                for difference in (*run.describe_differences(), *other_file):
+                for difference in (*run.describe_differences(), *other_file, *_describe_unverified_build(sample, run.own)):
                     notes.setdefault(difference, []).append(name)
     return structs.replace(
         evidence,
@@ -97,6 +97,12 @@ def _disown(evidence: Evidence, name: str, dropped: tuple[PastScenario, ...], *,
         against=evidence.against | ({name: (*evidence.against.get(name, ()), *failures)} if failures else {}),
         misplaced=evidence.misplaced | {name: f"{which}, because it used {used}{detail}"},
     )
+
+
+def _describe_unverified_build(result: PastScenario, environment: EnvironmentDescription) -> Iterator[str]:
+    """Describe a run that deployed whichever binaries it found, although its environment can build them."""
+    if not result.context.built_from and any(one.build for one in environment.binaries.values()):
+        yield "binaries whose commit is unknown, because --built was not given"
 
 
 def _describe_other_file(

@@ -140,6 +140,8 @@ class ListedEnvironment(Struct, frozen=True, kw_only=True):
     cluster: str = ""
     classes: tuple[str, ...] = ()
     simulated: bool = False
+    builds: bool = False
+    """Whether the file has a build command on the policy's branch."""
 
     @property
     def label(self) -> str:

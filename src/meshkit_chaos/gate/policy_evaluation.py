@@ -431,6 +431,8 @@ def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) 
         listed = {"…": files.get(of_run.get("cluster", "")) or "…"}
         moved = evidence.files.moved if evidence.files and on_trunk else {}
         context = context.with_paths(listed).with_paths({old: new or "…" for old, new in moved.items()})
+        if any(one.builds and moved.get(one.path, one.path) == context.environment for one in policy.environments.required):
+            context = structs.replace(context, built_from=context.environment)
         return format_run_command("", context, subject_options(of_run))
 
     commands = tuple(map(command, [labels | {"cluster": cluster} for cluster in clusters] or [labels]))

@@ -97,8 +97,9 @@ class ProjectVersions:
         )
         if (reviewed := reviewed or own) is None:
             return entry
-        simulated = is_virtual(reviewed)
-        return structs.replace(entry, classes=(reviewed.class_name, (current or reviewed).class_name), simulated=simulated)
+        current = current or reviewed
+        classes, builds = (reviewed.class_name, current.class_name), any(one.build for one in current.binaries.values())
+        return structs.replace(entry, classes=classes, simulated=is_virtual(reviewed), builds=builds)
 
     def _was_inherited(self, path: str, commit: str) -> bool:
         """Return whether a commit's file existed where the build left the commits that may set its limits."""

@@ -69,6 +69,8 @@ def find_limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: s
     merged_back = bool(commit and trunk.fork) and (trunk.fork == commit or _was_made_on(commit, tip, folder))
     left_trunk = _fork_point(trunk.commit, commit, folder) if merged_back else trunk.fork
     on_branch = not commit or _is_ancestor(commit, tip, folder) or _is_based_on(commit, tip, left_trunk, folder)
+    # A hotfix that starts where its release branch forked shares no commit with that branch alone.
+    on_branch = on_branch or (trunk.fork not in ("", commit) and trunk.fork == _fork_point(trunk.commit, tip, folder))
     if policy.reviews(branch) and on_branch:
         return _reviewed_tip_source(ref, tip, commit, folder)
     if not on_branch:
