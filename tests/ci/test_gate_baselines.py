@@ -83,3 +83,19 @@ def test_a_slower_environment_with_too_few_runs_keeps_the_gate_closed(team, gate
             record(f"{NIGHT} {option} --repeat=5 --subject=version={version}")
     decision = gate()
     assert (decision["items"][0]["code"], follow(decision), gate()["items"][0]["code"]) == ("no-baseline", 0, "regression")
+
+
+@pytest.mark.parametrize("names", [("one-leader",), ("one-leader", "writes")])
+def test_a_renamed_indicator_keeps_its_baseline(team, gate, names):
+    """The objective's id changes with it."""
+    rules = "{until_baseline: absolute-only, baseline: {subject: {version: v1}, lag: 0s}}"
+    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    runs: 6\n    regression: on\nregression: {rules}')
+    team.push()
+    record(f"{NIGHT} --repeat=6 --subject=version=v1")
+    team.edit("simulated-mesh.yaml", "1500ms", "4s")
+    for name in names:
+        team.edit("chaos-scenarios.yaml", f" {name}", f" new-{name}")
+    team.edit("chaos-scenarios.yaml", "[one-leader", "[new-one-leader")
+    team.push()
+    record(f"{NIGHT} --repeat=6")
+    assert sum(one["worse"] for one in gate()["items"][0]["comparisons"]) == 2

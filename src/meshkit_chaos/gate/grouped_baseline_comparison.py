@@ -19,7 +19,7 @@ from meshkit_chaos.gate.exact_statistics import fisher_min_p_value
 from meshkit_chaos.gate.policy_data_model import MAX_BASELINE_RUNS, Regression
 from meshkit_chaos.gate.release_comparison import candidate_sample, compare_with_releases, find_objective, group_releases
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
-from meshkit_chaos.history.data_model import PastRun, PastScenario
+from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.injection_window_grouping import distinct_windows, filter_by_window
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.slo import Ratio
@@ -184,11 +184,22 @@ def _follow_objective_rename(
 
     def rename(run: PastRun) -> PastRun:
         gone = [one for one in run.objectives if one.name not in indicators and one.indicator == indicators.get(objective)]
+        gone = gone or _match_renamed_indicator(run.objectives, current, objective)
         if len(gone) != 1 or not gone[0].indicator or find_objective(run, objective):
             return run
         return structs.replace(run, objectives=(*run.objectives, structs.replace(gone[0], name=objective)))
 
     return [structs.replace(result, runs=tuple(map(rename, result.runs))) for result in earlier]
+
+
+def _match_renamed_indicator(old: Sequence[PastObjective], new: Sequence[PastObjective], objective: str) -> list[PastObjective]:
+    """Return the former version of an objective whose indicator was renamed: the one with its position and limit."""
+    removed, added = (
+        [one for one in own if all(one.name != other.name and one.indicator != other.indicator for other in others)]
+        for own, others in ((old, new), (new, old))
+    )
+    pairs = zip(removed, added, strict=True) if len(removed) == len(added) else ()
+    return [before for before, after in pairs if after.name == objective and before.limit == after.limit]
 
 
 def _filter_by_class(results: Sequence[PastScenario], environment_class: str) -> list[PastScenario]:
