@@ -375,3 +375,23 @@ def test_a_hotfix_at_the_fork_point_has_the_limits_of_its_release_branch(team, g
     team.push("hotfix")
     team.git("restore", "--source=main", "chaos-scenarios.yaml")
     assert (record(MANUAL.replace("main", "release/1")), gate()["open"]) == (0, False)
+
+
+@pytest.mark.parametrize(("election", "opens"), [("5600ms", False), ("2s", True)])
+def test_a_merged_hotfix_keeps_its_limits_after_its_branch_is_deleted(team, gate, election, opens):
+    """Main has relaxed them since the fork."""
+    team.push()
+    record(NIGHT)
+    team.edit("simulated-mesh.yaml", "1500ms", election)
+    hotfix = team.push("release/1")
+    team.git("checkout", "--quiet", "main")
+    team.edit("chaos-scenarios.yaml", "within: 5s", "within: 9s")
+    team.push()
+    team.git("merge", "--no-edit", hotfix)
+    team.push()
+    team.git("push", "--quiet", "origin", ":release/1")
+    team.git("checkout", "--quiet", hotfix)
+    for restore in gate()["items"][0]["commands"][0].split(" && ")[:-1]:
+        team.git(*shlex.split(restore)[1:])
+    follow(gate())
+    assert gate()["open"] is opens

@@ -113,7 +113,7 @@ def _with_own_scenarios(trunk: LimitSource, commit: str, folder: Path) -> LimitS
     if not commit or trunk.fork != commit or _fork_point(trunk.commit, commit, folder) == commit:
         return trunk
     why = "the build was merged from another branch, so the scenarios in its own files are required too"
-    return structs.replace(trunk, why=why, additions=commit, fork="")
+    return structs.replace(trunk, why=why, additions=commit, fork="", shared=(commit,))
 
 
 def _unfetched_branch_problem(ref: str, branch: str) -> UnknownLimits:
