@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+import sqlite3
 import tomllib
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -126,3 +128,14 @@ def test_check_notices_a_command_that_the_pipelines_do_not_allow(team, capsys, p
         capsys.readouterr()
         run(["pipelines", "check"])
         assert ("do not allow" in "".join(capsys.readouterr())) is warns
+
+
+@pytest.mark.usefixtures("team")
+@pytest.mark.parametrize("field", ["directory", "default_environment", "named_files", "tree"])
+def test_an_index_from_an_earlier_version_is_not_damaged(field):
+    """That version did not copy this field from the record."""
+    assert run(["run", "--subject=commit=HEAD", "--out=out"]) == run(["history", "import", "out"]) == 0
+    with closing(sqlite3.connect("chaos-history/index.sqlite")) as index, index:
+        update = "UPDATE contexts SET context = json_remove(context, :path) WHERE json_extract(context, :path) != ''"
+        assert index.execute(update, {"path": f"$.{field}"}).rowcount == 1
+    assert run(["history", "verify"]) == 0

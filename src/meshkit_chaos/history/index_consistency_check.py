@@ -86,9 +86,12 @@ def _without_unindexed_fields(evaluated: PastScenario, indexed: PastScenario | N
         return evaluated
     with_offset = {run.run for run in indexed.runs if run.moment is not None}
     runs = (run if run.run in with_offset else structs.replace(run, moment=None, spread=None) for run in evaluated.runs)
-    context = evaluated.context if indexed.context != RunContext() else indexed.context
-    stored = {name: getattr(indexed.context, name) for name in ("shard", "tree", "out", "redeployed")}
-    context = structs.replace(context, **{name: value for name, value in stored.items() if not value})
+    missing = {name: value for name, value in structs.asdict(indexed.context).items() if not value}
+    if indexed.context != RunContext():  # every version that stored a context stored these
+        missing = {
+            name: value for name, value in missing.items() if name not in ("options", "built_from", "settings", "ci_run")
+        }
+    context = structs.replace(evaluated.context, **missing)
     return structs.replace(evaluated, was=evaluated.was if indexed.was else "", runs=tuple(runs), context=context)
 
 
