@@ -1,11 +1,16 @@
 """Tests of a real member that is restarted by a revert or a fault, and becomes ready too late or never."""
 
 import json
+import os
+import subprocess
 import sys
+import time
 
 import pytest
 import yaml
 from lab_runs import Sandbox
+
+from meshkit_chaos.campaign.result_loader import read_results
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 # The server exits if it cannot accept a connection.
@@ -82,8 +87,26 @@ def test_a_member_that_crashes_at_once_misses_its_limit(tmp_path, crashes, step)
     check_verdict(tmp_path, ["sh", str(tmp_path / "start.sh")], "", "all", "1s", "fail", step)
 
 
-def check_verdict(tmp_path, launcher, on_restart, need, limit, verdict, step):
-    """Run one step against two members, and check the verdict of its ``recover`` objective."""
+@pytest.mark.parametrize(
+    ("limit", "verdict", "step"), [("1s", "fail", KILL), ("1s", "fail", {"fault": "restart"}), ("30s", "inconclusive", KILL)]
+)
+def test_a_missed_limit_survives_a_killed_runner(tmp_path, limit, verdict, step):
+    """CI systems kill a cancelled job long before the wait for a hanging member ends."""
+    (tmp_path / "server.py").write_text(SERVER % f"time.sleep(5); open({str(tmp_path / 'late')!r}, 'w'); time.sleep(600)")
+    write_files(tmp_path, [], "time.sleep(9)", "all", limit, step)
+    tool = [sys.executable, "-m", "meshkit_chaos"]
+    options = {"cwd": tmp_path, "env": os.environ | {"MESHKIT_CHAOS_STATE": str(tmp_path / "state")}}
+    with subprocess.Popen([*tool, "run", "--file=s.yaml", "--allow-commands", "--out=out"], **options) as runner:
+        while runner.poll() is None and not (tmp_path / "late").exists():
+            time.sleep(0.1)
+        runner.kill()
+    assert subprocess.run([*tool, "recover", "out", "--allow-commands", "--wait=1m"], check=False, **options).returncode == 0
+    (run,) = read_results(tmp_path / "out").verdict.runs
+    assert run.verdict == verdict, run.findings
+
+
+def write_files(tmp_path, launcher, on_restart, need, limit, step):
+    """Write an environment of two members, and a scenario with one step and a ``recover`` objective."""
     command = [*launcher, sys.executable, "${environment.dir}/server.py", "${member.host}", "${member.port.http}"]
     environment = {"version": 1, "name": "lab", "kind": "process", "members": ["a", "b"], "ports": ["http"], "command": command}
     (tmp_path / "lab.yaml").write_text(yaml.safe_dump(environment | {"ready": HTTP | {"within": "8s"}}))
@@ -99,6 +122,11 @@ def check_verdict(tmp_path, launcher, on_restart, need, limit, verdict, step):
     indicators = {"serving": {"probe": HTTP | {"need": need, "every": "500ms", "timeout": "2s"}}}
     file = {"version": 1, "environment": "lab.yaml", "indicators": indicators, "scenarios": [scenario]}
     (tmp_path / "s.yaml").write_text(yaml.safe_dump(file))
+
+
+def check_verdict(tmp_path, launcher, on_restart, need, limit, verdict, step):
+    """Run that scenario, and check its verdict."""
+    write_files(tmp_path, launcher, on_restart, need, limit, step)
     sandbox = Sandbox(tmp_path)
     try:
         _, _, stderr = sandbox.command("run", "--file", str(tmp_path / "s.yaml"), "--out", str(tmp_path / "out"), within=120)

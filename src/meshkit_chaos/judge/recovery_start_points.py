@@ -149,7 +149,7 @@ def find_unready_origin(record: Record, objective: Objective) -> Origin | None:
     if objective.type.starts_at == "injection" or not pending or any(one.started_unready is None for one in pending):
         return None
     window = max(pending, key=lambda one: one.started_unready or 0)
-    begun = window.intended if window.failed else window.revert_intended
+    begun = window.intended if window.failed or (window.restarts and window.injected is None) else window.revert_intended
     if window.started_unready is None or begun is None:
         return None
     return Origin(

@@ -268,8 +268,8 @@ def build_dirty_message(routing: Routing, cause: Cause, results: Sequence[PastSc
     return Message(
         title=clip_line(f"{routing.project}: an environment was left dirty: {place}{suffix}", 200),
         lead=clip_line(
-            f"The rollback after {format_list(one.scenario for one in results)} could not be verified. Faults may still be "
-            "active, and a persistent environment rejects further runs until you recover it."
+            f"The rollback after {format_list(one.scenario for one in results)} could not be verified. Unless the environment "
+            "was torn down, faults may still be active, and it rejects further runs until you recover it."
         ),
         tone="bad",
         facts=build_facts(

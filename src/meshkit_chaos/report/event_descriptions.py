@@ -244,6 +244,7 @@ _STEP_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.AdjustDone: lambda e: EventDescription("ramp", f"{e.node} was acknowledged", "detail"),
     ev.FaultFailed: lambda e: EventDescription("inject", f"{e.node} failed: {e.reason}", "alarm"),
     ev.EffectObserved: _describe_effect,
+    ev.MembersStarted: lambda _: EventDescription("wait", "the started members are not ready yet"),
     ev.RevertIntended: lambda e: EventDescription("revert", format_calls(e.calls) or format_members(e.members)),
     ev.RevertDone: lambda e: EventDescription("reverted", f"{e.node} was acknowledged", "detail"),
     ev.RevertFailed: lambda e: EventDescription("revert", f"{e.node} failed: {e.reason}", "alarm"),

@@ -106,7 +106,9 @@ class FaultExecutor:
             limit = self._lever_timeout(len(injection.intent.calls))
             calls = injection.intent.calls
             with self._active.changing(members):
-                async with detect_start(self._environment, self._clock, calls, replacing=before) as running:
+                async with detect_start(
+                    self._environment, self._clock, calls, replacing=before, on_slow_start=partial(self._record_start, node.id)
+                ) as running:
                     await self._pull_levers(calls, limit, lasting=_hold_duration(node.step, node.deadline))
         except (ChaosError, TimeoutError) as error:
             self._emit(ev.FaultFailed(node=node.id, reason=_describe_error(error, limit), running=running.since_after(began)))
@@ -396,6 +398,7 @@ class FaultExecutor:
         was_down = isinstance(find_lasting_call(injection.intent.calls), Kill | Stop) or any(
             not states[name].up for name in members if name in states
         )
+        on_start = partial(self._record_start, node) if was_down else None
         began, first_start = self._clock.monotonic_ns(), None
         with self._active.changing(members):
             while time_left:  # time in which the runner was stalled does not count against the limit
@@ -403,7 +406,9 @@ class FaultExecutor:
                 self._emit(ev.RevertIntended(node=node, members=members, calls=calls, deadline=until), sync=True)
                 while True:
                     tries += 1
-                    async with detect_start(self._environment, self._clock, () if command.at_once else calls) as running:
+                    async with detect_start(
+                        self._environment, self._clock, () if command.at_once else calls, on_slow_start=on_start
+                    ) as running:
                         problem = await self._try_undo(injection, calls, until=until, last_error=problem)
                     if tries > 1:  # an earlier try may have started the members
                         running.not_before = None
@@ -421,6 +426,10 @@ class FaultExecutor:
         await self._record_replaced_members(identities)
         started = first_start or running  # further tries only waited for a slow member, which is part of its recovery
         self._emit(ev.RevertDone(node=node, running=started.since, starting=started.not_before), sync=True)
+
+    def _record_start(self, node: str, running: int) -> None:
+        """Record a start now, so that a missed limit is still known if the runner is killed while it waits."""
+        self._emit(ev.MembersStarted(node=node, running=running), sync=True)
 
     async def _try_undo(self, injection: _Injection, calls: tuple[LeverCall, ...], *, until: int, last_error: str) -> str:
         """Run the undo calls of an injection once. Return the error, or an empty string on success."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Final
 
 from meshkit_chaos.clock import Clock
@@ -16,6 +16,7 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Join, LeverCall, MemberState, Start
 
 _POLL_INTERVAL_S: Final = 0.05
+_SLOW_START_S: Final = 1
 
 
 class StartTimeBounds:
@@ -35,12 +36,18 @@ class StartTimeBounds:
 
 @contextlib.asynccontextmanager
 async def detect_start(
-    environment: Environment, clock: Clock, calls: tuple[LeverCall, ...], *, replacing: Mapping[str, MemberState] | None = None
+    environment: Environment,
+    clock: Clock,
+    calls: tuple[LeverCall, ...],
+    *,
+    replacing: Mapping[str, MemberState] | None = None,
+    on_slow_start: Callable[[int], None] | None = None,
 ) -> AsyncIterator[StartTimeBounds]:
     """Measure when the processes of restarted members start, while the ``with`` block runs the actions in ``calls``.
 
     Yield an object that receives the time bounds. ``replacing`` holds the earlier member states. Only a process with a
-    different identity counts as started.
+    different identity counts as started. If starts are found by polling, ``on_slow_start`` receives the start time when the
+    block is still waiting a second later.
     """
     bounds = StartTimeBounds()
     members = {call.member for call in calls if isinstance(call, Start | Join)}
@@ -57,7 +64,14 @@ async def detect_start(
                 bounds.not_before = max(environment.started_after(member) or 0 for member in members) or None
         return
     began, completed = clock.monotonic_ns(), False
-    poller = asyncio.create_task(_poll_until_started(environment, clock, bounds, _identities(members, replacing)))
+
+    async def watch() -> None:
+        await _poll_until_started(environment, clock, bounds, _identities(members, replacing))
+        if on_slow_start is not None and bounds.since is not None:
+            await asyncio.sleep(_SLOW_START_S)
+            on_slow_start(bounds.since)
+
+    poller = asyncio.create_task(watch())
     try:
         yield bounds
         completed = True

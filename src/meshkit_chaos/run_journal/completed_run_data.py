@@ -134,7 +134,7 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     failed: str = ""
     revert_failed: str = ""
     started_unready: int | None = None
-    """When the members were running, if the injection or the revert started them and then failed."""
+    """When the members were running, if the injection or the revert started them and then failed or had to wait."""
     seqs: tuple[int, ...] = ()
 
     @property
@@ -173,6 +173,10 @@ def update_fault_windows(windows: dict[str, FaultWindow], entry: ev.Entry) -> bo
             event.node in windows
         ):
             windows[event.node] = _apply_event(windows[event.node], event, entry.t)
+        case ev.MembersStarted() as start if start.node in windows:
+            windows[start.node] = replace(
+                windows[start.node], started_unready=windows[start.node].started_unready or start.running
+            )
         case _:
             return False
     node = entry.event.node
@@ -205,13 +209,16 @@ def _apply_event(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindo
     """
     match event:
         case ev.FaultInjected():
-            return replace(window, injected=t, acted=_action_end(event.running, t), starting=event.starting)
+            return replace(
+                window, injected=t, acted=_action_end(event.running, t), starting=event.starting, started_unready=None
+            )
         case ev.FaultFailed():
             return replace(window, failed=event.reason, started_unready=event.running)
         case ev.RevertIntended():
             return window if window.revert_intended is not None else replace(window, revert_intended=t)
         case ev.RevertDone():
-            return replace(window, reverted=t, undone=_action_end(event.running, t), starting=window.starting or event.starting)
+            running = event.running or (None if window.failed or window.revert_failed else window.started_unready)
+            return replace(window, reverted=t, undone=_action_end(running, t), starting=window.starting or event.starting)
         case ev.RevertFailed():
             return replace(window, revert_failed=event.reason, started_unready=window.started_unready or event.running)
 

@@ -214,6 +214,13 @@ class RevertIntended(Event, frozen=True, kw_only=True, tag="revert.intended"):
     deadline: int
 
 
+class MembersStarted(Event, frozen=True, kw_only=True, tag="members.started"):
+    """The members that an injection or revert started have run since the timestamp ``running``, but are not ready yet."""
+
+    node: str
+    running: int
+
+
 class RevertDone(Event, frozen=True, kw_only=True, tag="revert.done"):
     """A fault was reverted. If the revert restarted members, the new processes started between the timestamps ``starting`` and
     ``running``, and may not be ready yet. Both timestamps are null if no start was observed.
@@ -445,6 +452,7 @@ AnyEvent = (
     | FaultFailed
     | EffectObserved
     | RevertIntended
+    | MembersStarted
     | RevertDone
     | RevertFailed
     | HoldDone
