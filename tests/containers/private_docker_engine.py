@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import shutil
 import subprocess
@@ -11,7 +12,7 @@ from pathlib import Path
 
 from lab_runs import wait_for
 
-from meshkit_chaos.environments.kinds.compose.network_helper_containers import HELPER_BUILD_CONTEXT
+from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_BUILD_CONTEXT
 from meshkit_chaos.environments.kinds.process.member_spec_resolution import find_binary
 from meshkit_chaos.network.namespace_and_tun_syscalls import CLONE_NEWNET, OWN_NETWORK, enter_namespace
 from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
@@ -110,6 +111,12 @@ class PrivateEngine:
     def container(self, service: str) -> str:
         (found,) = self.docker("ps", "-aq", f"--filter=label=com.docker.compose.service={service}").split()
         return found
+
+    def shell(self, container: str, script: str) -> str:
+        return self.docker("exec", container, "busybox", "sh", "-c", script).strip()
+
+    def inspect(self, container: str) -> dict:
+        return json.loads(self.docker("inspect", container))[0]
 
     def things(self) -> list[str]:
         """List all containers, networks, volumes and network rules, without using the tool under test."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import socket
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -81,6 +82,22 @@ def write_project(folder: Path, mesh: str = MESH, compose: str = COMPOSE) -> Non
         (folder / name).write_text(text, encoding="utf-8")
 
 
+def mesh_of(members: str, mesh: str = MESH) -> str:
+    return mesh.replace("{service: node, replicas: 3}", members)
+
+
+def write_scenario(folder: Path, steps: str, objectives: str, *, more: str = "") -> None:
+    """Write the one scenario ``trial``. ``more`` has further indicators or top-level keys."""
+    scenario = f"{{id: trial, title: A trial, blast_radius: {{members: 3}}, steps: [{steps}], objectives: [{objectives}]}}"
+    (folder / "chaos-scenarios.yaml").write_text(f"{SCENARIOS.partition('scenarios:')[0]}{more}\nscenarios: [{scenario}]\n")
+
+
+def shell_service(script: str, *keys: str) -> str:
+    """Return a service in flow style that serves /etc on port 8080 while it runs a shell script."""
+    command = ["busybox", "sh", "-c", f"trap exit TERM; httpd -p 8080 -h /etc; {script.replace('$', '$$')}; sleep 9999 & wait"]
+    return f"{{{', '.join(('image: local/busybox', f'command: {json.dumps(command)}', *keys))}}}"
+
+
 def request_for(document: Path, state: Path) -> EnvironmentRequest:
     loaded = load_environment(document.read_bytes(), path=str(document))
     assert loaded.value is not None, loaded.problems
@@ -103,9 +120,9 @@ async def deployed(folder: Path, mesh: str = MESH, compose: str = COMPOSE) -> As
 
 
 @contextlib.contextmanager
-def running_project(folder: Path) -> Iterator[tuple[object, ...]]:
+def running_project(folder: Path, mesh: str = STAGING, text: str = COMPOSE) -> Iterator[tuple[object, ...]]:
     """Start the project as its own team would, and yield the ``docker-compose`` command prefix."""
-    write_project(folder, STAGING)
+    write_project(folder, mesh, text)
     compose = ("docker-compose", "--project-name=staging", "--file", folder / "compose.yaml")
     run_checked(*compose, "up", "--detach")
     try:

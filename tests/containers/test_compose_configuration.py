@@ -13,12 +13,13 @@ from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import find_compose
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
-from meshkit_chaos.environments.kinds.compose.network_fault_requirements import QDISCS_BY_FAULT
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, choose_api_version
+from meshkit_chaos.environments.kinds.compose.fault_requirements import QDISCS_BY_FAULT
 from meshkit_chaos.environments.kinds.compose.project_isolation import (
     ServiceOverrides,
     isolate_project,
     map_members_to_services,
+    with_named_images,
 )
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE
@@ -34,6 +35,11 @@ from meshkit_chaos.faults import CATALOGUE
         (MESH + "network: isolated", "is not supported by kind: compose"),
         (MESH + "dependencies: [{name: node-1}]", "'node-1' is listed twice"),
         (MESH + "clients: [{name: load, ports: [web]}]", "the ports of a service need numbers"),
+        (MESH + "clients: [{name: seed, command: [x]}]", "add `once: true`"),
+        (MESH + "dependencies: [{name: store, service: node-2}]", "'node-2' is listed twice"),
+        (MESH.replace("{service: node, replicas: 3}", "[{service: a, replicas: 2}, a-2]"), "two members are called 'a-2'"),
+        (MESH.replace("{service: node, replicas: 3}", "[{service: a, replicas: 200}, b]"), "at most 200"),
+        (MESH.replace("replicas: 3", "replicas: 3, ports: [web]"), "ports need numbers"),
         (STAGING + "env: {A: b}", "is not supported for a project that is already running, whose"),
     ],
     ids=lambda text: "" if "\n" in text else text,
@@ -73,7 +79,10 @@ def test_replicas_become_services_that_others_wait_for() -> None:
     services = isolate_project(model, "own", dict.fromkeys(("node-1", "node-2"), ServiceOverrides(publish=(80,))))["services"]
     assert services["load"]["depends_on"] == {"node": healthy, "node-2": healthy}
     for service, member in (("node", "node-1"), ("node-2", "node-2")):
-        assert (services[service]["networks"]["default"]["aliases"], services[service]["deploy"]) == (["node", member], {})
+        assert (services[service]["networks"]["default"]["aliases"], services[service]["deploy"]) == (
+            ["node", member, f"own-{member}"],
+            {},
+        )
         assert [port["host_ip"] for port in services[service]["ports"]] == ["127.0.0.1"]
 
 
@@ -82,6 +91,39 @@ def test_a_member_is_exactly_one_container(member: str, said: str) -> None:
     """A member that matches no container, or several, is an error."""
     with pytest.raises(EnvironmentProblem, match=said):
         map_members_to_services({"services": {"node": {"scale": 3}}}, [member])
+
+
+@pytest.mark.parametrize(
+    ("services", "members"),
+    [
+        ({"Web_Node": {}, "web-node": {}}, ["web-node"]),
+        ({"db.a": {}, "db_a": {}}, ["db-a-1", "db-a-2"]),
+        ({"a": {}, "job": {"scale": 2}, "job-2": {}}, ["a"]),
+    ],
+)
+def test_services_with_the_same_member_name_are_rejected(services: dict, members: list[str]) -> None:
+    with pytest.raises(EnvironmentProblem, match="would both be called"):
+        isolate_project({"services": services}, "own", dict.fromkeys(members, ServiceOverrides()))
+
+
+@pytest.mark.parametrize(
+    ("oldest", "newest", "chosen"),
+    [("1.12", "1.41", "1.41"), ("1.24", "1.100", "1.41"), ("1.44", "1.52", "1.44"), ("1.9", "1.40", "1.40")],
+)
+def test_api_version_is_pinned_unless_the_engine_rejects_it(oldest: str, newest: str, chosen: str) -> None:
+    assert choose_api_version({"MinAPIVersion": oldest, "ApiVersion": newest}) == chosen
+
+
+def test_a_build_keeps_the_teams_image_name_only_if_another_build_needs_it() -> None:
+    services = {
+        "base": {"image": "shop/base", "build": {"dockerfile_inline": "FROM scratch"}},
+        "web": {"image": "shop/web:latest", "build": {"dockerfile_inline": "FROM shop/base", "tags": ["shop/web:1"]}},
+        "worker": {"image": "shop/web"},
+    }
+    named = with_named_images({"services": services}, "shop")["services"]
+    assert named["base"]["image"] == "shop/base"
+    assert named["web"]["image"] == named["worker"]["image"]
+    assert "shop/web" not in str(named)
 
 
 def test_loopback_port_of_a_remote_engine_is_unreachable() -> None:

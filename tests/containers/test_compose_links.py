@@ -11,7 +11,7 @@ from lab_runs import wait_for
 from private_docker_engine import PrivateEngine
 from small_compose_project import SERVER, TWO_MEMBER_MESH, deployed, send_datagrams, shape_link
 
-from meshkit_chaos.environments.kinds.compose.network_helper_containers import HELPER_LABEL
+from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
 from meshkit_chaos.faults import Kill, LinkPolicy, Start, Unshape
 from meshkit_chaos.slo import Ratio
 
@@ -36,7 +36,7 @@ def list_helper_containers(engine: PrivateEngine) -> list[str]:
 
 
 def test_cut_covers_all_networks_and_survives_restarts(tmp_path: Path, engine: PrivateEngine) -> None:
-    """Only one link is cut, on hardened containers in two networks with IPv6, even after a restart swaps their addresses."""
+    """Only one link is cut, on hardened containers in two networks with IPv6, even after both ends have restarted."""
 
     async def work() -> None:
         async with deployed(tmp_path, compose=HARDENED) as mesh:

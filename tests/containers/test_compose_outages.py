@@ -23,7 +23,7 @@ SINGLE_MEMBER_MESH = MESH.replace("replicas: 3", "replicas: 1")
 SINGLE_SERVICE_COMPOSE = f"services:\n  node:{SERVER}    network_mode: bridge\n"
 KERNEL_CHECK_PROGRAM = """
 import asyncio, sys
-from meshkit_chaos.environments.kinds.compose import engine_client, network_fault_requirements as needs
+from meshkit_chaos.environments.kinds.compose import engine_client, fault_requirements as needs
 asyncio.run(needs.find_missing_kernel_features(engine_client.DockerEngine({"DOCKER_HOST": sys.argv[1]}), needs.HELPER_IMAGE))
 """
 
@@ -67,6 +67,7 @@ def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: PrivateEngine, m
                 passed.clear()
                 assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("30s"))).ok
                 assert inspect not in b"".join(passed)
+                assert passed[0].startswith(b"GET /v1.4")
 
     asyncio.run(probe())
 

@@ -50,7 +50,7 @@ def hold_environment(caller: Caller, file: Path, variables: dict[str, str], allo
         return
     environment_id = f"{description.name[:40]}-{ulid(SystemClock())[-8:].lower()}"
     try:
-        members, addresses = deploy_persistent(
+        members, addresses, _ = deploy_persistent(
             description, environment_id, variables=variables, built=None, allow_commands=allow_commands
         )
         caller.send(Environment(id=environment_id, members=names or tuple(members), addresses=addresses))

@@ -56,14 +56,19 @@ def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path
             wait=Duration(0),
         )
         return _print_attached_members(state, form)
-    members, addresses = deploy_persistent(
+    members, addresses, location = deploy_persistent(
         described, environment_id, variables=parse_key_values(given, option="--var"), built=built, allow_commands=allow
     )
     if form == "json":
-        click.echo(format_json({"id": environment_id, "members": members, "addresses": addresses}))
+        click.echo(
+            format_json(
+                {"id": environment_id, "members": members, "addresses": addresses}
+                | ({"location": location} if location else {})
+            )
+        )
     else:
         up = f"{environment_id} is up: {', '.join(f'{name} (pid {pid})' if pid else name for name, pid in members.items())}"
-        click.echo("\n".join([up, *format_addresses(addresses)]))
+        click.echo("\n".join([up, *format_addresses(addresses, location)]))
     return 0
 
 

@@ -35,29 +35,45 @@ def plan_command(
     Exits with code 2 if a scenario cannot run.
     """
     from meshkit_chaos.campaign.scenario_selection import select_scenarios  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.kinds.driver import DeploymentReview, load_driver  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.plan_timeline import format_timeline  # noqa: PLC0415  # start-up time
 
     scenarios, described = load_for_plan(file, environment)
     chosen = select_scenarios(scenarios.scenarios, patterns=selection, tags=tags)
+    driver = load_driver(described)
+    described = driver.complete_description(described)
     plans, refusals = [], []
     for scenario in chosen:
         try:
             plans.append(make_plan(scenario, described, capabilities_of(described), seed=seed or 0))
         except CannotRun as error:
             refusals.append(error.message)
-    driver = load_driver(described)
     refusals += driver.find_deployment_problems(described) if plans else ()
     refusals += dict.fromkeys(reason for plan in plans for reason in driver.find_unsupported_faults(plan))
-    for warning in driver.find_plan_warnings(plans) if plans else ():
+    is_up = environment is not None and not Path(environment).exists()  # it would conflict with itself
+    review = driver.review_deployment(plans) if plans and not is_up else DeploymentReview()
+    refusals += review.problems
+    warnings = [*(driver.find_plan_warnings(plans) if plans else ()), *review.warnings]
+    for warning in warnings:
         logger.warning(f"warning: {warning}")
     if form == "json":
-        click.echo(format_json({"plans": [to_plain_data(plan) for plan in plans], "cannot_run": refusals}))
+        click.echo(
+            format_json(
+                {
+                    "plans": [to_plain_data(plan) for plan in plans],
+                    "cannot_run": refusals,
+                    "warnings": warnings,
+                    "notes": review.notes,
+                }
+            )
+        )
     else:
         click.echo("\n\n".join(format_timeline(plan) for plan in plans))
         if plans and driver.local:
             click.echo(f"\n{_describe_machine_capacity(len(plans[0].capabilities.members))}")
+        for note in review.notes:
+            click.echo(f"note: {note}")
         for refusal in refusals:
             click.echo(f"cannot run: {refusal}", file=sys.stdout)
     if not chosen:

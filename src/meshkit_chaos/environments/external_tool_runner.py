@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import signal
 from asyncio.subprocess import DEVNULL, PIPE
 from collections.abc import Mapping, Sequence
@@ -14,10 +15,19 @@ from meshkit_chaos.errors import EnvironmentProblem
 
 _MAX_ERROR_LINES: Final = 4
 _MAX_ERROR_LENGTH: Final = 600
+_WARNING: Final = re.compile(rb"^(?:time=\S+ level=warning |WARN\[).*", re.MULTILINE)
+_UNSET_VARIABLE: Final = re.compile(rb'The \\?"(\w+)\\?" variable is not set')
 
 
 async def capture_output(
-    argv: Sequence[str], *, what: str, env: Mapping[str, str], stdin: bytes = b"", within_s: float = 60, install_hint: str = ""
+    argv: Sequence[str],
+    *,
+    what: str,
+    env: Mapping[str, str],
+    stdin: bytes = b"",
+    within_s: float = 60,
+    install_hint: str = "",
+    timeout_hint: str = "",
 ) -> bytes:
     """Run a tool and return its stdout. ``install_hint`` is shown if the tool is missing.
 
@@ -36,7 +46,7 @@ async def capture_output(
         async with asyncio.timeout(within_s):
             stdout, stderr = await process.communicate(stdin or None)
     except TimeoutError:
-        hint = "run it by hand to see what it is waiting for, such as a login"
+        hint = timeout_hint or "run it by hand to see what it is waiting for, such as a login"
         raise EnvironmentProblem(f"{what} did not finish within {within_s:g} s", hint=hint) from None
     finally:
         if process.returncode is None:
@@ -44,8 +54,17 @@ async def capture_output(
                 os.killpg(process.pid, signal.SIGKILL)  # with its children: Compose is a child of `docker`
             await asyncio.shield(process.communicate())
     if process.returncode:
-        raise EnvironmentProblem(f"{what} exited with code {process.returncode}: {_summarise_stderr(stderr)}")
+        raise EnvironmentProblem(
+            f"{what} exited with code {process.returncode}: {_summarise_stderr(_WARNING.sub(b'', stderr))}",
+            hint=_unset_variables_hint(stderr),
+        )
     return stdout
+
+
+def _unset_variables_hint(stderr: bytes) -> str:
+    """Return a hint that names the unset variables which Compose warned about, or an empty string."""
+    names = ", ".join(dict.fromkeys(name.decode() for name in _UNSET_VARIABLE.findall(stderr)))
+    return f"set {names} in the shell, in `.env` or under `compose.variables`" if names else ""
 
 
 def _summarise_stderr(stderr: bytes) -> str:

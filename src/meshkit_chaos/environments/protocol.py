@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol, runtime_checkable
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState
 from meshkit_chaos.plan import Capabilities, Plan
-from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.slo import Check, CheckResult, Duration
 
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
@@ -194,13 +194,40 @@ class PullsTogether(Protocol):
 
 @runtime_checkable
 class MustBeClaimed(Protocol):
-    """A persistent environment that a run must lock before using it, because runs on other machines may also use it."""
+    """A persistent environment that a run must check, and lock if runs on other machines may use it, before using it."""
 
     async def claim(self, plan: Plan) -> None:
         """Lock the environment until ``close`` is called.
 
         Raises EnvironmentBusy if another run holds it, and CannotRun with everything that it lacks for the plan.
         """
+        ...
+
+
+@runtime_checkable
+class ReportsIncidents(Protocol):
+    """An environment that notices incidents which do not affect the verdict, such as restarts of other services."""
+
+    async def watch_incidents(self) -> None:
+        """Collect incidents until this call is cancelled."""
+        ...
+
+    def take_incidents(self) -> list[ProblemNoted]:
+        """Return the incidents since the last call."""
+        ...
+
+
+@runtime_checkable
+class LocatesMembers(Protocol):
+    """An environment whose members' host names do not work on this machine."""
+
+    @property
+    def location(self) -> str:
+        """Where the members run, such as the name of their Compose project."""
+        ...
+
+    async def locate(self, member: str) -> dict[str, str]:
+        """Return a member's template values, with the host and ports at which this machine last could reach it."""
         ...
 
 

@@ -35,7 +35,7 @@ from meshkit_chaos.errors import (
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment, retry_while_busy
 from meshkit_chaos.judge.final_environment_state import determine_environment_state
 from meshkit_chaos.logs import logger
-from meshkit_chaos.run.fault_rollback_verification import BUILD_DIFFERENCES
+from meshkit_chaos.run.fault_rollback_verification import BUILD_DIFFERENCES, SETTING_DIFFERENCE
 from meshkit_chaos.run.recovery_without_journal import accept_current_state, recover_without_journal
 from meshkit_chaos.run.rollback_after_crash import (
     RecoveryOptions,
@@ -199,6 +199,8 @@ def _recover_run(
         hint = (
             "; if the new build was deployed on purpose, add --accept"
             if any(one.endswith(BUILD_DIFFERENCES) for one in outcome.left)
+            else "; restore that by hand and recover again, or add --accept to keep the change"
+            if any(one.endswith(SETTING_DIFFERENCE) for one in outcome.left)
             else ""
         )
         return RecoveredRun(run=run, left=outcome.left, message=f"still wrong: {'; '.join(outcome.left)}{hint}", seen=True)

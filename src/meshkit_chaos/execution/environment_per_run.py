@@ -211,6 +211,7 @@ class DeployedRunTarget:
         deploy_error: CannotRun | None = None,
     ) -> None:
         self.description = with_variables(description, variables)  # reject an invalid --var before anything starts
+        self.description = load_driver(description).complete_description(self.description)
         self.capabilities = capabilities_of(description)
         self._variables = variables
         self._observers = observers

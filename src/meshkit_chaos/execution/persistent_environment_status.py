@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.protocol import LocatesMembers
 from meshkit_chaos.environments.state_directory import (
     EnvironmentState,
     is_held,
@@ -35,6 +37,7 @@ class EnvironmentStatus:
     members: dict[str, str] = field(default_factory=dict)
     unseen: tuple[str, ...] = ()
     addresses: dict[str, dict[str, str]] = field(default_factory=dict)
+    location: str = ""
     dirty: tuple[str, ...] = ()
     found_by_run: bool = False
     open_run: str = ""
@@ -53,6 +56,7 @@ class EnvironmentStatus:
             "id": self.id,
             "members": self.members,
             "addresses": self.addresses,
+            **({"location": self.location} if self.location else {}),
             "dirty": list(self.dirty),
             "open_run": self.open_run,
             "needs_recover": self.needs_recover,
@@ -67,7 +71,11 @@ class EnvironmentStatus:
         if self.needs_recover:
             run = f"; a run on it crashed: meshkit-chaos recover {self.id}"
         unknown_lines = [f"  {name} is {self.members[name]}" for name in self.unseen]
-        return [f"{self.id}: {states or 'not deployed'}{dirty_note}{run}", *unknown_lines, *format_addresses(self.addresses)]
+        return [
+            f"{self.id}: {states or 'not deployed'}{dirty_note}{run}",
+            *unknown_lines,
+            *format_addresses(self.addresses, self.location),
+        ]
 
 
 def check_environment_status(environment_id: str) -> EnvironmentStatus:
@@ -84,12 +92,14 @@ def check_environment_status(environment_id: str) -> EnvironmentStatus:
     else:
         state = environment.state if environment is not None else None
         states.update(asyncio.run(_observe_members(environment)) if environment is not None else {})
+    addresses, location = locate_members(folder, state) if state is not None else ({}, "")
     quarantine, unfinished = load_quarantine(folder), load_open_run(folder)
     return EnvironmentStatus(
         id=environment_id,
         members={name: _describe_member_state(found) for name, found in states.items()},
         unseen=tuple(name for name, found in states.items() if isinstance(found, ChaosError)),
-        addresses=collect_addresses(state) if state is not None else {},
+        addresses=addresses,
+        location=location,
         dirty=quarantine.differences if quarantine else (),
         found_by_run=quarantine is not None,
         open_run=unfinished.run if unfinished is not None else "",
@@ -112,24 +122,43 @@ def _describe_member_state(state: MemberState | ChaosError) -> str:
     return "paused" if state.paused else "up" if state.up else "down"
 
 
-def collect_addresses(state: EnvironmentState) -> dict[str, dict[str, str]]:
-    """Return the ``host:port`` addresses of each member and client, by port name. Members without ports are omitted."""
-    prefix = "member.port."
+def locate_members(folder: Path, state: EnvironmentState) -> tuple[dict[str, dict[str, str]], str]:
+    """Return the ``host:port`` addresses of each member and client by port name, and where the members run, if that is known.
+
+    Members without ports are omitted.
+    """
+    values, prefix = {spec.name: spec.values for spec in state.members}, "member.port."
+
+    async def locate() -> str:
+        if (environment := open_environment(folder)) is None:
+            return ""
+        try:
+            if not isinstance(environment, LocatesMembers):
+                return ""
+            values.update({spec.name: await environment.locate(spec.name) for spec in state.members if not spec.once})
+            return environment.location
+        finally:
+            await environment.close()
+
+    try:
+        location = asyncio.run(locate())
+    except ChaosError:  # the members' states show the problem
+        location = ""
     found = {
-        spec.name: {
-            name.removeprefix(prefix): f"{spec.values.get('member.host', '')}:{number}"
-            for name, number in spec.values.items()
+        member: {
+            name.removeprefix(prefix): f"{own.get('member.host', '')}:{number}"
+            for name, number in own.items()
             if name.startswith(prefix)
         }
-        for spec in state.members
+        for member, own in values.items()
     }
-    return {member: addresses for member, addresses in found.items() if addresses}
+    return {member: addresses for member, addresses in found.items() if addresses}, location
 
 
-def format_addresses(addresses: dict[str, dict[str, str]]) -> list[str]:
+def format_addresses(addresses: dict[str, dict[str, str]], location: str = "") -> list[str]:
     """Return one line for each member, such as ``etcd-1  client 127.0.0.1:23790  peer 127.0.0.1:23800``."""
     width = max(map(len, addresses), default=0)
-    return [
+    return ([f"  {location}"] if location else []) + [
         f"  {member:<{width}}  {'  '.join(f'{name} {address}' for name, address in by_port.items())}"
         for member, by_port in addresses.items()
     ]

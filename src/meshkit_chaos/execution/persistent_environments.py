@@ -18,7 +18,7 @@ from meshkit_chaos.environments.state_directory import hold_lease, load_open_run
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.environment_per_run import grant_commands
 from meshkit_chaos.execution.native_builds import pin_built_binaries
-from meshkit_chaos.execution.persistent_environment_status import collect_addresses
+from meshkit_chaos.execution.persistent_environment_status import locate_members
 from meshkit_chaos.run.rollback_after_crash import mark_recovered
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
@@ -33,8 +33,8 @@ def deploy_persistent(
     variables: dict[str, str],
     built: Path | None,
     allow_commands: bool,
-) -> tuple[dict[str, int], dict[str, dict[str, str]]]:
-    """Deploy an environment and leave it running. Return each member's pid (0 if it has none) and its addresses."""
+) -> tuple[dict[str, int], dict[str, dict[str, str]], str]:
+    """Deploy an environment and leave it running. Return the members' pids (0 for none), addresses and location."""
     if is_virtual(description):
         raise UsageError(
             f"an environment of kind {description.kind} exists only during a run, so `env up` cannot start it",
@@ -61,7 +61,7 @@ def deploy_persistent(
                 shutil.rmtree(folder)  # the environment never came up
             raise
         mark_recovered(folder)  # discard the rollback state of an earlier environment with this id
-    return members, collect_addresses(environment.state)
+    return members, *locate_members(folder, environment.state)
 
 
 def stop_persistent(environment_id: str) -> bool:

@@ -33,6 +33,8 @@ class Aim:
     members: tuple[str, ...]
     clients: tuple[str, ...] = ()
     dependencies: tuple[str, ...] = ()
+    unlisted: tuple[str, ...] = ()
+    """Holds ``UNLISTED`` if the system has services that its environment file does not list."""
     parameters: Mapping[str, ParameterValue] = field(default_factory=dict)
     roles: Mapping[str, frozenset[str]] = field(default_factory=dict)
     seed: int = 0
@@ -40,8 +42,8 @@ class Aim:
 
     @property
     def everyone(self) -> tuple[str, ...]:
-        """The names of all members, clients and dependencies, which are everything that has network links."""
-        return (*self.members, *self.clients, *self.dependencies)
+        """The names of everything that has network links."""
+        return (*self.members, *self.clients, *self.dependencies, *self.unlisted)
 
     def duration(self, name: str) -> Duration:
         """Return this injection's fault parameter ``name``, such as ``5s``, as a duration."""

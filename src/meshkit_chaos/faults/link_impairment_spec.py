@@ -11,6 +11,8 @@ from msgspec import Struct
 
 from meshkit_chaos.slo.quantities import Duration, Ratio
 
+UNLISTED: Final = "unlisted services"
+"""The one name for all services of a system that its environment file does not list. No member can have this name."""
 SWITCH: Final = "network-switch"
 """The name under which the process that runs the members' virtual network appears among the member states."""
 Distribution = Literal["uniform", "normal", "pareto"]

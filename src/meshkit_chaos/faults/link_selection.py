@@ -27,7 +27,8 @@ LINKS: Final = Parameter(
     type="choice",
     choices=("members", "clients", "dependencies", "everyone"),
     default="members",
-    doc="Which of the target's links are affected: those to other members, to clients, to dependencies, or all of them.",
+    doc="Which of the target's links are affected: those to other members, to clients, to dependencies, or all of them. "
+    "In a Compose project, `everyone` includes the services that the environment file does not list.",
 )
 ALL_LINKS: Final = Parameter(name=LINKS.name, type="choice", choices=LINKS.choices, default="everyone", doc=LINKS.doc)
 PEERS: Final = Parameter(
@@ -85,7 +86,7 @@ def links_of_targets(aim: Aim) -> Links:
     for sender, receivers in _directed_links(aim, aim.targets, peers):
         receivers_of.setdefault(sender, set()).update(receivers)
     return [
-        (sender, tuple(peer for peer in peers if peer in receivers_of[sender]))
+        (sender, tuple(peer for peer in aim.everyone if peer in receivers_of[sender]))
         for sender in aim.everyone
         if sender in receivers_of
     ]

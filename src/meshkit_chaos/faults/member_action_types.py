@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults.link_impairment_spec import LinkPolicy, PacketCounts
 from meshkit_chaos.faults.member_impairment_types import CONDITION_NAMES, Condition, ConditionName, Reading, condition_name
@@ -186,7 +186,7 @@ class MemberState(Struct, frozen=True, kw_only=True):
     names of the link policies (network fault rules) on the member's outgoing packets, in alphabetical order. ``counts``: packet
     counts for each of these policies. ``membership``: whether the cluster's member list includes this member; unknown if no
     running member returned the list. ``conditions``: the active resource limits and similar faults, such as a CPU limit or a
-    shifted clock, by name.
+    shifted clock, by name. ``settings``: anything else that a fault can change, such as a container's address.
     """
 
     up: bool
@@ -198,3 +198,4 @@ class MemberState(Struct, frozen=True, kw_only=True):
     counts: dict[str, PacketCounts] = {}
     membership: Membership = ""
     conditions: dict[str, Reading] = {}
+    settings: dict[str, str] | UnsetType = UNSET

@@ -96,6 +96,9 @@ def make_network_effect(links: Callable[[Aim], Links], check: CountsCheck) -> Ef
             if member != sender and member not in receivers:
                 continue
             if aim.node not in after[sender].layers:
+                prefix = f"{aim.node}: "  # an environment may explain why the layer is not in force
+                if reasons := [layer.removeprefix(prefix) for layer in after[sender].layers if layer.startswith(prefix)]:
+                    return reasons[0]
                 return f"the network fault is not active on the packets that {sender} sends"
             if (counts := after[sender].counts.get(aim.node)) is not None:
                 link_counts.append(counts)

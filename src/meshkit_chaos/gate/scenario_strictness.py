@@ -405,6 +405,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "when": _any_change,
         "ramp": _any_change,
         "between": _any_change,
+        "may_exit": lambda old, new: ", ".join(f"also {name}" for name in new or () if name not in (old or ())),
     },
     m.Target: {
         **dict.fromkeys(("names", "role", "not_role", "same", "dependency"), _any_change),
@@ -433,7 +434,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "levers": _if_entries_changed,
         "named_levers": _if_entries_changed,
         "observe": _any_change,
-        "settings": _if_entries_changed,
+        "settings": lambda old, new: _if_entries_changed(old, {**new, "fixed_stop_timeout": True}),  # as `stop_within`
         "lever_lag": _any_change,
         "clients": lambda old, new: _compare_items_by("name")([one for one in old if not one.once], new),  # setup is under test
         "dependencies": _compare_items_by("name"),

@@ -36,11 +36,12 @@ def expected_absent_members(windows: tuple[FaultWindow, ...], a_round: Round) ->
     """Return the members whose failure to answer in a scrape round is explained by an active fault.
 
     A member that times out under a stress fault, such as CPU pressure, does not count. It may still be the leader, or be
-    unhealthy.
+    unhealthy. The same holds for a member that the scenario allows to exit.
     """
     slow = {member for member, cause in a_round.failed.items() if cause.startswith(_POSSIBLE_TIMEOUT_CAUSES)}
     stopping = tuple(window for window in windows if window.fault not in CATALOGUE or not CATALOGUE[window.fault].strains)
-    return (unavailable_during(windows, a_round.start, a_round.end) - slow) | unavailable_during(
+    may_exit = {member for window in windows if window.intended <= a_round.end for member in window.may_exit}
+    return ((unavailable_during(windows, a_round.start, a_round.end) | may_exit) - slow) | unavailable_during(
         stopping, a_round.start, a_round.end
     )
 

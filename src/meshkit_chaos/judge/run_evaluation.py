@@ -12,6 +12,7 @@ from functools import partial
 
 from msgspec import structs
 
+from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.judge.abort_and_crash_findings import judge_deaths, judge_outcome, judge_problems, judge_steps, outcome_of
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID, is_fault_free, judge_control_run, judge_fault_free_run
 from meshkit_chaos.judge.final_environment_state import determine_environment_state, judge_environment
@@ -234,4 +235,5 @@ def _binary_digests(record: Record) -> dict[str, str]:
     if deployed is not None:
         return {member.name: member.binary_digest for member in deployed[1].members}
     fingerprint = record.first(ev.FingerprintTaken)
-    return {name: state.binary_digest for name, state in fingerprint[1].members.items()} if fingerprint is not None else {}
+    states = fingerprint[1].members if fingerprint is not None else {}
+    return {name: state.binary_digest for name, state in states.items() if name != UNLISTED}

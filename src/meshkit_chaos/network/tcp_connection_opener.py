@@ -18,10 +18,10 @@ _LOCAL_RESOURCE_ERRORS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENO
 async def connect(host: str, port: int) -> _Streams:
     """Open a TCP connection to a host. Raises OSError. A name that does not exist counts as the member's failure."""
     addresses = await _resolve_host(host, port)
-    return await (_open_connection(addresses[0], port) if len(addresses) == 1 else _connect_to_first(addresses, port))
+    return await (_open_connection(addresses[0], port) if len(addresses) == 1 else connect_to_first(addresses, port))
 
 
-async def _connect_to_first(addresses: list[str], port: int) -> _Streams:
+async def connect_to_first(addresses: list[str], port: int) -> _Streams:
     """Connect to the first address that accepts, trying the next when one fails or is slow (RFC 8305)."""
     attempts: list[asyncio.Task[_Streams]] = []
     winner = None

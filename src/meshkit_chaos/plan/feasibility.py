@@ -22,7 +22,7 @@ from meshkit_chaos.plan.target_selection import blast_limit, candidates_of, excl
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual, kind_of
 from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
-from meshkit_chaos.scenario.model import FaultStep, Scenario
+from meshkit_chaos.scenario.model import STEP_TARGET, FaultStep, Scenario
 from meshkit_chaos.scenario.step_count import MAX_STEPS, count_expanded_steps
 from meshkit_chaos.slo import Duration
 
@@ -72,7 +72,9 @@ def _check_workloads(scenario: Scenario, environment: EnvironmentDescription) ->
     for workload in scenario.workloads:
         if not kind.runs_workloads:
             reason = f"an environment of kind {environment.kind} cannot run workloads, such as {workload.name}"
-            yield PlanRejection(reason=reason, hint="use kind `process` or `attached`, or remove what names the workload")
+            yield PlanRejection(
+                reason=reason, hint="use kind `process`, `compose` or `attached`, or remove what names the workload"
+            )
         elif workload.command and environment.network and not workload.asked_from and not kind.virtual:
             reason = f"the program of the workload {workload.name} has no place in the environment's isolated network"
             yield PlanRejection(reason=reason, hint="set the workload's `from` to one of the environment's `clients`")
@@ -112,6 +114,7 @@ def _check_fault_steps(
                 step=step.id, key="with", reason="the environment does not define how to drain a member", hint=hint
             )
         yield from _check_target(step, environment, capabilities)
+        yield from _check_allowed_exits(step, environment, capabilities)
         if dependency_problems := tuple(check_dependency_target(step, fault, environment)):
             yield from dependency_problems
             continue
@@ -122,6 +125,23 @@ def _check_fault_steps(
             yield PlanRejection(step=step.id, key="target", reason=f"{count} members exceed the blast radius of {max_members}")
         elif not parameter_problems and (reason := _dry_run_injection(step, fault, environment, capabilities.members)):
             yield PlanRejection(step=step.id, key="target", reason=reason)
+
+
+def _check_allowed_exits(
+    step: FaultStep, environment: EnvironmentDescription, capabilities: Capabilities
+) -> Iterable[PlanRejection]:
+    """Yield a rejection for each unknown name in ``may_exit``, and if nothing could start such a member again."""
+    known = {STEP_TARGET, *capabilities.members, *environment.dependency_names, *capabilities.roles}
+    for name in step.may_exit or ():
+        if name not in known:
+            reason = f"there is no member, dependency or role {name!r}" + _did_you_mean(name, known)
+            yield PlanRejection(
+                step=step.id, key="may_exit", reason=reason, hint=f"for the step's targets, write [{STEP_TARGET}]"
+            )
+    if step.may_exit and "start" not in capabilities.levers:
+        reason = "`may_exit` needs the action start, which this environment does not support"
+        hint = kind_of(environment).missing_levers_hint(environment, ("start",))
+        yield PlanRejection(step=step.id, key="may_exit", reason=reason, hint=hint)
 
 
 def _check_target(step: FaultStep, environment: EnvironmentDescription, capabilities: Capabilities) -> Iterable[PlanRejection]:

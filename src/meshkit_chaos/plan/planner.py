@@ -110,7 +110,8 @@ def _max_action_time(environment: EnvironmentDescription) -> Duration:
     """Return how long stopping and starting members may take, including remote commands and membership changes."""
     remote_time = environment.lever_timeout * 3 * len(environment.members) if kind_of(environment).remote else Duration(0)
     membership_time = environment.membership.within if environment.membership else Duration(0)
-    return environment.max_action_duration + _LEVER_TIMEOUT + remote_time + membership_time
+    start_time = kind_of(environment).extra_start_time(environment)
+    return environment.max_action_duration + start_time + _LEVER_TIMEOUT + remote_time + membership_time
 
 
 def with_deadlines(nodes: tuple[Node, ...], scenario: Scenario, environment: EnvironmentDescription) -> tuple[Node, ...]:

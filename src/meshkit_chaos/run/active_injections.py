@@ -71,7 +71,7 @@ class ActiveInjections:
         calls = (*undo, *(call for call in deferred if call not in undo))
         if fault.silences:
             return calls
-        return tuple(call for call in calls if not (isinstance(call, Start) and self._is_stopped(call.member)))
+        return tuple(call for call in calls if not (isinstance(call, Start) and self.is_stopped(call.member)))
 
     async def pull(self, call: LeverCall, *, within_s: float) -> None:
         """Run an action (lever call) on a member. If another active fault makes it fail, defer it to that fault's revert.
@@ -81,7 +81,7 @@ class ActiveInjections:
         if not self._may_be_blocked(call):
             await self._environment.pull(call)
             return
-        blind = isinstance(call, Lift) and self._is_stopped(call.member)
+        blind = isinstance(call, Lift) and self.is_stopped(call.member)
         if blind:  # a stopped member cannot show that the lift worked
             self._deferred[call] = None
         try:
@@ -96,6 +96,6 @@ class ActiveInjections:
         """Return whether this call starts or rejoins a member, or lifts a fault, and another active fault may block it."""
         return isinstance(call, Start | Join | Lift) and any(fault.excuses for fault in self.faults_on(call.member))
 
-    def _is_stopped(self, member: str) -> bool:
+    def is_stopped(self, member: str) -> bool:
         """Return whether an active fault has stopped or paused the member."""
         return any(fault.silences for fault in self.faults_on(member))

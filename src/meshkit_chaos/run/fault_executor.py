@@ -15,8 +15,9 @@ from typing import Final, Protocol
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.protocol import Environment, PullsTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
-from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState
+from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, Start
 from meshkit_chaos.faults.effect_evidence import InjectionProof
+from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_call
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
 from meshkit_chaos.plan import (
@@ -42,7 +43,7 @@ from meshkit_chaos.run.member_restart_timing import StartTimeBounds, detect_star
 from meshkit_chaos.run.runner_stall_detection import StallDetector
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, kind_of
-from meshkit_chaos.scenario.model import FaultStep, Target
+from meshkit_chaos.scenario.model import STEP_TARGET, FaultStep, Target
 from meshkit_chaos.slo import Duration
 
 BASE_LEVER_TIMEOUT: Final = Duration(5 * 10**9)
@@ -90,6 +91,11 @@ class FaultExecutor:
     def targeted_members(self) -> frozenset[str]:
         """The members that any injection of this run has targeted."""
         return frozenset(member for one in self._injections.values() for member in one.intent.members)
+
+    @property
+    def may_exit(self) -> frozenset[str]:
+        """The members that the injections so far allow to exit by themselves."""
+        return frozenset(member for one in self._injections.values() for member in one.intent.may_exit)
 
     async def inject(self, command: do.Inject) -> None:
         """Resolve a fault's target, record the intent, inject the fault and check that it took effect.
@@ -202,6 +208,7 @@ class FaultExecutor:
         if target.same and node.step.id in self._first_targets:
             target = Target(names=self._first_targets[node.step.id])
         named = set(names_in_parameters(CATALOGUE[node.step.fault], node.step.parameters)) & set(self._plan.environment.roles)
+        named |= set(node.step.may_exit or ()) & set(self._plan.environment.roles)
         role_names = [role for role in (target.role, target.not_role, *sorted(named)) if role]
         excluded = excluded_from_targets(node.step)
         until = self._clock.monotonic_ns() + _ROLE_LOOKUP_TIMEOUT_NS
@@ -279,6 +286,7 @@ class FaultExecutor:
             members=self._plan.capabilities.members,
             clients=self._plan.environment.long_running_clients,
             dependencies=self._plan.environment.dependency_names,
+            unlisted=(UNLISTED,) if UNLISTED in before else (),
             parameters=fault.aim_parameters(node.step.parameters),
             roles=roles,
             seed=self._plan.seed,
@@ -289,6 +297,8 @@ class FaultExecutor:
         except ValueError as error:
             raise EnvironmentProblem(f"{fault.kind} cannot target {', '.join(members)}: {error}") from None
         require_calls_on_targets(fault, aim, calls)
+        groups = {**roles, STEP_TARGET: frozenset(members)}
+        may_exit = {member for name in node.step.may_exit or () for member in groups.get(name, (name,))}
         intent = ev.FaultIntended(
             node=node.id,
             fault=fault.kind,
@@ -296,6 +306,7 @@ class FaultExecutor:
             calls=calls,
             undo=undo_calls,
             deadline=self._clock.monotonic_ns() + node.deadline.ns,
+            may_exit=tuple(sorted(member for member in may_exit if member in before and before[member].up)),
         )
         proof = self._active.proofs[node.id] = InjectionProof(
             fault, aim, before, tolls=kind_of(self._plan.environment).counts_packets
@@ -355,7 +366,7 @@ class FaultExecutor:
         states: Mapping[str, MemberState] = {}
         unproved = any(one.missing for one in proof.members.values())
         late_by = kind_of(self._plan.environment).max_effect_delay(self._plan.environment)
-        within_s = _FINAL_OBSERVE_TIMEOUT_S + late_by.seconds if unproved else _OBSERVE_TIMEOUT_S
+        within_s = _FINAL_OBSERVE_TIMEOUT_S + late_by.seconds if unproved or self.may_exit else _OBSERVE_TIMEOUT_S
         try:
             async with asyncio.timeout(within_s):
                 states = await self._observe()
@@ -393,6 +404,8 @@ class FaultExecutor:
         members = injection.intent.members
         self._active.proofs.pop(node, None)
         calls = self._active.take_revert_calls(injection.proof.fault, members, injection.intent.undo)
+        exited = [name for name in injection.intent.may_exit if name in states and not states[name].up]
+        calls += tuple(Start(name) for name in exited if Start(name) not in calls and not self._active.is_stopped(name))
         problem, tries, time_left = "", 0, self._plan.scenario.rollback.within.ns
         # Otherwise the running process may not be new. A fault such as a memory limit can kill its target too.
         was_down = isinstance(find_lasting_call(injection.intent.calls), Kill | Stop) or any(
@@ -452,7 +465,7 @@ class FaultExecutor:
             return {}
         if find_lasting_call(injection.intent.calls) is not None:  # a plug-in may leave the restart to its revert
             return {}
-        alone = [name for name in injection.intent.members if not self._active.faults_on(name)]
+        alone = [name for name in injection.intent.members if not self._active.faults_on(name) and name not in self.may_exit]
         states = await self._try_observe()
         return {name: states[name].identity for name in alone if name in states}
 
@@ -492,7 +505,8 @@ class FaultExecutor:
         It is longer than the timeouts of the individual commands, whose errors show which command hung.
         """
         by_commands = self._plan.environment.lever_timeout * 3 * call_count if self._is_remote else Duration(0)
-        return BASE_LEVER_TIMEOUT + by_commands + self._plan.environment.max_action_duration
+        start_time = kind_of(self._plan.environment).extra_start_time(self._plan.environment)
+        return BASE_LEVER_TIMEOUT + by_commands + start_time + self._plan.environment.max_action_duration
 
     @property
     def _is_remote(self) -> bool:

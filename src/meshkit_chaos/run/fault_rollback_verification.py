@@ -9,11 +9,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Final
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState
+from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ReadinessCheck
 from meshkit_chaos.slo import Duration
 
@@ -24,6 +25,8 @@ ANY_DIGEST: Final = "any"
 """A wildcard digest that matches every other digest."""
 BUILD_DIFFERENCES: Final = ("runs another binary", "was started with other arguments")
 """The messages for a member that has changed, but may work as well as before."""
+SETTING_DIFFERENCE: Final = "before the run"
+"""The end of the message for a changed setting, such as an address."""
 TIMED_OUT: Final = "it did not finish in time"
 _EARLIER_ERROR: Final = "before that: "
 _READY_TIMEOUT: Final = Duration(2 * 10**9)
@@ -77,6 +80,8 @@ def diff_fingerprints(before: dict[str, MemberState], after: dict[str, MemberSta
 
     Process identities are ignored, so a restart is no difference.
     """
+    nothing = {UNLISTED: MemberState(up=True, paused=False)}
+    before, after = nothing | before, nothing | after
     out = [f"{name} is missing" for name in before if name not in after]
     out += [f"{name} was not there before" for name in after if name not in before]
     for name in before.keys() & after.keys():
@@ -99,7 +104,16 @@ def diff_fingerprints(before: dict[str, MemberState], after: dict[str, MemberSta
         out += [
             f"{name} is no longer affected by {layer}" for layer in was.conditions if now.up and layer not in now.conditions
         ]
+        out += _diff_settings(was.settings or {}, now.settings or {}) if now.up else ()
     return tuple(sorted(out))
+
+
+def _diff_settings(before: Mapping[str, str], after: Mapping[str, str]) -> Iterable[str]:
+    for name, value in before.items():
+        if name not in after:
+            yield f"{name} is no longer {value}, as it was {SETTING_DIFFERENCE}"
+        elif after[name] != value:
+            yield f"{name} is {after[name]}, but was {value} {SETTING_DIFFERENCE}"
 
 
 def ignore_digests(before: Mapping[str, MemberState]) -> dict[str, MemberState]:
@@ -108,7 +122,7 @@ def ignore_digests(before: Mapping[str, MemberState]) -> dict[str, MemberState]:
     This is for comparisons after the system was redeployed from outside.
     """
     return {
-        name: structs.replace(state, binary_digest=ANY_DIGEST, configuration_digest=ANY_DIGEST)
+        name: structs.replace(state, binary_digest=ANY_DIGEST, configuration_digest=ANY_DIGEST, settings=UNSET)
         for name, state in before.items()
     }
 

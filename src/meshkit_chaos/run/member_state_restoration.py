@@ -117,12 +117,12 @@ class MemberRestorer:
         self._record_event(ev.RevertFailed(node=node, reason=problem) if problem else ev.RevertDone(node=node))
 
     async def _start_untargeted_members(self) -> None:
-        """Start or resume the members that are down or paused although no fault targeted them.
+        """Start or resume the members that are down or paused although no revert starts them.
 
-        They may have failed along with the targets, or have been stopped from outside.
+        They may have exited because of a fault, or have been stopped from outside.
         """
         levers = self._environment.capabilities().levers
-        targeted = {member for window in self._windows for member in window.members}
+        targeted = {member for window in self._windows for member in window.members if Start(member) in window.undo}
         changed_members = await self._find_changed_members() if self._before is not None else None
         for name, state in (changed_members or {}).items():
             call = Resume(name) if state.paused else Start(name)
@@ -223,5 +223,6 @@ def ready_timeout_ns(description: EnvironmentDescription) -> int:
 def undo_timeout_ns(description: EnvironmentDescription) -> int:
     """Return the time limit for one revert. Each command gets its full timeout, and members are reverted in parallel."""
     if not kind_of(description).remote:
-        return UNDO_TIMEOUT_NS + description.longest_named_lever_timeout.ns
+        restart = description.stop_within + kind_of(description).extra_start_time(description)
+        return UNDO_TIMEOUT_NS + description.longest_named_lever_timeout.ns + restart.ns
     return UNDO_TIMEOUT_NS + description.lever_timeout.ns * 3 + description.max_action_duration.ns

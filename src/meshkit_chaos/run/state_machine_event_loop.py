@@ -13,16 +13,16 @@ from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
-from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.environments.protocol import Environment, ReportsIncidents
 from meshkit_chaos.errors import ChaosError, JournalUnwritable
-from meshkit_chaos.faults import CATALOGUE, MemberState
+from meshkit_chaos.faults import CATALOGUE, MemberState, Start
 from meshkit_chaos.indicators import JournalFacts
 from meshkit_chaos.metric_collection.guard_rail_state import IndicatorReading
 from meshkit_chaos.plan import STEADY_STATE_TIMEOUT, Plan, UntilNode
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, startup_indicators
 from meshkit_chaos.run.fault_executor import FaultExecutor
-from meshkit_chaos.run.fault_rollback_verification import compare_with_fingerprint, ignore_digests
+from meshkit_chaos.run.fault_rollback_verification import compare_with_fingerprint, ignore_digests, run_undo_calls
 from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
 from meshkit_chaos.run.required_observation_time import revert_outage_waits, stay_outage_waits
 from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
@@ -134,6 +134,8 @@ class Engine:
             self._pending_intents[event.node] = event.members
             if self._deaths is not None:
                 self._deaths.expect_fault(event.members)
+        if isinstance(event, ev.FaultIntended) and self._deaths is not None:
+            self._deaths.allow_exits(event.may_exit)
         if not self.finished:
             self._inputs.put_nowait((event, self._append(event, sync=sync)))
 
@@ -280,6 +282,7 @@ class Engine:
             lambda: watch_gateway(self._environment, self.emit),
             lambda: self._executor.stalls.watch(self._append),
             self._run_workloads,
+            *([self._environment.watch_incidents] if isinstance(self._environment, ReportsIncidents) else []),
         )
 
     def _build_live_indicators(self, sampler: RunSampler) -> LiveIndicators:
@@ -360,6 +363,7 @@ class Engine:
         if not self._state.abort and self._collector.started:
             await self._await_samples()
         await self._executor.undo_late_effects(self._before)
+        await self._start_exited_members()
         within = self._plan.scenario.rollback.within
         until = self._clock.monotonic_ns() + within.ns
         if not self._state.abort and self._collector.started:
@@ -376,6 +380,7 @@ class Engine:
             if not differences or self._before is None or self._clock.monotonic_ns() >= until:
                 break
             await asyncio.sleep(0.05)  # a member may serve, learn that another one leads, and restart
+            await self._start_exited_members()
         if after is not None and self._record_deaths(
             after, self._expected_unavailable()
         ):  # deaths during the wait for indicators
@@ -383,6 +388,14 @@ class Engine:
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
+
+    async def _start_exited_members(self) -> None:
+        """Start the members that exited after the last revert, as the scenario allows. The verification reports any failure."""
+        if members := self._executor.may_exit:
+            await self._check_members()
+            states = (await compare_with_fingerprint(self._environment, self._before))[0] or {}
+            calls = tuple(Start(name) for name, state in states.items() if name in members and not state.up)
+            await run_undo_calls(self._environment, calls, self._plan.scenario.rollback.within.ns)
 
     async def _observe_final_state(self) -> None:
         """End a run without faults: wait for late samples and ongoing outages, then observe the members once more."""
@@ -420,6 +433,8 @@ class Engine:
             await self._collector.stop()
         await self._workloads.finish(aborted=lambda: bool(self._state.abort))
         await self._collector.stop()
+        for incident in self._environment.take_incidents() if isinstance(self._environment, ReportsIncidents) else ():
+            self._append(incident)
 
     async def _teardown(self) -> None:
         """Stop sampling, collect the members' logs, and tear down the environment."""
@@ -475,7 +490,7 @@ class Engine:
         died = tuple(self._deaths.detect(states, under_fault)) if self._deaths is not None else ()
         for event in died:
             self.emit(event)
-        deployed = any(event.detail.startswith(ev.REDEPLOYED) for event in died)
+        deployed = any(isinstance(event, ev.MemberDied) and event.detail.startswith(ev.REDEPLOYED) for event in died)
         if deployed and self._before is not None:
             self._before = ignore_digests(self._before)
         return deployed

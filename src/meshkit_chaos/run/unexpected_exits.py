@@ -23,6 +23,11 @@ class DeathDetector:
         self._identities = {member: state.identity for member, state in before.items()}
         self._dead: set[str] = set()
         self._targeted: set[str] = set()
+        self._may_exit: set[str] = set()
+
+    def allow_exits(self, members: Collection[str]) -> None:
+        """Note that these members may exit by themselves for the rest of the run."""
+        self._may_exit |= set(members)
 
     def expect_fault(self, members: Collection[str]) -> None:
         """Note that a fault is about to affect these members, so the run itself may replace their processes."""
@@ -30,7 +35,9 @@ class DeathDetector:
         for member in members:
             self._identities.pop(member, None)
 
-    def detect(self, states: Mapping[str, MemberState], under_fault: Collection[str]) -> Iterator[ev.MemberDied]:
+    def detect(
+        self, states: Mapping[str, MemberState], under_fault: Collection[str]
+    ) -> Iterator[ev.MemberDied | ev.ProblemNoted]:
         """Yield an event for each member that has died since the last observation.
 
         Members in ``under_fault`` had an active fault at some point during this observation, and are skipped.
@@ -41,7 +48,10 @@ class DeathDetector:
                 continue
             if detail := self._describe_death(member, old_identity, state):
                 self._dead.add(member)
-                yield ev.MemberDied(member=member, detail=detail)
+                if member in self._may_exit and not detail.startswith(ev.REDEPLOYED):
+                    yield ev.ProblemNoted(where=member, message="it exited by itself, which `may_exit` allows")
+                else:
+                    yield ev.MemberDied(member=member, detail=detail)
             self._identities[member] = state.identity
 
     def _describe_death(self, member: str, old_identity: str, state: MemberState) -> str:

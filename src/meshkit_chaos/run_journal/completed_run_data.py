@@ -135,6 +135,7 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     revert_failed: str = ""
     started_unready: int | None = None
     """When the members were running, if the injection or the revert started them and then failed or had to wait."""
+    may_exit: tuple[str, ...] = ()
     seqs: tuple[int, ...] = ()
 
     @property
@@ -194,6 +195,7 @@ def _open_window(intent: ev.FaultIntended, t: int) -> FaultWindow:
         undo=intent.undo,
         deadline=intent.deadline,
         intended=t,
+        may_exit=intent.may_exit,
         starts=starts,
         restarts=starts and find_lasting_call(intent.calls) is None,
     )

@@ -145,9 +145,9 @@ class TargetResolved(Event, frozen=True, kw_only=True, tag="target.resolved"):
     reason: str
 
 
-class FaultIntended(Event, frozen=True, kw_only=True, tag="fault.intended"):
+class FaultIntended(Event, frozen=True, kw_only=True, omit_defaults=True, tag="fault.intended"):
     """A fault is about to be injected. ``undo`` lists the actions that revert it. If the fault is still active at
-    ``deadline``, the watchdog process reverts it.
+    ``deadline``, the watchdog process reverts it. The members in ``may_exit`` may exit by themselves from now on.
     """
 
     node: str
@@ -156,6 +156,7 @@ class FaultIntended(Event, frozen=True, kw_only=True, tag="fault.intended"):
     calls: tuple[LeverCall, ...]
     undo: tuple[LeverCall, ...]
     deadline: int
+    may_exit: tuple[str, ...] = ()
 
 
 class FaultInjected(Event, frozen=True, kw_only=True, tag="fault.injected"):
@@ -401,7 +402,7 @@ class SecretLeaked(Event, frozen=True, kw_only=True, tag="secret.leaked"):
 
 
 class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
-    """A part of the tool or a plug-in had a problem, and the run continued."""
+    """The tool, a plug-in or a service had a problem that does not affect the verdict, and the run continued."""
 
     where: str
     message: str

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Literal, assert_never
+from typing import Final, Literal, assert_never
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults import ParameterValue
 from meshkit_chaos.slo import Band, Check, Duration, Indicator, Objective, Ratio
@@ -40,12 +40,16 @@ class Ramp(Struct, frozen=True, kw_only=True):
     steps: int = 10
 
 
+STEP_TARGET: Final = "target"
+"""The word in ``may_exit`` that stands for the step's own targets."""
+
+
 class FaultStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="fault"):
     """A step that injects a fault, once the optional ``when`` condition is met.
 
     With ``hold``, the fault is reverted after that time. Otherwise it stays active until a revert step or the rollback. A
     ``ramp`` starts at the injection. If members are targeted one at a time, ``between`` is the condition to wait for before
-    each next member.
+    each next member. ``may_exit`` names the members and roles that may exit by themselves once the fault is injected.
     """
 
     id: str
@@ -56,6 +60,7 @@ class FaultStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="fault"
     when: UntilStep | None = None
     ramp: Ramp | None = None
     between: UntilStep | None = None
+    may_exit: tuple[str, ...] | UnsetType = UNSET  # not (), which would change the digests of recorded plans
 
     @property
     def wait_conditions(self) -> tuple[tuple[str, UntilStep], ...]:

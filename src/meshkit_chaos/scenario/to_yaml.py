@@ -284,7 +284,7 @@ class _StepDumper:
         """
         keys: YamlMapping = {"fault": step.fault, "id": step.id, "target": _dump_target(step.target)}
         keys |= {name: {"until": condition.until, **_dump_wait_options(condition)} for name, condition in step.wait_conditions}
-        keys |= _omit_empty(hold=_optional_str(step.hold))
+        keys |= _omit_empty(hold=_optional_str(step.hold), may_exit=list(step.may_exit or ()))
         keys |= _omit_empty(**{"with": dict(_non_default_parameters(step))})
         if (ramp := step.ramp) is not None:
             keys["ramp"] = {

@@ -21,6 +21,7 @@ from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments.actions.child_process_signals import ProcessHitHandler
 from meshkit_chaos.environments.actions.custom_action_handler import NamedLeverHandler
 from meshkit_chaos.environments.actions.one_off_handler_interface import ActionContext, ActionHandler, MemberAccess
+from meshkit_chaos.environments.actions.process_table import LocalProcessTable, ProcessTable
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
@@ -56,16 +57,26 @@ class _Layer:
 class MemberActions:
     """The one-off fault actions on an environment's members, recorded on disk so that any process can undo them.
 
-    ``folder`` is where they are recorded. ``running`` returns the members' current processes, if the environment knows them.
+    ``folder`` is where they are recorded. ``running`` returns the members' current processes, if they run on this machine.
+    Otherwise ``process_table`` may return those of one member.
     """
 
-    def __init__(self, folder: Path, description: EnvironmentDescription, running: ListProcesses, access: MemberAccess) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        description: EnvironmentDescription,
+        running: ListProcesses,
+        access: MemberAccess,
+        *,
+        process_table: Callable[[str], ProcessTable] | None = None,
+    ) -> None:
         self._folder = folder / _FOLDER
-        self._description, self._running, self._access = description, running, access
+        self._description, self._access = description, access
+        self._process_table = process_table or (lambda member: LocalProcessTable(lambda: running().get(member, ())))
 
     async def change(self, call: Impose | Lift, spec: MemberSpec) -> None:
         """Apply (``Impose``) or undo (``Lift``) a fault action on a member, and wait for it. The call is idempotent."""
-        context = self._build_context(spec, hashlib.sha256(call.layer.encode()).hexdigest()[:32])
+        context = self._build_context(spec, _folder_name(call.layer))
         known = _load_layer(context)
         if isinstance(call, Lift):
             if known is not None or (known := await self._adopt_unrecorded_layer(call, context)) is not None:
@@ -76,6 +87,10 @@ class MemberActions:
             await handler.validate(context, call.condition)
             self._save_call(context.notes, call)
         await handler.do(context, call.condition)
+
+    def forget(self, call: Lift) -> None:
+        """Delete the record of an undone action, so that its effect is no longer measured."""
+        shutil.rmtree(self._folder / call.member / _folder_name(call.layer), ignore_errors=True)
 
     async def seen(self, spec: MemberSpec, *, frozen: bool) -> dict[str, Reading]:
         """Measure the current effect of every fault action recorded for a member, including the undone ones.
@@ -132,7 +147,7 @@ class MemberActions:
         return ActionContext(
             spec=spec,
             notes=self._folder / spec.name / name,
-            running=lambda: self._running().get(spec.name, ()),
+            processes=self._process_table(spec.name),
             description=self._description,
             access=self._access,
         )
@@ -150,6 +165,10 @@ class MemberActions:
         except OSError as error:
             message = f"cannot save the rollback information for {call.member}: {error.strerror}"
             raise EnvironmentProblem(message, hint=f"free some disk space in {state_dir.parent}") from error
+
+
+def _folder_name(layer: str) -> str:
+    return hashlib.sha256(layer.encode()).hexdigest()[:32]
 
 
 def _load_layer(context: ActionContext) -> _Layer | None:

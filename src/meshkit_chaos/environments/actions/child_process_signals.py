@@ -7,16 +7,13 @@ supervisor is expected to restart what died. If it does not, the whole member is
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import re
 import signal
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
-from pathlib import Path
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final
 
-from meshkit_chaos.environments import process_lookup_by_marker
 from meshkit_chaos.environments.actions.one_off_handler_interface import ActionContext
+from meshkit_chaos.environments.actions.process_table import ListedProcess
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, signal_took_effect
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import ProcessHit
@@ -36,7 +33,7 @@ class ProcessHitHandler:
 
     async def validate(self, context: ActionContext, condition: ProcessHit) -> None:
         """Raise EnvironmentProblem unless exactly one child process of the member has the program and arguments given."""
-        _select_process(context, context.running(), condition)
+        _select_process(context, await context.processes.running(), condition)
 
     async def do(self, context: ActionContext, condition: ProcessHit) -> None:
         """Kill, stop or pause the member's child process that ``condition`` selects, with its descendants.
@@ -44,8 +41,8 @@ class ProcessHitHandler:
         A repeated call targets the same processes, not their replacements.
         """
         if not (targets := _load_targets(context)):
-            running = context.running()
-            targets = _process_tree(_select_process(context, running, condition), running)
+            running = await context.processes.running()
+            targets = _with_descendants([_select_process(context, running, condition)], running)
             _save_targets(context, targets)
         if condition.act == "stop":
             await _terminate(context, targets)
@@ -54,7 +51,7 @@ class ProcessHitHandler:
             await _signal_and_wait(context, targets, signal.SIGSTOP)
             new_children = [
                 process
-                for process in _with_descendants(targets, context.running())
+                for process in _with_descendants(targets, await context.processes.running())
                 if process.identity not in _identities(targets)
             ]
             if not new_children:
@@ -72,12 +69,17 @@ class ProcessHitHandler:
         await _signal_and_wait(context, _load_targets(context), signal.SIGCONT)
         if condition.act == "pause" or not _load_targets(context):
             return
-        if not await _wait_until(
-            lambda: _is_restarted(context.running(), condition), _RESTART_TIMEOUT, every_s=_SCAN_INTERVAL_S
-        ):
-            for process in context.running():
-                process_lookup_by_marker.signal_process(process, signal.SIGKILL)
-            await _wait_until(lambda: not context.running(), _SIGNAL_TIMEOUT, every_s=_SCAN_INTERVAL_S)
+
+        async def is_restarted() -> bool:
+            running = await context.processes.running()
+            return not running or bool(_find_matching(running, condition))  # a member that is down must be started first
+
+        async def is_down() -> bool:
+            return not await context.processes.running()
+
+        if not await _wait_until(is_restarted, _RESTART_TIMEOUT, every_s=_SCAN_INTERVAL_S):
+            await context.processes.kill_member()
+            await _wait_until(is_down, _SIGNAL_TIMEOUT, every_s=_SCAN_INTERVAL_S)
 
     async def measure(self, context: ActionContext, condition: ProcessHit, *, undone: bool) -> Mapping[Figure, float] | None:
         """Count the child processes that the fault signalled, and how many of them still run.
@@ -86,7 +88,7 @@ class ProcessHitHandler:
         """
         del condition
         targets = _load_targets(context)
-        alive = _still_alive(targets)
+        alive = await context.processes.still_alive(targets)
         frozen = sum(process.stopped for process in alive)
         if undone:
             return {Figure.PROCESSES_FROZEN: float(frozen)} if frozen else None
@@ -97,15 +99,7 @@ class ProcessHitHandler:
         )
 
 
-def _is_restarted(running: Sequence[MarkedProcess], condition: ProcessHit) -> bool:
-    """Return whether the killed child process that ``condition`` selects is running again.
-
-    Also returns True if the whole member is down, because the member must then be started first.
-    """
-    return not running or bool(_find_matching(running, condition))
-
-
-def _select_process(context: ActionContext, running: Sequence[MarkedProcess], condition: ProcessHit) -> MarkedProcess:
+def _select_process(context: ActionContext, running: Sequence[ListedProcess], condition: ProcessHit) -> MarkedProcess:
     """Return the member's one child process that has the program name and arguments given in ``condition``.
 
     Raises EnvironmentProblem if none or several match, or if only the member's main process does.
@@ -119,83 +113,46 @@ def _select_process(context: ActionContext, running: Sequence[MarkedProcess], co
         hint = "remove `process` to target the whole member, or select one of its child processes"
         raise EnvironmentProblem(f"{criteria} matches only the main process of {name}, which supervises the others", hint=hint)
     if not matching:
-        others = ", ".join(sorted({_program_name(process) for process in running[1:]})) or "nothing"
+        others = ", ".join(sorted({one.names[0] for one in running[1:]})) or "nothing"
         raise EnvironmentProblem(
             f"no process of {name} matches {criteria}", hint=f"besides its main process, the member runs {others}"
         )
     if len(matching) > 1:
-        matches = "; ".join(
-            f"{process.pid}: {' '.join(process_lookup_by_marker.read_argv(process.pid))[:80]}" for process in matching[:5]
-        )
+        matches = "; ".join(f"{one.process.pid}: {one.command_line[:80]}" for one in matching[:5])
         hint = "add `arguments`, with a pattern that matches the command line of only one of them"
         raise EnvironmentProblem(f"{len(matching)} processes of {name} match {criteria} ({matches})", hint=hint)
-    return matching[0]
+    return matching[0].process
 
 
-def _find_matching(running: Sequence[MarkedProcess], condition: ProcessHit) -> list[MarkedProcess]:
+def _find_matching(running: Sequence[ListedProcess], condition: ProcessHit) -> list[ListedProcess]:
     """Return the running processes that have the program name and arguments given in ``condition``.
 
     The member's main process and the descendants of other matches are excluded.
     """
-    matching = [process for process in running[1:] if _matches(process, condition)]
-    descendants = _identities(child for process in matching for child in _process_tree(process, running)[1:])
-    return [process for process in matching if process.identity not in descendants]
+    matching = [one for one in running[1:] if _matches(one, condition)]
+    descendants = _identities(child for one in matching for child in _with_descendants([one.process], running)[1:])
+    return [one for one in matching if one.process.identity not in descendants]
 
 
-def _matches(process: MarkedProcess, condition: ProcessHit) -> bool:
+def _matches(process: ListedProcess, condition: ProcessHit) -> bool:
     """Return whether a process has the program name and the argument pattern that the condition specifies."""
-    if condition.program and condition.program not in _program_names(process):
+    if condition.program and condition.program not in process.names:
         return False
-    return (
-        not condition.arguments
-        or re.search(condition.arguments, " ".join(process_lookup_by_marker.read_argv(process.pid))) is not None
-    )
+    return not condition.arguments or re.search(condition.arguments, process.command_line) is not None
 
 
-def _program_names(process: MarkedProcess) -> frozenset[str]:
-    """Return the names by which a process is known: ``argv[0]``, its executable, and ``comm``, which names scripts."""
-    found = {_program_name(process)}
-    folder = Path(f"/proc/{process.pid}")
-    with contextlib.suppress(OSError):
-        found.add((folder / "exe").readlink().name.removesuffix(" (deleted)"))
-    with contextlib.suppress(OSError):
-        found.add((folder / "comm").read_text(encoding="utf-8", errors="replace").strip())
-    return frozenset(found)
-
-
-def _program_name(process: MarkedProcess) -> str:
-    """Return the base name of a process's ``argv[0]``, or "?" if it is unknown."""
-    return next((Path(word).name for word in process_lookup_by_marker.read_argv(process.pid)[:1]), "?")
-
-
-def _process_tree(root: MarkedProcess, running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
-    """Return a process followed by all its descendants among ``running``."""
-    return _with_descendants((root,), running)
-
-
-def _with_descendants(parents: Iterable[MarkedProcess], running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
+def _with_descendants(parents: Iterable[MarkedProcess], running: Sequence[ListedProcess]) -> tuple[MarkedProcess, ...]:
     """Return the given processes followed by all their descendants among ``running``."""
     family = list(parents)
-    parent_of = {process.pid: process_lookup_by_marker.parent_pid(process.pid) for process in running}
     for parent in family:  # the list grows during iteration
         known = {other.pid for other in family}
-        family += [process for process in running if parent_of[process.pid] == parent.pid and process.pid not in known]
+        family += [one.process for one in running if one.parent == parent.pid and one.process.pid not in known]
     return tuple(family)
 
 
 def _identities(targets: Iterable[MarkedProcess]) -> frozenset[str]:
     """Return the ``pid@start`` identity of each process."""
     return frozenset(process.identity for process in targets)
-
-
-def _still_alive(targets: Iterable[MarkedProcess]) -> list[MarkedProcess]:
-    """Return the given processes that are still alive, with their current state.
-
-    Only these are read, because scanning all processes is slow.
-    """
-    seen = ((process, process_lookup_by_marker.read_process_stat(process.pid)) for process in targets)
-    now = (replace(process, state=stat[0]) for process, stat in seen if stat is not None and stat[1] == process.started)
-    return [process for process in now if process.alive]
 
 
 def _save_targets(context: ActionContext, targets: Iterable[MarkedProcess]) -> None:
@@ -219,10 +176,9 @@ def _load_targets(context: ActionContext) -> tuple[MarkedProcess, ...]:
 async def _signal_and_wait(context: ActionContext, targets: Sequence[MarkedProcess], signum: signal.Signals) -> None:
     """Signal the targets that are alive, and wait until the signal has taken effect. Raises EnvironmentProblem."""
 
-    def signal_pending() -> bool:
-        pending = [process for process in _still_alive(targets) if not signal_took_effect(process, signum)]
-        for process in pending:
-            process_lookup_by_marker.signal_process(process, signum)
+    async def signal_pending() -> bool:
+        pending = [one for one in await context.processes.still_alive(targets) if not signal_took_effect(one, signum)]
+        await context.processes.send(pending, signum)
         return not pending
 
     if not await _wait_until(signal_pending, _SIGNAL_TIMEOUT):
@@ -231,20 +187,23 @@ async def _signal_and_wait(context: ActionContext, targets: Sequence[MarkedProce
 
 async def _terminate(context: ActionContext, targets: Sequence[MarkedProcess]) -> None:
     """Send SIGTERM to the first target, as its supervisor would, and wait for all targets to exit."""
-    for process in _still_alive(targets[:1]):
-        process_lookup_by_marker.signal_process(process, signal.SIGTERM)
+
+    async def have_exited() -> bool:
+        return not await context.processes.still_alive(targets)
+
+    await context.processes.send(await context.processes.still_alive(targets[:1]), signal.SIGTERM)
     within = context.description.stop_within
-    if not await _wait_until(lambda: not _still_alive(targets), within):
+    if not await _wait_until(have_exited, within):
         hint = "raise `stop_within`, or use the fault kill"
         raise EnvironmentProblem(f"a process of {context.spec.name} did not exit within {within} of SIGTERM", hint=hint)
 
 
-async def _wait_until(done: Callable[[], bool], within: Duration, *, every_s: float = _POLL_INTERVAL_S) -> bool:
-    """Poll ``done`` until it returns True, and return False if the timeout expires first."""
-    try:
-        async with asyncio.timeout(within.seconds):
-            while not done():  # noqa: ASYNC110  # other processes offer no event to wait for
-                await asyncio.sleep(every_s)
-    except TimeoutError:
-        return False
-    return True
+async def _wait_until(done: Callable[[], Awaitable[bool]], within: Duration, *, every_s: float = _POLL_INTERVAL_S) -> bool:
+    """Poll ``done`` until it returns True. Return False if a poll that began after the timeout still fails."""
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + within.seconds
+    while True:
+        expired = loop.time() >= deadline
+        if (succeeded := await done()) or expired:
+            return succeeded
+        await asyncio.sleep(every_s)

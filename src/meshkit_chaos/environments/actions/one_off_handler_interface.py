@@ -6,12 +6,12 @@ from the files in its state directory, so another process can undo it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
 
-from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
+from meshkit_chaos.environments.actions.process_table import ProcessTable
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult
 from meshkit_chaos.faults.measurement_names import Figure
@@ -55,13 +55,12 @@ class LocalMemberAccess(MemberAccess, Protocol):
 class ActionContext:
     """Everything that a one-off fault action, such as killing a child process, needs to act on one member.
 
-    ``notes`` is a state directory for this injection alone. ``running`` returns the member's current processes. ``frozen`` is
-    true if the member is paused.
+    ``notes`` is a state directory for this injection alone. ``frozen`` is true if the member is paused.
     """
 
     spec: MemberSpec
     notes: Path
-    running: Callable[[], tuple[MarkedProcess, ...]]
+    processes: ProcessTable
     description: EnvironmentDescription
     access: MemberAccess
     frozen: bool = False

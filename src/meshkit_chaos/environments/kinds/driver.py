@@ -77,6 +77,15 @@ class EnvironmentRequest:
     plan: Plan | None = None
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeploymentReview:
+    """Why planned runs cannot start, what they may change outside their environment, and what else the user should know."""
+
+    problems: Sequence[str] = ()
+    warnings: Sequence[str] = ()
+    notes: Sequence[str] = ()
+
+
 class Driver:
     """The base class for the driver of an environment kind, which creates, reopens and cleans up its environments.
 
@@ -88,6 +97,10 @@ class Driver:
     """Whether a run needs a watchdog. False if the members end with the runner's process."""
     local = False
     """Whether members are processes on this machine, which must then have enough resources for them."""
+
+    def complete_description(self, description: EnvironmentDescription) -> EnvironmentDescription:
+        """Return the description with the timeouts that come from the system's own files. This is called before planning."""
+        return description
 
     def prepare_deployment(self, request: EnvironmentRequest) -> StandingEnvironment:
         """Return a new environment that is ready for ``deploy``, without starting any member.
@@ -154,6 +167,10 @@ class Driver:
         ``plans`` has at least one plan.
         """
         return ()
+
+    def review_deployment(self, plans: Sequence[Plan]) -> DeploymentReview:
+        """Examine the system's own files and surroundings for the ``plan`` command. ``plans`` has at least one plan."""
+        return DeploymentReview()
 
     def find_missing_programs(self, state: EnvironmentState) -> tuple[str, ...]:
         """Return the programs that this machine lacks to revert faults in a registered environment."""

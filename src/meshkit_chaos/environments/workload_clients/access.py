@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -19,7 +19,8 @@ class ClientAccess:
     """The way from a workload's place in the network to the members.
 
     ``values`` has each member's template values, and ``location`` returns where connections to a member start. A client program
-    runs in ``folder`` with the variables ``env``, and is recorded in ``ledger`` so that crash recovery can end it.
+    runs in ``folder`` with the variables ``env``, and is recorded in ``ledger`` so that crash recovery can end it. If that
+    program cannot use the addresses in ``values``, ``locate`` returns a member's values with its current address.
     """
 
     values: Mapping[str, Mapping[str, str]]
@@ -30,3 +31,4 @@ class ClientAccess:
     folder: Path
     env: Mapping[str, str]
     ledger: Ledger
+    locate: Callable[[str], Awaitable[Mapping[str, str]]] | None = None

@@ -44,10 +44,14 @@ class ProgramClient:
 
     async def prepare(self) -> None:
         """Start the program, unless it is running and in step. Raises EnvironmentProblem if it cannot be executed."""
+        located = self._access.values
+        if self._access.locate is not None:
+            located = {name: await self._access.locate(name) for name in located}
+            self._members = {name: _describe_member(name, values) for name, values in located.items()}
         if self._in_step:
             return
         await self.close()
-        member, values = next(iter(self._access.values.items()))
+        member, values = next(iter(located.items()))
         self._running = await self._cleanup.enter_async_context(
             start_interactive(
                 tuple(self._access.secrets.reveal(render(text, values)) for text in self._workload.command),

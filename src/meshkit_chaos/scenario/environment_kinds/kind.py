@@ -57,6 +57,10 @@ class EnvironmentKind:
         """Return how much time deployment and teardown may need beyond starting and stopping the members."""
         return Duration(0)
 
+    def extra_start_time(self, description: EnvironmentDescription) -> Duration:
+        """Return how much time a member may need to start beyond the timeout of its readiness check."""
+        return Duration(0)
+
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         """Return the actions (levers), such as kill or pause, that this environment can run on its members."""
         return ()

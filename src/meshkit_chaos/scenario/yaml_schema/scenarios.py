@@ -169,6 +169,11 @@ class FaultText(StrictModel):
         "For a fault that targets members one at a time: wait for this condition before moving to the next member.",
         examples=[{"until": "one-leader", "timeout": "30s"}],
     )
+    may_exit: Annotated[list[Identifier], Field(min_length=1)] | None = optional_key(
+        "The members, dependencies or roles that may exit by themselves from this injection on, such as a leader that fences "
+        "itself. `target` stands for the step's targets. Those that are down when the fault ends are started again.",
+        examples=[["target"], ["leader"]],
+    )
 
 
 class RampText(StrictModel):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 
-from msgspec import Struct, structs
+from msgspec import UNSET, Struct, structs
 
 from meshkit_chaos.scenario.model import (
     BlastRadius,
@@ -227,6 +227,7 @@ class _StepBuilder(Struct, frozen=True):
                     when=_build_until_step(text.when, name="when") if text.when is not None else None,
                     ramp=_build_ramp(text.ramp) if text.ramp is not None else None,
                     between=_build_until_step(text.between, name="between") if text.between is not None else None,
+                    may_exit=tuple(text.may_exit) if text.may_exit else UNSET,
                 )
             case WaitText():
                 return build_value(WaitStep, text, id=text.id or f"wait-{number}", wait=text.wait)

@@ -7,27 +7,39 @@ it is a published port. Both can change with every start, so they are looked up 
 from __future__ import annotations
 
 import asyncio
+import copy
 import errno
 import ipaddress
+import json
 import socket
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
 import httpx2
 
-from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers, to_member_name
+from meshkit_chaos.environments.kinds.compose.containers import (
+    HOST_PORTS_LABEL,
+    NAMES_LABEL,
+    Container,
+    ProjectContainers,
+    to_member_name,
+)
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import find_engine_address
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.host_addresses import is_this_machine
 from meshkit_chaos.environments.network_vantage_point import HostLocation
+from meshkit_chaos.environments.state_directory import MemberSpec, ports_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.namespace_control_client import Streams
 from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
+from meshkit_chaos.network.tcp_connection_opener import connect_to_first
 
 ENGINE: Final = "the Docker Engine"
 _LOOPBACK: Final = "127.0.0.1"
+_ADDRESS_SEARCH_S: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,12 +96,41 @@ def _attribute_to_engine() -> Iterator[None]:
         raise
 
 
+def _find_addressee(
+    listed: Mapping[str, Container], host: str, port: int, location: EngineLocation
+) -> tuple[Container | None, int]:
+    """Return the container and port that an address would reach under ``compose up``.
+
+    A port that the Compose file publishes means the run's container, and never the team's own copy of that service.
+    """
+    if to_member_name(host) in listed:
+        return listed[to_member_name(host)], port
+    for container in sorted(listed.values(), key=lambda one: not one.up):
+        target = json.loads(container.labels.get(HOST_PORTS_LABEL, "{}")).get(str(port))
+        if target and (host == location.host or (not location.remote and is_this_machine(host))):
+            return container, target
+        if host in container.labels.get(NAMES_LABEL, "").lower().split():
+            return container, port
+    return None, port
+
+
 class ContainerRoutes(HostLocation):
-    """A connector that reaches a Compose project's containers by their names, and any other host as usual."""
+    """A connector that reaches a Compose project's containers by their names, and any other host as usual.
+
+    With ``remembered``, it uses each container's last known address and does not wait for the Engine. Workloads need that,
+    because their operations are timed from end to end.
+    """
 
     def __init__(self, containers: ProjectContainers) -> None:
         self._containers = containers
         self._location: EngineLocation | None = None
+        self._remembered = False
+        self._listening: dict[tuple[str, int], str] = {}
+
+    def remembered(self) -> ContainerRoutes:
+        routes = copy.copy(self)
+        routes._remembered = True  # noqa: SLF001  # the same class
+        return routes
 
     async def location(self) -> EngineLocation:
         """Return where the Docker Engine is, determining it on first use."""
@@ -102,16 +143,43 @@ class ContainerRoutes(HostLocation):
         Raises EnvironmentProblem. A stopped container is never tried, because its address may now belong to another container.
         """
         with _attribute_to_engine():
-            location, container = await self.location(), (await self._containers.listed()).get(to_member_name(host))
+            location = await self.location()
+            listed = (self._remembered and self._containers.last_running) or await self._containers.listed()
+            container, port = _find_addressee(listed, host, port, location)
             if container is None and host not in self._containers.members:
                 return host, port
             if container is not None and container.up and container.shared_network.startswith("container:"):
-                container = await self._containers.find_by_id(container.shared_network.removeprefix("container:"))
+                owner = container.shared_network.removeprefix("container:")
+                container = next((one for one in listed.values() if one.id == owner), None)
+                container = container or await self._containers.find_by_id(owner)
         if container is None or not container.up:
             raise EnvironmentProblem(f"the container of {host} is not running")
+        if location.direct and len(container.addresses) > 1:
+            return await self._find_listening_address(container, port), port
         if (route := location.route(container, port)) is None:
             raise EnvironmentProblem(f"port {port} of {host} cannot be reached from here: publish it in the compose file")
         return route
+
+    async def _find_listening_address(self, container: Container, port: int) -> str:
+        """Return the address on which a container with several addresses accepts connections, or else its first one."""
+        if self._listening.get((container.id, port)) not in container.addresses:
+            try:
+                async with asyncio.timeout(_ADDRESS_SEARCH_S):
+                    _, writer = await connect_to_first(list(container.addresses), port)
+            except OSError:
+                return container.addresses[0]
+            self._listening[container.id, port] = (writer.get_extra_info("peername") or ("",))[0]
+            writer.close()
+        return self._listening[container.id, port] or container.addresses[0]
+
+    async def locate(self, spec: MemberSpec) -> dict[str, str]:
+        """Return a member's template values, with a reachable host and number for each port that has one."""
+        values = dict(spec.values)
+        for name, port in reversed(ports_of(spec).items()):  # the first port determines the host
+            with suppress(EnvironmentProblem):
+                host, number = await self.resolve(spec.name, port)
+                values |= {"member.host": host, f"member.port.{name}": str(number)}
+        return values
 
     async def connect(self, host: str, port: int) -> Streams:
         try:
@@ -150,4 +218,4 @@ class ContainerRoutes(HostLocation):
         """Return the URL with a service's host name replaced by a reachable address. Raises EnvironmentProblem."""
         parts = httpx2.URL(url)
         host, port = await self.resolve(parts.host, parts.port or (443 if parts.scheme == "https" else 80))
-        return url if host == parts.host else str(parts.copy_with(host=host, port=port))
+        return url if (host, port) == (parts.host, parts.port or port) else str(parts.copy_with(host=host, port=port))

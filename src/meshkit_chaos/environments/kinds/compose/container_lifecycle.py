@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
 
+from msgspec import Struct
+
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE_OR_BUSY
 from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
+from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.member_draining import RunCheck
 from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
@@ -27,10 +32,18 @@ def timeout_for_check(check: Check) -> Duration:
     return _COMMAND_TIMEOUT if isinstance(check, CommandCheck) else _REQUEST_TIMEOUT
 
 
+class _StopSignal(Struct, frozen=True):
+    """A stop signal that was sent to one start of a container, and the end of its grace period in wall-clock nanoseconds."""
+
+    identity: str
+    until: int
+
+
 class ContainerLifecycle:
     """Kills, stops, pauses, resumes and starts containers. Every method raises EnvironmentProblem."""
 
-    def __init__(self, containers: ProjectContainers, *, run_check: RunCheck, redactor: Redactor) -> None:
+    def __init__(self, containers: ProjectContainers, folder: Path, *, run_check: RunCheck, redactor: Redactor) -> None:
+        self._signals = UndoRecords(folder / "stop-signals", _StopSignal)
         self._containers, self._engine = containers, containers.engine
         self._run_check, self._redactor = run_check, redactor
 
@@ -39,17 +52,39 @@ class ContainerLifecycle:
         if not await self._signal_and_wait(member, lambda _: "SIGKILL", within_s=_KILL_TIMEOUT_S):
             raise EnvironmentProblem(f"{member} is still running {_KILL_TIMEOUT_S:g} s after it was killed")
 
-    async def stop(self, member: str, within: Duration) -> None:
-        """Send a member's container its stop signal, and raise if it does not exit ``within`` the limit.
+    async def stop(self, member: str, within: Duration | None) -> None:
+        """Send a member's container its stop signal, and raise if it does not exit ``within`` the limit or its grace period.
 
         This avoids ``docker stop``, which eventually kills the container.
         """
+        if (container := await self._containers.find(member)) is None or container.exit_status is not None:
+            return
+        key, within = ("stop_grace_period", container.stop_timeout) if within is None else ("stop_within", within)
+        until = SystemClock().wall_ns() + max(within, container.stop_timeout).ns
+        self._signals.write(member, _StopSignal(container.identity, until))
         if not await self._signal_and_wait(member, _stop_signal, within_s=within.seconds + _NETWORK_CLEANUP_S):
             raise EnvironmentProblem(
                 f"{member} did not exit within {within} of the stop signal",
-                hint="increase `stop_within`; if the program does not handle the signal, set `init: true` in its Compose "
-                "service",
+                hint=f"increase `{key}`; if the program does not handle the signal, set `init: true` in its Compose service",
             )
+        self._signals.delete(member)
+
+    def is_stopping(self, member: str, container: Container) -> bool:
+        """Return whether a container got its stop signal and still runs. Docker has then disabled its restart policy."""
+        sent = self._signals.all().get(member)
+        return sent is not None and container.up and sent.identity == container.identity
+
+    async def finish_stopping(self, member: str) -> None:
+        """Wait until a container that got its stop signal has exited. As Docker does, kill it after its grace period."""
+        if (sent := self._signals.all().get(member)) is None:
+            return
+        try:
+            while self.is_stopping(member, await self._containers.require(member)):
+                await (self.kill(member) if SystemClock().wall_ns() >= sent.until else asyncio.sleep(_POLL_INTERVAL_S))
+        except asyncio.CancelledError as error:
+            error.add_note(f"{member} is still shutting down, and can only be started after that")
+            raise
+        self._signals.delete(member)
 
     async def _signal_and_wait(self, member: str, signal: Callable[[Container], str], *, within_s: float) -> bool:
         """Send a signal to a member's container, and return whether the container exited in time."""
@@ -105,7 +140,7 @@ class ContainerLifecycle:
                     await asyncio.sleep(_POLL_INTERVAL_S)
                     container = await self._containers.require(name)
         except TimeoutError:
-            message = f"{name} was not ready within {within}: {last.detail}"
+            message = f"{name} was not ready within {within}{'' if check else ' (`compose.within`)'}: {last.detail}"
         except asyncio.CancelledError as error:
             error.add_note(f"{name} was not ready: {last.detail}")
             raise

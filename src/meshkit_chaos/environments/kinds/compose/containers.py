@@ -6,23 +6,41 @@ import asyncio
 import hashlib
 import json
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.scenario.environment_kinds.compose.settings import DEFAULT_STOP_TIMEOUT
+from meshkit_chaos.slo import Duration
 
 PROJECT_LABEL: Final = "com.docker.compose.project"
 _SERVICE_LABEL: Final = "com.docker.compose.service"
 _NUMBER_LABEL: Final = "com.docker.compose.container-number"
 _ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
+HOST_PORTS_LABEL: Final = "meshkit-chaos.host-ports"
+"""The TCP ports that the Compose file publishes for a container, as a JSON object from host port to container port."""
+NAMES_LABEL: Final = "meshkit-chaos.names"
+"""The host names that a container would have under ``compose up``, separated by spaces."""
+
+
+class ContainerMissing(EnvironmentProblem):
+    """A member's container no longer exists."""
 
 
 def to_member_name(service: str) -> str:
     """Convert a service name to a member name, which cannot contain capitals, dots or underscores."""
     return re.sub(r"[^a-z0-9-]", "-", service.lower())
+
+
+def ambiguous_name_error(name: str, services: Iterable[str]) -> EnvironmentProblem:
+    """Return the error for several services whose containers would have the same member name."""
+    return EnvironmentProblem(
+        f"the services {' and '.join(sorted(services))} would both be called {name}",
+        hint="rename one of them; member names have no capitals, dots or underscores, and replicas are numbered",
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +119,16 @@ class Container:
         return tuple(address for address in found if address and self.up)
 
     @property
+    def labels(self) -> Mapping[str, str]:
+        return self.facts.get("Labels") or self.facts.get("Config", {}).get("Labels") or {}
+
+    @property
+    def stop_timeout(self) -> Duration:
+        """The container's ``stop_grace_period``, or else Docker's default."""
+        seconds = self.facts["Config"].get("StopTimeout")
+        return DEFAULT_STOP_TIMEOUT if seconds is None or seconds < 0 else Duration(seconds * 10**9)
+
+    @property
     def shared_network(self) -> str:
         """``host`` or ``container:ID`` if the container uses another network namespace than its own, otherwise empty."""
         mode = "host" if "host" in self.networks else str(self.facts["HostConfig"]["NetworkMode"])
@@ -136,10 +164,13 @@ class ProjectContainers:
     """Finds a project's containers by their Compose labels, so that a recreated container is still the same member.
 
     A container is named after its service. Its name is ``SERVICE-N`` if it is an additional replica, or if ``members`` contains
-    that name.
+    that name. ``renamed`` holds the services that the environment file calls by another name.
     """
 
-    def __init__(self, engine: DockerEngine, project: str, members: Collection[str]) -> None:
+    def __init__(self, engine: DockerEngine, project: str, members: Collection[str], renamed: Mapping[str, str]) -> None:
+        self._renamed = renamed
+        self.last_running: dict[str, Container] = {}
+        """Each container as it was last listed while it ran, unless another container has taken its address."""
         self.engine, self.project, self.members = engine, project, members
         self._ids: dict[str, str] = {}
 
@@ -154,7 +185,18 @@ class ProjectContainers:
             (one for one in entries if one["Labels"].get(_ONE_OFF_LABEL) == "False"), key=lambda one: one["Created"]
         )
         services = {to_member_name(one["Labels"][_SERVICE_LABEL]) for one in entries}
-        return {self._name_from_labels(one["Labels"], services): Container.from_listing(one) for one in entries}
+        found: dict[str, Container] = {}
+        for entry in entries:
+            name, labels = self._name_from_labels(entry["Labels"], services), entry["Labels"]
+            if name in found and (other := found[name].labels[_SERVICE_LABEL]) != labels[_SERVICE_LABEL]:
+                if name in self.members:
+                    raise ambiguous_name_error(name, (other, labels[_SERVICE_LABEL]))
+                name = entry["Names"][0].lstrip("/")
+            found[name] = Container.from_listing(entry)
+        taken = {address for one in found.values() for address in one.addresses}
+        self.last_running = {name: one for name, one in self.last_running.items() if taken.isdisjoint(one.addresses)}
+        self.last_running |= {name: one for name, one in found.items() if one.up}
+        return found
 
     async def all(self) -> dict[str, Container]:
         """Return all the project's containers by name, with the full details of ``docker inspect``."""
@@ -174,7 +216,7 @@ class ProjectContainers:
         """
         container = await self.find(name)
         if container is None:
-            raise EnvironmentProblem(
+            raise ContainerMissing(
                 f"project {self.project} has no container for {name}; it was removed outside this tool",
                 hint="if you manage the project, recreate the container with `docker compose up --detach`",
             )
@@ -188,5 +230,6 @@ class ProjectContainers:
         """Derive a container's member name from its Compose labels: ``SERVICE``, or ``SERVICE-N`` for a replica."""
         service, number = to_member_name(labels[_SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
         numbered = f"{service}-{to_member_name(number)}"
-        is_replica = number != "1" or (numbered in self.members and numbered not in services)
-        return numbered if is_replica else service
+        is_replica = number != "1" or (numbered in {*self.members, *self._renamed} and numbered not in services)
+        name = numbered if is_replica else service
+        return self._renamed.get(name, name)

@@ -2,25 +2,39 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 from pathlib import Path
 from typing import Final
 
+from msgspec import Struct
+
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
+from meshkit_chaos.environments.kinds.compose.data_copies import DataCopy, copy_to_volume, with_copies
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE
-from meshkit_chaos.environments.kinds.compose.initial_state_builder import binaries_directory
+from meshkit_chaos.environments.kinds.compose.initial_state_builder import binaries_directory, specs_by_service
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_isolation import ServiceOverrides, external_names
+from meshkit_chaos.environments.kinds.compose.project_isolation import (
+    ServiceOverrides,
+    external_names,
+    isolate_project,
+    map_members_to_services,
+    run_service_name,
+    with_named_images,
+)
+from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of
 from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
 from meshkit_chaos.native_binaries.verified_copy import copy_and_verify, open_verified_copy
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 
 QUIET_S: Final = 1.0
 """How long the Engine may go on creating resources that a killed Compose process had requested."""
@@ -33,6 +47,14 @@ def require_unchanged_binary(spec: MemberSpec, state: EnvironmentState) -> None:
         os.close(open_verified_copy(Path(spec.argv[0]), state.binaries[spec.binary], name=spec.binary))
 
 
+class _Isolation(Struct, frozen=True, kw_only=True):
+    """How the project was separated from the user's stack. A member that rejoins later must be created in the same way."""
+
+    copies: tuple[DataCopy, ...] = ()
+    shared: tuple[str, ...] = ()
+    kept_ports: tuple[int, ...] = ()
+
+
 class ProjectDeployment:
     """Deploys and removes the Compose project of an environment.
 
@@ -43,6 +65,7 @@ class ProjectDeployment:
         self._state, self._folder, self._containers, self._project = state, folder, containers, project
         self._secrets = Secrets.from_description(state.description)
         self._volumes = UndoRecords(folder / "volumes", frozenset[str])
+        self._isolation = UndoRecords(folder / "isolation", _Isolation)
         self._compose_finished = False
 
     def install_binaries(self) -> dict[str, BinaryFacts]:
@@ -62,6 +85,24 @@ class ProjectDeployment:
             copy.chmod(_EXECUTABLE_BY_ALL)  # the container may run as another user
         return facts
 
+    async def isolate(self, survey: Survey) -> None:
+        """Copy the data that the services would otherwise change outside the project."""
+        model, original = await self._project.load_models()
+        services, within = (
+            with_named_images(model, original["name"])["services"],
+            compose_settings_of(self._state.description).within,
+        )
+        copies: list[DataCopy] = []
+        try:
+            async with asyncio.timeout(within.seconds):
+                for place in (place for place in survey.places if not place.why_not_copied):
+                    volume, image = f"{self._containers.project}-copy-{len(copies) + 1}", services[place.services[0]]["image"]
+                    copies.append(await copy_to_volume(self._containers, place.source, volume=volume, image=image))
+        except TimeoutError:
+            hint = "increase `compose.within`, mount it read-only, or list it under `compose.shared` if runs may write to it"
+            raise EnvironmentProblem(f"{place.source} could not be copied within {within}", hint=hint) from None
+        self._isolation.write("project", _Isolation(copies=tuple(copies), shared=survey.shared, kept_ports=survey.kept_ports))
+
     async def up(self, location: EngineLocation, *, joining: str = "") -> None:
         """Start all Compose services, or only the member that is ``joining`` its cluster again.
 
@@ -69,19 +110,30 @@ class ProjectDeployment:
         """
         reveal = self._secrets.reveal
         changes = {
-            spec.name: ServiceOverrides(
+            service: ServiceOverrides(
+                alias=spec.name,
                 argv=tuple(map(reveal, spec.argv)),
                 binary=spec.binary,
                 env={name: reveal(text) for name, text in (spec.env | (spec.joining if joining else {})).items()},
                 publish=() if location.direct or location.remote else tuple(ports_of(spec).values()),
             )
-            for spec in self._state.members
+            for service, spec in specs_by_service(self._state).items()
         }
+        (model, original), isolation = await self._project.load_models(), self._isolation.all().get("project", _Isolation())
+        run_model = isolate_project(
+            with_copies(model, isolation.copies, shared=isolation.shared),
+            self._containers.project,
+            changes,
+            original=original,
+            kept_ports=isolation.kept_ports,
+        )
         self._compose_finished = False
-        await self._project.up(changes, only=joining)
+        await self._project.up(
+            run_model, only=joining and run_service_name(joining, map_members_to_services(model, changes)[joining])
+        )
         self._compose_finished = True
         mounted = frozenset[str]().union(*(one.anonymous_volumes for one in (await self._containers.all()).values()))
-        if anonymous := mounted.difference(external_names(await self._project.load_model(), "volumes").values()):
+        if anonymous := mounted.difference(external_names(model, "volumes").values()):
             self._volumes.write(f"of-{joining}" if joining else "first", anonymous)
 
     async def remove_member(self, member: str) -> None:

@@ -134,7 +134,7 @@ class _Memory:
     def build_update(self, before: HostConfig, limit: float) -> dict[str, int]:
         """Return the ``HostConfig`` fields that set this memory limit, or that restore the settings in ``before``."""
         if limit == self.limit(before):
-            return {name: before[name] if before[name] > 0 else _UNLIMITED_MEMORY for name in ("Memory", "MemorySwap")}
+            return {name: before[name] or _UNLIMITED_MEMORY for name in ("Memory", "MemorySwap")}
         return {"Memory": round(limit), "MemorySwap": round(limit) + _SWAP}
 
     def measure(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[Figure, float]:

@@ -4,45 +4,40 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Coroutine, Iterator, Mapping
-from contextlib import aclosing
+from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, aclosing, suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
+from msgspec import structs
+
+from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
-from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
+from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import detect_engine
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
-from meshkit_chaos.environments.kinds.compose.hostname_and_data_conflicts import (
-    describe_shared_data,
-    list_running_containers,
-    reject_host_name_conflicts,
+from meshkit_chaos.environments.kinds.compose.fault_requirements import (
+    describe_unsupported_faults,
+    ensure_helper_image,
+    find_missing_kernel_features,
+    list_network_faults,
+    prepare_helper_image,
+    print_progress,
 )
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
+    open_containers,
     project_name_for_marker,
     project_name_of,
     resolve_state,
 )
 from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
-from meshkit_chaos.environments.kinds.compose.network_fault_requirements import (
-    describe_unsupported_faults,
-    ensure_helper_image,
-    find_missing_kernel_features,
-    list_network_faults,
-)
-from meshkit_chaos.environments.kinds.compose.network_faults import describe_shared_network
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_isolation import (
-    ComposeModel,
-    ServiceOverrides,
-    isolate_project,
-    map_members_to_services,
-)
+from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
-from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
+from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
@@ -52,6 +47,7 @@ from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
+from meshkit_chaos.slo import Duration
 
 T = TypeVar("T")
 
@@ -62,10 +58,6 @@ def _run_preflight(coroutine: Coroutine[object, object, T]) -> T:
         return asyncio.run(coroutine)
     except EnvironmentProblem as error:
         raise CannotRun(error.message, hint=error.hint) from error
-
-
-def _print_progress(line: str) -> None:
-    sys.stderr.write(f"{line} …\n")
 
 
 class ComposeDriver(Driver):
@@ -95,23 +87,36 @@ class ComposeDriver(Driver):
                     hint="copy the binary into the image, using `build` in the Compose service",
                 )
             project = ComposeProject(state)
-            model = await project.load_model()
-            services = map_members_to_services(model, [spec.name for spec in state.members])
-            await _check_conflicts(
-                engine, isolate_project(model, project_name_of(state), dict.fromkeys(services, ServiceOverrides()))
+            survey = await survey_project(engine, state, project, [plan] if plan else [])
+            if survey.problems:
+                raise survey.problems[0]
+            sys.stderr.writelines(
+                [*(f"warning: {line}\n" for line in survey.warnings), *(f"{line}\n" for line in survey.notes)]
             )
+            if plan is None:  # no earlier step has completed the description of a persistent environment
+                state = structs.replace(
+                    state, description=_with_stop_timeout(state.description, grace_periods((await project.load_models())[0]))
+                )
+            else:
+                await prepare_helper_image(engine, image, plan, persistent=False)
             if plan is not None and list_network_faults(plan):
-                modes = {name: model["services"][service].get("network_mode", "bridge") for name, service in services.items()}
-                reasons = [describe_shared_network(name, mode) for name, mode in modes.items() if mode != "bridge"]
-                if reasons := reasons or list(
-                    describe_unsupported_faults(plan, await self._missing_kernel_features(engine, image))
-                ):
+                if reasons := list(describe_unsupported_faults(plan, await self._missing_kernel_features(engine, image))):
                     raise EnvironmentProblem("; ".join(reasons))
             elif plan is None and image != HELPER_IMAGE:
-                await ensure_helper_image(engine, image, _print_progress)
-            await project.fetch_images(engine, _print_progress)
-        has_network_faults = plan is not None and bool(list_network_faults(plan))
-        return ComposeEnvironment(state, request.folder, may_run=request.may_run, project=project, shapes=has_network_faults)
+                await ensure_helper_image(engine, image)
+            await project.fetch_images(engine, print_progress)
+        return ComposeEnvironment(state, request.folder, may_run=request.may_run, project=project, survey=survey, plan=plan)
+
+    def complete_description(self, description: EnvironmentDescription) -> EnvironmentDescription:
+        """Allow for the longest ``stop_grace_period``. Later checks report files that Compose cannot read."""
+        if compose_settings_of(description).files:
+            with suppress(EnvironmentProblem):
+                model = asyncio.run(ComposeProject(_dry_run_state(description, {}), dry_run=True).read_files())
+                return _with_stop_timeout(description, grace_periods(model))
+        return description
+
+    def review_deployment(self, plans: Sequence[Plan]) -> DeploymentReview:
+        return asyncio.run(_review(plans))
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
         """Check that every member has a container in an existing Compose project, and save the environment's state."""
@@ -167,7 +172,7 @@ class ComposeDriver(Driver):
         The result is cached for all scenarios.
         """
         if (engine.name, image) not in self._kernels:
-            await ensure_helper_image(engine, image, _print_progress)
+            await ensure_helper_image(engine, image)
             self._kernels[engine.name, image] = await find_missing_kernel_features(engine, image)
         return self._kernels[engine.name, image]
 
@@ -180,25 +185,72 @@ class ComposeDriver(Driver):
             )
 
 
-async def _check_conflicts(engine: DockerEngine, model: ComposeModel) -> None:
-    """Reject host names that running containers already use, and warn about data shared with those containers."""
-    running = await list_running_containers(engine)
-    reject_host_name_conflicts(model, running)
-    sys.stderr.writelines(f"warning: {line}\n" for line in describe_shared_data(model, running))
+def _with_stop_timeout(description: EnvironmentDescription, periods: Iterable[Duration]) -> EnvironmentDescription:
+    """Return the description with a ``stop_within`` that covers every grace period, unless the file sets that key."""
+    if compose_settings_of(description).fixed_stop_timeout:
+        return description
+    return structs.replace(description, stop_within=max([description.stop_within, *periods]))
+
+
+def _dry_run_state(description: EnvironmentDescription, engine: Mapping[str, str]) -> EnvironmentState:
+    request = EnvironmentRequest(
+        description=description,
+        folder=Path(),
+        id=description.name,
+        marker=ulid(SystemClock()),
+        variables={},
+        may_run=frozenset(),
+    )
+    return resolve_state(request, engine)
+
+
+async def _review(plans: Sequence[Plan]) -> DeploymentReview:
+    """Examine the project for ``plan``. That command also works on a machine without Docker."""
+    description = plans[0].environment
+    async with AsyncExitStack() as stack:
+        try:
+            engine = await stack.enter_async_context(aclosing(DockerEngine(await detect_engine())))
+            await engine.request("GET", "/_ping")
+        except EnvironmentProblem as error:
+            return DeploymentReview(warnings=[f"the Compose project was not checked: {error.message}"])
+        state = _dry_run_state(description, engine.variables)
+        try:
+            if compose_settings_of(description).project:
+                return DeploymentReview(warnings=[_describe_existing_data(state, await _require_containers(engine, state))])
+            survey = await survey_project(engine, state, ComposeProject(state, dry_run=True), plans)
+        except EnvironmentProblem as error:
+            return DeploymentReview(problems=[error.with_hint])
+    return DeploymentReview(problems=[one.with_hint for one in survey.problems], warnings=survey.warnings, notes=survey.notes)
+
+
+def _describe_existing_data(state: EnvironmentState, found: Mapping[str, Container]) -> str:
+    places = {
+        mount.get("Name") or mount["Source"] for one in found.values() for mount in one.facts["Mounts"] or () if mount["RW"]
+    }
+    return (
+        f"scenarios use the containers of the project {project_name_of(state)} as they are, so each inherits the data of the "
+        f"earlier ones{', also in ' if any(places) else ''}{', '.join(sorted(filter(None, places)))}"
+    )
+
+
+async def _require_containers(engine: DockerEngine, state: EnvironmentState) -> dict[str, Container]:
+    """Return the containers of an existing project. Raises EnvironmentProblem if a member has none."""
+    containers = open_containers(engine, state)
+    found = await containers.all()
+    if missing := [name for name in containers.members if name not in found]:
+        hint = f"its containers: {', '.join(found)}" if found else "`docker compose ls` lists the projects"
+        raise EnvironmentProblem(f"project {containers.project} has no container for {', '.join(missing)}", hint=hint)
+    return found
 
 
 async def _resolve_existing_project(request: EnvironmentRequest) -> EnvironmentState:
     """Return the state for an existing Compose project. Raises EnvironmentProblem if a member has no container."""
     async with aclosing(DockerEngine(await detect_engine())) as engine:
         state = resolve_state(request, engine.variables)
-        names = [spec.name for spec in state.members]
-        found = await ProjectContainers(engine, project_name_of(state), names).all()
-        if missing := [name for name in names if name not in found]:
-            hint = f"its containers: {', '.join(found)}" if found else "`docker compose ls` lists the projects"
-            raise EnvironmentProblem(f"project {project_name_of(state)} has no container for {', '.join(missing)}", hint=hint)
+        periods = [container.stop_timeout for container in (await _require_containers(engine, state)).values()]
         if (image := compose_settings_of(request.description).helper_image) != HELPER_IMAGE:
-            await ensure_helper_image(engine, image, _print_progress)
-    return state
+            await ensure_helper_image(engine, image)
+    return structs.replace(state, description=_with_stop_timeout(state.description, periods))
 
 
 DRIVER: Final = ComposeDriver()

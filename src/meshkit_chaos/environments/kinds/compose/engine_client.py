@@ -25,6 +25,8 @@ from meshkit_chaos.network.namespace_control_client import Streams
 
 GONE: Final = (HTTPStatus.NOT_FOUND,)
 GONE_OR_BUSY: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
+API_VERSION: Final = "1.41"
+"""The version of Docker Engine 20.10. Without a version, a newer Engine would respond in its newest format."""
 _LIMITS: Final = httpx2.Limits(max_connections=32, max_keepalive_connections=16, keepalive_expiry=60)
 _TIMEOUT_S: Final = 30
 _FRAME_HEADER_BYTES: Final = 8
@@ -39,6 +41,7 @@ class DockerEngine:
     def __init__(self, variables: Mapping[str, str]) -> None:
         self.variables = dict(variables)
         self.name = variables.get("DOCKER_HOST") or f"context {variables.get('DOCKER_CONTEXT')}"
+        self._version = ""
         self._dialers: list[asyncio.subprocess.Process] = []
         unused = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         transport = MemberTransport(tls=unused, limits=_LIMITS, connect=lambda _host, _port: self._connect())
@@ -52,12 +55,37 @@ class DockerEngine:
         ``allow`` lists the error statuses that do not raise.
         """
         try:
-            response = await self._client.request(method, path, params=query, json=body)
+            response = await self._client.request(method, await self._versioned(path), params=query, json=body)
         except httpx2.HTTPError as error:
             raise await self._unreachable_error(error) from error
         if response.is_error and response.status_code not in allow:
             raise EnvironmentProblem(f"Docker rejected {method} {path}: {_error_message(response)}")
         return response
+
+    @contextlib.asynccontextmanager
+    async def stream(
+        self, method: str, path: str, /, *, content: AsyncIterator[bytes] | None = None, body: object = None, **query: str | int
+    ) -> AsyncIterator[httpx2.Response]:
+        """Send a request without a timeout, and yield the unread response. Both may be large."""
+        try:
+            path = await self._versioned(path)
+            async with self._client.stream(method, path, params=query, content=content, json=body, timeout=None) as response:
+                if response.is_error:
+                    await response.aread()
+                    raise EnvironmentProblem(f"Docker rejected {method} {path}: {_error_message(response)}")
+                yield response
+        except httpx2.HTTPError as error:
+            raise await self._unreachable_error(error) from error
+
+    async def _versioned(self, path: str) -> str:
+        """Prefix a path with the API version. Raises httpx2.HTTPError."""
+        if not self._version:
+            response = (await self._client.get("/version")).raise_for_status()
+            try:
+                self._version = choose_api_version(response.json())
+            except (ValueError, LookupError) as error:
+                raise EnvironmentProblem(f"{self.name} is not a Docker Engine", hint="check DOCKER_HOST") from error
+        return f"/v{self._version}{path}"
 
     async def get(self, path: str, **query: str | int) -> Any:
         """Send a GET request and return the decoded JSON, or None if the resource does not exist."""
@@ -90,7 +118,9 @@ class DockerEngine:
         """Attach to a running container, and yield a stream to its stdin and from its multiplexed stdout."""
         path = f"/containers/{container}/attach?stream=1&stdin=1&stdout=1"
         try:
-            async with self._client.stream("POST", path, headers={"Connection": "Upgrade", "Upgrade": "tcp"}) as response:
+            async with self._client.stream(
+                "POST", await self._versioned(path), headers={"Connection": "Upgrade", "Upgrade": "tcp"}
+            ) as response:
                 if response.status_code != HTTPStatus.SWITCHING_PROTOCOLS:
                     raise EnvironmentProblem(f"Docker could not attach to {container}: status {response.status_code}")
                 yield response.extensions["network_stream"]
@@ -130,6 +160,12 @@ class DockerEngine:
                 reason = (await asyncio.wait_for(errors.read(), 0.5)).decode(errors="replace").strip() or reason
         hint = "start Docker, or select another Engine with DOCKER_HOST; `docker info` must work for this user"
         return EnvironmentProblem(f"the Docker Engine at {self.name} does not respond: {reason}", hint=hint)
+
+
+def choose_api_version(engine: Mapping[str, str]) -> str:
+    """Return the pinned API version, or the nearest one that an Engine with this response to ``/version`` accepts."""
+    versions = (engine.get("MinAPIVersion", "1.0"), API_VERSION, engine["ApiVersion"])
+    return sorted(versions, key=lambda version: tuple(map(int, version.split("."))))[1]
 
 
 def _error_message(response: httpx2.Response) -> str:

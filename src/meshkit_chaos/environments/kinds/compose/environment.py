@@ -7,11 +7,12 @@ another process, even after a reboot. An unresponsive Engine is always an error,
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Iterable
 from pathlib import Path
 
 import httpx2
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import command_allowlist
@@ -19,27 +20,45 @@ from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActio
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.http_tcp_command_checks import run_redacted_check
+from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
+from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher
 from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, timeout_for_check
-from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.container_processes import ContainerProcessTable
+from meshkit_chaos.environments.kinds.compose.containers import ContainerMissing
 from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment, require_unchanged_binary
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
 from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
-from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_of, saved_engine_variables
+from meshkit_chaos.environments.kinds.compose.fault_requirements import affects_everyone, prepare_helper_image, uses_action
+from meshkit_chaos.environments.kinds.compose.helper_containers import PROCESS_SIGNALS, HelperContainers
+from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
+    open_containers,
+    saved_engine_variables,
+)
+from meshkit_chaos.environments.kinds.compose.member_states import (
+    build_member_state,
+    describe_member,
+    describe_settings,
+    describe_unlisted_services,
+)
 from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
+from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
+from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
+from meshkit_chaos.environments.kinds.driver import require_supported_faults
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
+from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.template_substitution import render
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.workload_clients.access import ClientAccess
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
     Impose,
     Join,
@@ -50,6 +69,7 @@ from meshkit_chaos.faults import (
     MemberState,
     NamedLever,
     Pause,
+    ProcessHit,
     Resume,
     Shape,
     Start,
@@ -58,18 +78,20 @@ from meshkit_chaos.faults import (
     condition_name,
     lever_name,
 )
+from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.network.member_http_clients import member_client
-from meshkit_chaos.plan import Capabilities, capabilities_of
-from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
+from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
+from meshkit_chaos.slo.workload import Workload
 
 
 class ComposeEnvironment:
     """An environment whose members are the containers of a Docker Compose project.
 
-    ``folder`` is its state directory. Pass ``project`` if the Compose files were already read, and ``shapes=True`` if the run
-    will inject network faults.
+    ``folder`` is its state directory. ``project`` and ``survey`` are needed for a deployment, and ``plan`` is the
+    single run that the environment is deployed for, if any.
     """
 
     data_folder = ""
@@ -83,37 +105,39 @@ class ComposeEnvironment:
         *,
         may_run: Allowlist | None = None,
         project: ComposeProject | None = None,
-        shapes: bool = False,
+        survey: Survey | None = None,
+        plan: Plan | None = None,
     ) -> None:
         description = state.description
         self.state, self.marker, self.secrets = state, state.marker, Secrets.from_description(description)
-        self._folder, self._description, self._settings, self._shapes = (
-            folder,
-            description,
-            compose_settings_of(description),
-            shapes,
-        )
+        self._folder, self._description, self._settings = folder, description, compose_settings_of(description)
+        self._survey, self._plan = survey or Survey(), plan
+        self._warnings = list(self._survey.warnings)
         self._may_run = (
             command_allowlist.build_allowlist(command_allowlist.environment_commands(description))
             if may_run is None
             else may_run
         )
-        self._specs = {spec.name: spec for spec in state.members}
+        self._specs = {spec.name: spec for spec in state.members if not spec.once}
         self._running_since: dict[str, int] = {}
         self._started_after: dict[str, int] = {}
         self._server = ""
 
-        self.containers = containers = ProjectContainers(
-            DockerEngine(saved_engine_variables(state)), project_name_of(state), self._specs
-        )
+        self.containers = containers = open_containers(DockerEngine(saved_engine_variables(state)), state)
+        self.location = f"Compose project {containers.project}"
         self._routes = ContainerRoutes(containers)
         self._client = member_client(description.tls, Path(description.path).parent, connect=self._routes.connect)
         self._deployment = ProjectDeployment(state, folder, containers, project or ComposeProject(state))
-        self._lifecycle = ContainerLifecycle(containers, run_check=self.check, redactor=self.secrets.redactor)
-        ports = {spec.name: ports_of(spec) for spec in state.members}
-        self._links = ContainerLinks(containers, ports, folder=folder, image=self._settings.helper_image)
+        self._lifecycle = ContainerLifecycle(containers, folder, run_check=self.check, redactor=self.secrets.redactor)
+        ports, image = {name: ports_of(spec) for name, spec in self._specs.items()}, self._settings.helper_image
+        self._addresses = AddressBook(containers, folder, image)
+        self._links = ContainerLinks(containers, ports, self._addresses, folder=folder, image=image)
+        self._incidents = IncidentWatcher(containers)
+        helpers = HelperContainers(containers, image, PROCESS_SIGNALS)
+        self._processes = {name: ContainerProcessTable(name, containers, helpers, self._lifecycle) for name in self._specs}
+        self._workload_access: ClientAccess | None = None
         self._limits = ContainerLimits(containers, folder)
-        self._actions = MemberActions(folder, description, dict, self)
+        self._actions = MemberActions(folder, description, dict, self, process_table=self._processes.__getitem__)
 
     def capabilities(self) -> Capabilities:
         return capabilities_of(self._description)
@@ -126,34 +150,54 @@ class ComposeEnvironment:
         if binaries := self._deployment.install_binaries():
             self.state = structs.replace(self.state, binaries=binaries)
             save_state(self._folder, self.state)
+        await self._deployment.isolate(self._survey)
         await self._deployment.up(await self._routes.location())
-        if self._shapes:
-            await self._links.prestart_helpers()
+        await self._run_setup_clients()
         await _gather_fail_fast(map(self._wait_until_ready, {*await self.containers.all(), *self._specs}))
+        if self._plan is not None and uses_action(self._plan, "shape"):
+            await self._links.prestart_helpers(unlisted=affects_everyone(self._plan))
+        if self._plan is not None and uses_action(self._plan, "hit-process"):
+            await _gather_fail_fast(table.running() for table in self._processes.values())
+        await self._incidents.note_deployment()
         return await self.members()
+
+    async def _run_setup_clients(self) -> None:
+        """Run the one-off clients when the members are ready. Members may need them for that, so the wait is shortened."""
+        if clients := [spec for spec in self.state.members if spec.once]:
+            within = self._description.ready.within if self._description.ready else self._settings.within
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(within.seconds / 3):
+                    await _gather_fail_fast(self._wait_until_ready(member.name) for member in self._description.members)
+        for client in clients:
+            await run_setup_client(client, self.state, self.containers, self.secrets)
+
+    async def claim(self, plan: Plan) -> None:
+        """Raise CannotRun if a container of this persistent environment is missing, or the plan's faults are impossible."""
+        await asyncio.to_thread(require_supported_faults, plan)
+        try:
+            await self._routes.location()
+            for name in self._specs:
+                await self.containers.require(name)
+            await prepare_helper_image(self.containers.engine, self._settings.helper_image, plan, persistent=True)
+        except EnvironmentProblem as error:
+            hint = f"run `meshkit-chaos env down {self.state.id}`, and then `env up` again"
+            raise CannotRun(
+                error.message, hint=hint if isinstance(error, ContainerMissing) and not self._settings.project else error.hint
+            ) from error
 
     async def members(self) -> tuple[MemberUp, ...]:
         await self._resolve_metrics_server()
-        found = await self.containers.all()
-        return tuple(self._describe_member(spec, found.get(name)) for name, spec in self._specs.items())
-
-    def _describe_member(self, spec: MemberSpec, container: Container | None) -> MemberUp:
-        """Build the record of a deployed member, with its binary, digests and metrics URL."""
-        state = self._member_state(spec, container)
-        return MemberUp(
-            name=spec.name,
-            pid=0,
-            binary=spec.binary or (str(container.facts["Config"]["Image"]) if container else ""),
-            binary_digest=state.binary_digest,
-            configuration_digest=state.configuration_digest,
-            metrics=spec.metrics,
-            executable=self.state.binaries.get(spec.binary),
-            dependency=spec.dependency,
-        )
+        self._addresses.remember(found := await self.containers.all())
+        return tuple(describe_member(self.state, spec, found.get(name)) for name, spec in self._specs.items())
 
     async def pull(self, call: LeverCall) -> None:
         """Run an action, such as kill or pause, on a member by dispatching it to the responsible component."""
+        if isinstance(call, Shape | Unshape):  # the sender may also be the unlisted services
+            await (self._links.shape(call) if isinstance(call, Shape) else self._links.unshape(call))
+            return
         spec = self._spec(call.member)
+        if isinstance(call, Kill | Stop | Leave):
+            self._incidents.expect_exit(spec.name)
         match call:
             case Kill():
                 await self._lifecycle.kill(spec.name)
@@ -165,8 +209,6 @@ class ComposeEnvironment:
                 await self._lifecycle.resume(spec.name)
             case Start():
                 await self._start(spec)
-            case Shape() | Unshape():
-                await (self._links.shape(call) if isinstance(call, Shape) else self._links.unshape(call))
             case Leave():
                 await (await self._build_membership_client(excluding=spec.name)).remove(spec.name)
                 await self._deployment.remove_member(spec.name)
@@ -179,7 +221,7 @@ class ComposeEnvironment:
         """Drain the member if the call requests it, then stop its container gracefully."""
         if call.drain and (await self.containers.require(call.member)).up:
             await drain(call.member, self._description.drain, self.check)
-        await self._lifecycle.stop(call.member, self._description.stop_within)
+        await self._lifecycle.stop(call.member, self._description.stop_within if self._settings.fixed_stop_timeout else None)
 
     async def _start(self, spec: MemberSpec, *, joining: bool = False) -> None:
         """Start a member's container, reapply the active faults, and wait until the member is ready.
@@ -188,15 +230,18 @@ class ComposeEnvironment:
         """
         self._running_since.pop(spec.name, None)
         require_unchanged_binary(spec, self.state)
-        async with self._links.turn:
-            self._started_after[spec.name] = SystemClock().monotonic_ns()
-            if joining:
-                await self._deployment.up(await self._routes.location(), joining=spec.name)
-                await self._limits.reapply(spec.name)
-            else:
-                await self._lifecycle.start(spec.name)
-            self._running_since[spec.name] = SystemClock().monotonic_ns()
-            await self._links.reapply()
+        await self._lifecycle.finish_stopping(spec.name)
+        async with self._addresses.in_address_order(spec.name), contextlib.AsyncExitStack() as stack:
+            if joining or not (await self.containers.require(spec.name)).up:
+                await stack.enter_async_context(self._addresses.reserved_for(spec.name))
+            async with self._links.enforced_while_starting(spec.name):
+                self._started_after[spec.name] = SystemClock().monotonic_ns()
+                if joining:
+                    await self._deployment.up(await self._routes.location(), joining=spec.name)
+                    await self._limits.reapply(spec.name)
+                else:
+                    await self._lifecycle.start(spec.name)
+                self._running_since[spec.name] = SystemClock().monotonic_ns()
         await self._lifecycle.reattach_sidecars(spec.name)
         await self._wait_until_ready(spec.name)
 
@@ -234,14 +279,19 @@ class ComposeEnvironment:
         )
 
     async def _change_condition(self, call: Impose | Lift, spec: MemberSpec) -> None:
-        """Apply (``Impose``) or revert (``Lift``) a CPU limit, a memory limit or a user-defined action on a member."""
+        """Apply (``Impose``) or revert (``Lift``) a limit, a signal to one process or a user-defined action."""
         match call:
             case Impose(condition=limit) if condition_name(limit) in RESOURCES:
                 await self._limits.impose(spec.name, call.layer, limit)
             case Lift() if call.condition in RESOURCES:
                 await self._limits.lift(spec.name, call.layer, call.condition)
-            case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
+            case Impose(condition=NamedLever() | ProcessHit()) | Lift(condition="named-lever"):
                 await self._actions.change(call, spec)
+            case Lift(condition="hit-process"):
+                await self._actions.change(call, spec)
+                self._actions.forget(call)  # another measurement would need the helper container again
+                if self._plan is None:
+                    await self._processes[spec.name].remove_helper()
             case _:
                 raise EnvironmentProblem(f"{lever_name(call)} is not possible on {spec.name}, because it is a container")
 
@@ -250,15 +300,25 @@ class ComposeEnvironment:
         links = await self._links.read_active_layers()
         listed = await (await self._build_membership_client()).membership() if self._description.membership is not None else {}
         found, states = await self.containers.all(), {}
+        self._addresses.remember(found)
         for name, spec in self._specs.items():
             counts = links.get(name, {})
             limits = self._limits.seen(name, found[name]) if name in found else {}
             states[name] = structs.replace(
-                self._member_state(spec, found.get(name)),
+                build_member_state(self.state, spec, found.get(name)),
                 layers=tuple(sorted(counts)),
                 counts=counts,
                 membership=listed.get(name, ""),
                 conditions=limits | await self._actions.seen(spec, frozen=name in found and found[name].paused),
+                settings=describe_settings(name, found[name], stopping=self._lifecycle.is_stopping(name, found[name]))
+                if name in found and self._plan is None  # a run's own project is about to be removed
+                else UNSET,
+            )
+        unlisted, counts = {name: one for name, one in found.items() if name not in self._specs}, links.get(UNLISTED, {})
+        if unlisted or counts:
+            settings = describe_unlisted_services(unlisted) if self._plan is None else UNSET
+            states[UNLISTED] = MemberState(
+                up=True, paused=False, layers=tuple(sorted(counts)), counts=counts, settings=settings
             )
         return states
 
@@ -268,24 +328,7 @@ class ComposeEnvironment:
             found = await self.containers.all()
         except EnvironmentProblem as error:
             return dict.fromkeys(self._specs, error)
-        return {name: self._member_state(spec, found.get(name)) for name, spec in self._specs.items()}
-
-    def _member_state(self, spec: MemberSpec, container: Container | None) -> MemberState:
-        """Build a member's state from its container.
-
-        The binary digest is the image's digest, unless the container runs a binary that the environment mounted.
-        """
-        if container is None or not container.up:
-            return MemberState(up=False, paused=False)
-        mounted = container.facts["Config"]["Entrypoint"] == [f"{BINARY_MOUNT_DIR}/{spec.binary}"]
-        binary = self.state.binaries.get(spec.binary) if mounted else None
-        return MemberState(
-            up=True,
-            paused=container.paused,
-            identity=container.identity,
-            binary_digest=binary.digest if binary is not None else container.facts["Image"].removeprefix("sha256:"),
-            configuration_digest=container.configuration_digest(without=spec.joining),
-        )
+        return {name: build_member_state(self.state, spec, found.get(name)) for name, spec in self._specs.items()}
 
     async def holders(self, role: str) -> frozenset[str]:
         """Return the members that currently have a role, such as leader."""
@@ -326,6 +369,41 @@ class ComposeEnvironment:
         ledger = Ledger(folder=self._folder, required=not undoes)
         return await runner.run(argv, what=what, values=values, env=env, within=within, ledger=ledger)
 
+    def open_workload_client(self, workload: Workload) -> WorkloadClient:
+        """Return a client that reaches the members from this machine, which no network fault affects."""
+        from meshkit_chaos.environments.workload_clients.client_factory import open_client  # noqa: PLC0415  # not in watchdogs
+
+        routes, folder = self._routes.remembered(), Path(self._description.path).parent
+        self._workload_access = self._workload_access or ClientAccess(
+            values={name: spec.values for name, spec in self._specs.items() if spec.is_mesh_member},
+            location=lambda _: routes,
+            locate=self.locate,
+            http=member_client(self._description.tls, folder, connect=routes.connect),
+            secrets=self.secrets,
+            may_run=self._may_run,
+            folder=folder,
+            env={MARKER_VARIABLE: self.marker},
+            ledger=Ledger(folder=self._folder, required=True),
+        )
+        return open_client(workload, self._workload_access)
+
+    async def locate(self, member: str) -> dict[str, str]:
+        return await self._routes.remembered().locate(self._spec(member))
+
+    async def watch_incidents(self) -> None:
+        await self._incidents.watch()
+
+    def take_incidents(self) -> list[ProblemNoted]:
+        """Return the restarts and OOM kills, the ways around partitions, and what the run shared with other projects."""
+        notes = [ProblemNoted(where="isolation", message=warning) for warning in self._warnings]
+        for partition, names in self._links.relays.items():
+            message = (
+                f"{', '.join(names)} could still reach both sides; if members talk through a service, use `links: everyone`"
+            )
+            notes += [ProblemNoted(where=f"partition {partition}", message=message)] if names else []
+        self._warnings, self._links.relays = [], {}
+        return [*self._incidents.take(), *notes]
+
     def allow(self, commands: Allowlist) -> None:
         self._may_run |= commands
 
@@ -345,6 +423,8 @@ class ComposeEnvironment:
 
     async def quiesce(self) -> tuple[str, ...]:
         """Kill the commands that a dead runner left running, and return a message for each that could not be stopped."""
+        with contextlib.suppress(EnvironmentProblem):  # the rollback reports an Engine that does not respond
+            await self._addresses.remove_placeholders()
         return await kill_orphaned_commands(self._folder)
 
     async def teardown(self) -> tuple[str, ...]:
@@ -354,6 +434,8 @@ class ComposeEnvironment:
     async def close(self) -> None:
         await self._limits.close()
         await self._client.aclose()
+        if self._workload_access is not None:
+            await self._workload_access.http.aclose()
         await self.containers.engine.aclose()
 
     def _spec(self, member: str) -> MemberSpec:
@@ -362,7 +444,7 @@ class ComposeEnvironment:
         return self._specs[member]
 
 
-async def _gather_fail_fast(awaitables: Iterable[Awaitable[None]]) -> None:
+async def _gather_fail_fast(awaitables: Iterable[Awaitable[object]]) -> None:
     """Run the awaitables concurrently. The first failure cancels the others and is raised."""
     tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:

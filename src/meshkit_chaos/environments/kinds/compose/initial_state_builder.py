@@ -13,6 +13,8 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.clock import boot_id
+from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.secret_resolution_and_redaction import with_absolute_paths
 from meshkit_chaos.environments.shared_template_variables import environment_values, joined_values, with_variables
@@ -52,6 +54,23 @@ def project_name_for_marker(marker: str) -> str:
 def project_name_of(state: EnvironmentState) -> str:
     """Return the environment's Compose project name: the configured one, or else one derived from its unique id."""
     return compose_settings_of(state.description).project or project_name_for_marker(state.marker)
+
+
+def specs_by_service(state: EnvironmentState) -> dict[str, MemberSpec]:
+    """Return the members, dependencies and clients that have a container, by the name of their service or replica."""
+    services = compose_settings_of(state.description).services
+    return {services.get(spec.name, spec.name): spec for spec in state.members if not (spec.once and spec.argv)}
+
+
+def renamed_services(state: EnvironmentState) -> dict[str, str]:
+    """Return the environment file's name for each service that it calls by another name."""
+    return {service: spec.name for service, spec in specs_by_service(state).items() if service != spec.name}
+
+
+def open_containers(engine: DockerEngine, state: EnvironmentState) -> ProjectContainers:
+    """Return the finder of an environment's containers. This does not contact the Engine."""
+    names = [spec.name for spec in state.members if not spec.once]
+    return ProjectContainers(engine, project_name_of(state), names, renamed_services(state))
 
 
 def binaries_directory(folder: Path) -> Path:
@@ -98,6 +117,11 @@ def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> Env
 def _build_member_spec(program: ProgramDescription, description: EnvironmentDescription, values: dict[str, str]) -> MemberSpec:
     """Build the spec of a member, client or dependency container, with its placeholders filled in from ``values``."""
     spec = MemberSpec(name=program.name, argv=(), env={}, folder="", log="", values=values)
+    if isinstance(program, ClientDescription) and program.once:
+        env = {name: render(text, values) for name, text in program.env.items()}
+        return structs.replace(
+            spec, client=True, once=True, argv=tuple(render(text, values) for text in program.command), env=env
+        )
     if not isinstance(program, MemberDescription):
         client = isinstance(program, ClientDescription)
         return structs.replace(spec, metrics=render(program.metrics, values), client=client, dependency=not client)

@@ -17,23 +17,32 @@ from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 
-_MAX_LINES: Final = 20_000
+_TAIL_LINES: Final = (250, 2_000, 20_000)
+"""Ever longer ends of a log are read and saved, so that a huge log or a timeout does not lose the last lines."""
+_DOCKER_LINE_BYTES: Final = 16 * 1024
 _MAX_BYTES: Final = 5 * 1024 * 1024
-_TIMEOUT_S: Final = 3
+_MAX_READ_BYTES: Final = 8 * _MAX_BYTES
+_TIMEOUT_S: Final = 10
 _EVENTS: Final = ("create", "start", "kill", "die", "oom", "stop", "restart", "pause", "unpause", "update", "health_status")
 
 
 async def _fetch_output(engine: DockerEngine, container: Container, lines: int) -> bytes:
-    """Return the last ``lines`` lines of a container's stdout and stderr."""
-    response = await engine.request("GET", f"{container.path}/logs", stdout=1, stderr=1, tail=lines)
-    return response.content if container.facts["Config"].get("Tty") else strip_frame_headers(response.content)
+    """Return the last ``lines`` lines of a container's stdout and stderr. Docker splits lines of more than 16 KiB."""
+    output = bytearray()
+    async with engine.stream("GET", f"{container.path}/logs", stdout=1, stderr=1, tail=lines) as response:
+        async for chunk in response.aiter_bytes():
+            output += chunk
+            if len(output) > _MAX_READ_BYTES:
+                raise EnvironmentProblem("the log is too large, so only its end was kept")
+    return bytes(output) if container.facts["Config"].get("Tty") else strip_frame_headers(bytes(output))
 
 
 async def fetch_log_tail(engine: DockerEngine, container: Container, redactor: Redactor) -> str:
     """Return the redacted end of a container's log for an error hint, or "" if it cannot be read."""
     try:
-        return output_tail(redactor.data(await _fetch_output(engine, container, 20)))
-    except EnvironmentProblem:
+        async with asyncio.timeout(_TIMEOUT_S):
+            return output_tail(redactor.data(await _fetch_output(engine, container, 20)))
+    except (EnvironmentProblem, TimeoutError):
         return ""
 
 
@@ -45,40 +54,42 @@ async def collect_container_logs(
     Failures and timeouts are reported in the result, not raised, because a teardown is waiting.
     """
     engine = containers.engine
-    events: list[LogCollected | ProblemNoted] = []
+    saved: dict[str, LogCollected] = {}
+    problems: list[ProblemNoted] = []
 
-    def save_file(name: str, file: str, data: bytes) -> None:
-        kept = redactor.data(data)[-_MAX_BYTES:]
+    def save_file(name: str, file: str, data: bytes, *, truncated: bool = False) -> None:
+        kept, path = redactor.data(data)[-_MAX_BYTES:], f"{LOGS}/{name}/{file}"
         (into / name).mkdir(parents=True, exist_ok=True)
         (into / name / file).write_bytes(kept)
-        truncated = len(kept) == _MAX_BYTES or kept.count(b"\n") >= _MAX_LINES
-        events.append(LogCollected(member=name, path=f"{LOGS}/{name}/{file}", bytes=len(kept), truncated=truncated))
+        saved[path] = LogCollected(member=name, path=path, bytes=len(kept), truncated=truncated or len(kept) == _MAX_BYTES)
 
     async def collect(name: str, container: Container, now: str) -> None:
         """Save one container's ``inspect`` data, its Docker events up to ``now``, and its log."""
-        if container.exit_status and name not in containers.members:  # nothing else monitors it
-            events.append(ProblemNoted(where=f"service {name}", message=f"it exited with code {container.exit_status}"))
         filters = json.dumps({"container": [container.id], "event": _EVENTS})
         try:
             save_file(name, "inspect.json", _redacted_inspect_json(container))
             save_file(
                 name, "events.jsonl", (await engine.request("GET", "/events", since=1, until=now, filters=filters)).content
             )
-            if container.facts["HostConfig"]["LogConfig"]["Type"] != "none":
-                save_file(name, log_name(name), await _fetch_output(engine, container, _MAX_LINES))
+            for lines in _TAIL_LINES if container.facts["HostConfig"]["LogConfig"]["Type"] != "none" else ():
+                output = await _fetch_output(engine, container, lines)
+                truncated = output.count(b"\n") + len(output) // _DOCKER_LINE_BYTES >= lines
+                save_file(name, log_name(name), output, truncated=truncated)
+                if not truncated or len(output) > _MAX_BYTES // 2:
+                    break
         except (EnvironmentProblem, OSError) as error:
-            events.append(ProblemNoted(where=f"logs of {name}", message=str(error)))
+            problems.append(ProblemNoted(where=f"logs of {name}", message=str(error)))
 
     try:
         async with asyncio.timeout(_TIMEOUT_S):
-            now = await _fetch_engine_time(engine)
+            now = await fetch_engine_time(engine)
             await asyncio.gather(*(collect(name, container, now) for name, container in (await containers.all()).items()))
     except (EnvironmentProblem, TimeoutError) as error:
-        events.append(ProblemNoted(where="logs", message=str(error) or f"not all logs could be read within {_TIMEOUT_S} s"))
-    return events
+        problems.append(ProblemNoted(where="logs", message=str(error) or f"not all logs could be read within {_TIMEOUT_S} s"))
+    return [*saved.values(), *problems]
 
 
-async def _fetch_engine_time(engine: DockerEngine) -> str:
+async def fetch_engine_time(engine: DockerEngine) -> str:
     """Return the Docker Engine's current time as a Unix timestamp.
 
     The local clock is not used, because a query for Docker events up to a future time would block.

@@ -1,20 +1,27 @@
 """Network faults between containers: each fault's rules (a layer) are recorded, then installed in the members.
 
 The active layers are read back from the kernel. A layer that is only partly installed or partly removed is reported as "LAYER
-(in part)", which counts neither as a fault that took effect nor as a clean rollback.
+(in part)", which counts neither as a fault that took effect nor as a clean rollback. A layer that packets may
+have escaped is reported as "LAYER: REASON" until it is removed.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
+import contextlib
+from collections import defaultdict
+from collections.abc import AsyncIterator, Awaitable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, TypeVar
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
-from meshkit_chaos.environments.kinds.compose.network_helper_containers import LinkHelpers, helper_name
+from meshkit_chaos.environments.kinds.compose.helper_containers import NETWORK_RULES, HelperCommandFailed, HelperContainers
+from meshkit_chaos.environments.kinds.compose.host_addresses import find_host_addresses, parse_port_range
+from meshkit_chaos.environments.kinds.compose.network_fault_gaps import Topology, find_gap
 from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import (
+    DISCARD_QUEUE,
     InstalledRules,
     LinkEndpoint,
     LinkLayer,
@@ -23,11 +30,13 @@ from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import (
     build_update_commands,
     layer_key,
     layer_key_of_table,
+    links_of,
     parse_installed_rules,
 )
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
+from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.scenario.environment_kinds.compose.kind import container_policy_limitation
 
 _IDLE_HELPER_LIFETIME_S: Final = 600
@@ -47,98 +56,144 @@ class ContainerLinks:
     """
 
     def __init__(
-        self, containers: ProjectContainers, ports: Mapping[str, Mapping[str, int]], *, folder: Path, image: str
+        self,
+        containers: ProjectContainers,
+        ports: Mapping[str, Mapping[str, int]],
+        addresses: AddressBook,
+        *,
+        folder: Path,
+        image: str,
     ) -> None:
-        self._containers, self._ports = containers, ports
-        self._helpers = LinkHelpers(containers.engine, containers.project, image)
+        self._containers, self._ports, self._addresses = containers, ports, addresses
+        self._helpers = HelperContainers(containers, image, NETWORK_RULES)
         self._undo_records = UndoRecords(folder / "links", LinkLayer)
         self._clock = SystemClock()
         self._keeps_helpers = False
-        self.turn = asyncio.Lock()
+        self._turn = asyncio.Lock()
         """Held while the rules and their undo records may disagree, so that they are not observed in that state."""
+        self._installed_for: Topology | None = None
+        self._gaps: dict[str, str] = {}
+        """For each layer that this process installed, why packets may have escaped it, or an empty string."""
+        self._cannot_discard: set[str] = set()
+        self._host: tuple[str, ...] = ()
+        self.relays: dict[str, list[str]] = {}
+        """For each partition, the unlisted services that could still reach both of its sides."""
 
-    async def prestart_helpers(self) -> None:
-        """Start the helper containers that inject network faults, and keep them running.
-
-        Faults then start and end within milliseconds.
-        """
+    async def prestart_helpers(self, *, unlisted: bool = False) -> None:
+        """Start the helper containers, also for ``unlisted`` services, so that faults start and end within milliseconds."""
         self._keeps_helpers = True
-        async with self.turn:
-            up = await self._running_members()
-            await self._read_rules(up, required=up)
+        async with self._turn:
+            up, _ = await self._inspect()
+            await self._read_rules(up, required=up if unlisted else self._ports)
 
     async def shape(self, call: Shape) -> None:
         """Record a network fault on the traffic that one member sends to others, then install its nftables and tc rules."""
         if reason := container_policy_limitation(call.policy):
             raise EnvironmentProblem(reason)
-        for name, container in (await self._containers.all()).items():
-            if container.shared_network and name in (call.member, *call.towards):
+        ends = (call.member, *call.towards)
+        if unknown := sorted({*ends} - {*self._ports, UNLISTED}):
+            raise EnvironmentProblem(f"there is no member {unknown[0]!r} in project {self._containers.project}")
+        for name, container in (await self._containers.listed()).items():
+            may_relay = UNLISTED in ends and _is_partition(call) and container.up and container.shared_network == "host"
+            if container.shared_network and (name in ends or may_relay):
                 raise EnvironmentProblem(describe_shared_network(name, container.shared_network))
         for name in call.policy.port_of if call.policy.port else ():
             if call.policy.port not in self._ports[name]:
                 raise EnvironmentProblem(f"{name} has no port {call.policy.port!r}", hint="define it under `ports`")
         layer = LinkLayer(call, self._clock.wall_ns() + call.lasting.ns)
-        async with self.turn:
+        async with self._turn:
             self._undo_records.write(layer.key, layer)
             await self._sync_rules()
 
     async def unshape(self, call: Unshape) -> None:
         """Remove the rules of one network fault from a member's outgoing links, then delete the fault's undo record."""
         key = layer_key(call.member, call.layer)
-        async with self.turn:
+        async with self._turn:
             await self._sync_rules(without=key)
             if not self._keeps_helpers and self._undo_records.all().keys() <= {key}:
                 await self._helpers.remove()
             self._undo_records.delete(key)
 
-    async def reapply(self) -> None:
-        """Reinstall the rules of the active network faults after a member's container has started.
-
-        A restarted member has an empty network namespace, and may have a new address. The caller must hold the lock
-        ``self.turn``.
-        """
-        if self._undo_records.all():
-            await self._sync_rules()
+    @contextlib.asynccontextmanager
+    async def enforced_while_starting(self, member: str) -> AsyncIterator[None]:
+        """Keep the active faults in force while the block starts a member, by enforcing them at its peers."""
+        async with self._turn:
+            layers = self._undo_records.all().values()
+            starting = member if any(not layer.call.policy.cut for layer in layers) else ""
+            if layers:
+                await self._sync_rules(starting=starting)
+            yield
+            if starting:
+                await self._sync_rules(starting=starting)
+            if layers:
+                await self._sync_rules()
 
     async def read_active_layers(self) -> dict[str, dict[str, PacketCounts]]:
-        """Return the packet counts of the network faults that are installed in the kernel, by sending member and fault id."""
-        async with self.turn:
+        """Return the packet counts of the network faults that are installed in the kernel, by sending member and fault id.
+
+        A container that Docker has restarted gets its rules again.
+        """
+        async with self._turn:
             recorded = self._undo_records.all()
             if not recorded and not await self._helpers.listed():
                 return {}
-            up, layers = await self._running_members(), self._unexpired(recorded.values())
-            found = await self._read_rules(up, required=_affected_members(recorded.values()))
-        endpoints = self._endpoints({name: up[name] for name in found})
-        wanted = [(found[name], table) for name in found for table in build_desired_rules(name, layers, endpoints).tables]
-        counts: dict[str, dict[str, PacketCounts]] = {name: {} for name in self._ports}
-        for layer in recorded.values():
-            parts = [(rules, table) for rules, table in wanted if table.layer == layer]
-            complete = layer in layers and all(rules.has(table) for rules, table in parts)
-            name = layer.call.layer if complete else f"{layer.call.layer} (in part)"
-            counts[layer.call.member][name] = _count_packets(layer, parts, found.values())
+            up, topology = await self._inspect()
+            if recorded and self._installed_for is not None:
+                if topology.changed_since(self._installed_for):
+                    up = await self._sync_rules()
+                    await self._helpers.remove(keep=[self._helpers.name_for(one) for one in up.values()])
+                topology = self._installed_for
+            found = await self._read_rules(up, required=_affected_members(recorded.values(), topology))
+            layers = self._unexpired(recorded.values())
+            wanted = {name: build_desired_rules(name, layers, topology.endpoints, self._host).tables for name in found}
+            for name, tables in wanted.items():  # a container's queues vanish when it exits
+                if not all(map(found[name].has, tables)) and not await self._still_runs(name, up[name]):
+                    del found[name]
+            counts: dict[str, dict[str, PacketCounts]] = defaultdict(dict)
+            for layer in recorded.values():
+                parts = [(rules, table) for name, rules in found.items() for table in wanted[name] if table.layer == layer]
+                complete = layer in layers and all(rules.has(table) for rules, table in parts)
+                name = layer.call.layer if complete else f"{layer.call.layer} (in part)"
+                gap = self._gaps.get(layer.key) or _describe_detour(layer, found)
+                counts[layer.call.member][f"{layer.call.layer}: {gap}" if gap else name] = _count_packets(
+                    layer, parts, found.values()
+                )
+        for partition, relays in _find_relays(layers, up, topology).items():  # it may be partly injected or reverted
+            self.relays[partition] = [name for name in self.relays.get(partition, relays) if name in relays]
         for name, rules in found.items():
-            counts[name] |= {table: _ZERO_COUNTS for table in rules.tables if layer_key_of_table(table) not in recorded}
-            if rules.has_root and not recorded:
-                counts[name]["a queue"] = _ZERO_COUNTS
+            stray = [table for table in rules.tables if layer_key_of_table(table) not in recorded]
+            stray += ["a queue"] if rules.has_root and not recorded else []
+            counts[name if name in self._ports else UNLISTED] |= dict.fromkeys(stray, _ZERO_COUNTS)
         return counts
 
-    async def _sync_rules(self, *, without: str = "") -> None:
-        """Make the nftables and tc rules in each member's network namespace match the recorded network faults.
+    async def _sync_rules(self, *, without: str = "", starting: str = "") -> dict[str, Container]:
+        """Make each container's nftables and tc rules match the recorded network faults, and return the running containers.
 
         ``without`` is the key of a fault to leave out, because it is being removed.
         """
-        recorded, up = self._undo_records.all(), await self._running_members()
-        found = await self._read_rules(up, required=_affected_members(recorded.values()))
+        recorded, (up, topology) = self._undo_records.all(), await self._inspect(starting)
         layers = self._unexpired(layer for key, layer in recorded.items() if key != without)
-        now, endpoints = self._clock.wall_ns(), self._endpoints(up)
-        timer = f"end_in {self._helper_lifetime_s(layers)}"
-        lines = {
-            name: [timer, *build_update_commands(found[name], build_desired_rules(name, layers, endpoints), now)]
-            for name in found
-        }
-        await self._gather_by_member(
-            up, {name: self._helpers.run(helper_name(up[name]), " && ".join(lines[name])) for name in lines}
-        )
+        for layer in layers:
+            if self._installed_for is not None and self._gaps.get(layer.key) == "":
+                self._gaps[layer.key] = find_gap(layer, self._installed_for, topology)
+        found = await self._read_rules(up, required=_affected_members(recorded.values(), topology))
+        now, known = self._clock.wall_ns(), len(self._cannot_discard)
+
+        async def update(name: str) -> None:
+            desired = build_desired_rules(name, layers, topology.endpoints, self._host)
+            lines = [f"end_in {self._helper_lifetime_s(layers)}", *build_update_commands(found[name], desired, now)]
+            try:
+                await self._helpers.run(self._helpers.name_for(up[name]), " && ".join(lines))
+            except HelperCommandFailed:  # the kernel may lack htb, or the container may have a queue of its own
+                if DISCARD_QUEUE not in desired.queues or not await self._still_runs(name, up[name]):
+                    raise
+                self._cannot_discard.add(name)
+
+        await self._gather_by_member(up, {name: update(name) for name in found})
+        if len(self._cannot_discard) > known:
+            return await self._sync_rules(without=without, starting=starting)
+        self._installed_for, self._gaps = topology, {layer.key: self._gaps.get(layer.key, "") for layer in layers}
+        return up
 
     async def _read_rules(self, up: Mapping[str, Container], *, required: Collection[str]) -> dict[str, InstalledRules]:
         """Read the installed network fault rules of each running member (``up``) that has a helper container.
@@ -149,18 +204,12 @@ class ContainerLinks:
         lasting_s = self._helper_lifetime_s(self._unexpired(self._undo_records.all().values()))
 
         async def read_member_rules(member: Container) -> InstalledRules:
-            if not running.get(helper := helper_name(member)):
-                await self._helpers.start(helper, network=f"container:{member.id}", lifetime_s=lasting_s)
+            if not running.get(helper := self._helpers.name_for(member)):
+                await self._helpers.start(helper, str(lasting_s), network=f"container:{member.id}")
             return parse_installed_rules(await self._helpers.run(helper, "show"))
 
-        return await self._gather_by_member(
-            up,
-            {
-                name: read_member_rules(member)
-                for name, member in up.items()
-                if name in required or running.get(helper_name(member))
-            },
-        )
+        chosen = [name for name, member in up.items() if name in required or running.get(self._helpers.name_for(member))]
+        return await self._gather_by_member(up, {name: read_member_rules(up[name]) for name in chosen})
 
     async def _gather_by_member(self, up: Mapping[str, Container], work: Mapping[str, Awaitable[T]]) -> dict[str, T]:
         """Await one operation per member concurrently, each to completion, and return the results by member.
@@ -172,24 +221,38 @@ class ContainerLinks:
         for name, result in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
             if not isinstance(result, BaseException):
                 results[name] = result
-            elif (
-                (current := await self._containers.find(name)) is not None
-                and current.up
-                and current.identity == up[name].identity
-            ):
+            elif await self._still_runs(name, up[name]):
                 raise result
         return results
 
-    async def _running_members(self) -> dict[str, Container]:
-        """Return the containers of the running members that have their own network namespace.
+    async def _still_runs(self, name: str, container: Container) -> bool:
+        current = await self._containers.find(name)
+        return current is not None and current.up and current.identity == container.identity
 
-        Network fault rules in a shared namespace would affect the host or another container.
+    async def _inspect(self, starting: str = "") -> tuple[dict[str, Container], Topology]:
+        """Return the running containers, and the addresses of all containers.
+
+        Containers without their own network namespace are left out, because rules there would affect the host or another one.
         """
-        found = await self._containers.all()
-        return {name: one for name, one in found.items() if name in self._ports and one.up and not one.shared_network}
-
-    def _endpoints(self, up: Mapping[str, Container]) -> dict[str, LinkEndpoint]:
-        return {name: LinkEndpoint(addresses=one.addresses, ports=self._ports[name]) for name, one in up.items()}
+        found = {name: one for name, one in (await self._containers.all()).items() if not one.shared_network}
+        self._addresses.remember(found)
+        self._host = self._host or tuple(sorted(await find_host_addresses(self._containers.engine)))
+        up = {name: one for name, one in found.items() if one.up}
+        owners = {address: name for name, one in up.items() for address in one.addresses}
+        endpoints = {
+            name: LinkEndpoint(
+                addresses=tuple(one for one in self._addresses.addresses_of(name) if owners.get(one, name) == name),
+                ports=self._ports.get(name, {}),
+                published=_published_ports(found[name]) if name in found else (),
+                listed=name in self._ports,
+                starting=name == starting,
+                discards=name not in self._cannot_discard,
+            )
+            for name in sorted({*self._ports, *found})
+        }
+        return up, Topology(
+            endpoints=endpoints, identities={name: one.identity for name, one in found.items()}, up=frozenset(up)
+        )
 
     def _unexpired(self, layers: Iterable[LinkLayer]) -> list[LinkLayer]:
         """Return the network faults whose expiry time has not passed."""
@@ -200,9 +263,39 @@ class ContainerLinks:
         return max((2 + (layer.until - self._clock.wall_ns()) // 10**9 for layer in layers), default=_IDLE_HELPER_LIFETIME_S)
 
 
-def _affected_members(layers: Iterable[LinkLayer]) -> set[str]:
-    """Return the members that send or receive the traffic which these network faults affect."""
-    return {name for layer in layers for name in (layer.call.member, *layer.call.towards)}
+def _affected_members(layers: Iterable[LinkLayer], topology: Topology) -> set[str]:
+    """Return the containers that send or receive the traffic which these network faults affect."""
+    return {name for layer in layers for link in links_of(layer, topology.endpoints) for name in link}
+
+
+def _is_partition(call: Shape) -> bool:
+    return call.policy.cut and call.policy.only == "all"
+
+
+def _published_ports(container: Container) -> tuple[tuple[str, int, int], ...]:
+    """Return the protocol, container port and host port of each port that is published under a fixed number."""
+    return tuple(
+        (key.partition("/")[2], int(key.partition("/")[0]), number)
+        for key, bindings in sorted((container.facts["HostConfig"]["PortBindings"] or {}).items())
+        for binding in bindings or ()
+        for number in parse_port_range(binding["HostPort"])
+        if key.endswith(("/tcp", "/udp"))
+    )
+
+
+def _describe_detour(layer: LinkLayer, found: Mapping[str, InstalledRules]) -> str:
+    """Describe traffic that went around a fault through a port of the host, or return "" if there was none."""
+    for name, rules in found.items():
+        if any(counters.get("detours") for table, counters in rules.tables.items() if layer_key_of_table(table) == layer.key):
+            return f"{name} went around the fault through a published port of the host; let members use service names"
+    return ""
+
+
+def _find_relays(layers: Sequence[LinkLayer], up: Mapping[str, Container], topology: Topology) -> dict[str, list[str]]:
+    """Return the running, unlisted services that each partition leaves connected to both sides."""
+    partitions = {layer.call.layer for layer in layers if _is_partition(layer.call)}
+    cut = {name: _affected_members((one for one in layers if one.call.layer == name), topology) for name in partitions}
+    return {name: [one for one in up if not topology.endpoints[one].listed and one not in cut[name]] for name in sorted(cut)}
 
 
 def _count_packets(
@@ -216,7 +309,11 @@ def _count_packets(
     counters = [
         counter for rules in installed for table, counter in rules.tables.items() if layer_key_of_table(table) == layer.key
     ]
-    queues = {table.queue: rules.queues[table.queue] for rules, table in parts if table.queue in rules.queues}.values()
+    queues = {
+        table.queue: rules.queues[table.queue]
+        for rules, table in parts
+        if table.queue in rules.queues and table.queue != DISCARD_QUEUE
+    }.values()
     return PacketCounts(
         seen=sum(counter["seen"] for counter in counters),
         dropped=sum(counter["dropped"] for counter in counters) + sum(dropped for _, dropped in queues),

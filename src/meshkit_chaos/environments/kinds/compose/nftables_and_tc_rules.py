@@ -1,15 +1,18 @@
 """Translation of link policies to nftables tables and tc queues, and parsing of their packet counters.
 
-Packets are dropped at the receiver, because a sender is notified when its own kernel drops a packet, unlike on a real network.
-Packets are queued (for delay, rate limits and so on) at the sender. Every rule applies to an address set that the kernel
-empties at the layer's deadline, so a fault ends even if its helper was killed. Rules contain only numbers, addresses and
-digests, never user-written text.
+Packets are dropped at the receiver, because a sender is notified when nftables drops its packet, unlike on a real network.
+Packets are queued (for delay, rate limits and so on) at the sender. A cut is also enforced at the sender, by a queue that
+silently discards packets, so the cut holds while either end restarts and has no rules.
+
+Every rule applies to an address set that the kernel empties at the layer's deadline, so a fault ends even if its helper was
+killed. Rules contain only numbers, addresses and digests, never user-written text.
 """
 
 from __future__ import annotations
 
 import hashlib
 import ipaddress
+import itertools
 import json
 import math
 import random
@@ -21,6 +24,7 @@ from typing import Final
 from msgspec import Struct, structs
 
 from meshkit_chaos.faults import LinkPolicy, Shape
+from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.network.netem import queue_limit
 from meshkit_chaos.network.netem_settings import Netem, settings_by_class
 
@@ -32,6 +36,7 @@ _FAMILIES: Final = {4: "ip", 6: "ip6"}
 _MILLION: Final = 10**6
 _BURSTS_PER_CYCLE: Final = 100
 _UNLIMITED_RATE: Final = 32 * 10**9
+DISCARD_QUEUE: Final = 0xFFF0
 _INGRESS_HOOK: Final = "prerouting"
 _EGRESS_HOOK: Final = "postrouting"
 
@@ -59,10 +64,34 @@ def _short_hash(value: object) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkEndpoint:
-    """The IP addresses and named ports at which other members reach a member."""
+    """The IP addresses and named ports at which others reach a container.
+
+    ``published`` has the protocol, container port and host port of each published port. ``listed`` is false for a service that
+    the environment file does not list. ``starting`` marks a container that is about to start, and has no rules of its own yet.
+    ``discards`` is false if the container cannot have the queue that discards packets.
+    """
 
     addresses: tuple[str, ...]
     ports: Mapping[str, int]
+    published: tuple[tuple[str, int, int], ...] = ()
+    listed: bool = True
+    starting: bool = False
+    discards: bool = True
+
+
+def links_of(layer: LinkLayer, endpoints: Mapping[str, LinkEndpoint]) -> list[tuple[str, str]]:
+    """Return the sender and the receiver of each link that a network fault affects."""
+
+    def containers(*names: str) -> list[str]:
+        return [name for name, endpoint in endpoints.items() if (name if endpoint.listed else UNLISTED) in names]
+
+    return list(itertools.product(containers(layer.call.member), containers(*layer.call.towards)))
+
+
+def blocks_own_resolver(layer: LinkLayer, member: str) -> bool:
+    """Return whether a network fault keeps a member from Docker's DNS server, which runs in the member's own namespace."""
+    call = layer.call
+    return call.policy.only == "dns" and member in call.policy.port_of and member in (call.member, *call.towards)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,19 +122,21 @@ class NftTable:
                 elements = ", ".join(f"{address} timeout {seconds}s{ms}ms" for address in matching)
                 sets += f"set peers{version} {{ type ipv{version}_addr; flags timeout; elements = {{ {elements} }}; }}; "
                 rules += "".join(f"{family} {self.side} @peers{version} {rule}; " for rule in self.rules)
-        chain = f"chain packets {{ type filter hook {self.hook} priority -300; {rules}}}"
-        return f"table inet {self.name} {{ counter seen {{ }}; counter dropped {{ }}; {sets}{chain}; }}"
+        priority = -299 if self.queue == DISCARD_QUEUE else -300  # the last choice of a queue wins
+        counters = "".join(f"counter {name} {{ }}; " for name in ("seen", "dropped", "detours"))
+        chain = f"chain packets {{ type filter hook {self.hook} priority {priority}; {rules}}}"
+        return f"table inet {self.name} {{ {counters}{sets}{chain}; }}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DesiredRules:
     """The nftables tables and tc queues that one member's network namespace needs for the active network faults.
 
-    ``queues`` is keyed by tc class number.
+    ``queues`` is keyed by tc class number. The queue that discards packets has no settings.
     """
 
     tables: tuple[NftTable, ...]
-    queues: Mapping[int, Netem]
+    queues: Mapping[int, Netem | None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,48 +176,92 @@ def needs_netem(queue: Netem) -> bool:
     return queue != Netem(rate=queue.rate)
 
 
-def build_desired_rules(member: str, layers: Sequence[LinkLayer], endpoints: Mapping[str, LinkEndpoint]) -> DesiredRules:
+def build_desired_rules(
+    member: str, layers: Sequence[LinkLayer], endpoints: Mapping[str, LinkEndpoint], host: Sequence[str] = ()
+) -> DesiredRules:
     """Return the nftables tables and tc queues that a member's network namespace needs for these network faults.
 
-    ``endpoints`` contains the members that are up.
+    ``endpoints`` includes the containers that are down, with their last addresses. ``host`` has the addresses of their host.
     """
-    tables = [table for layer in layers for table in _build_drop_tables(member, layer, endpoints)]
-    queues: dict[int, Netem] = {}
-    queued = [layer for layer in layers if layer.call.member == member and combine_queue_settings(layer.call.policy)]
-    for receiver, endpoint in endpoints.items():
-        applicable = [layer for layer in queued if receiver in layer.call.towards]
-        if not applicable or (queue := combine_queue_settings(*(layer.call.policy for layer in applicable))) is None:
-            continue
+    tables: list[NftTable] = []
+    queued: dict[str, list[LinkLayer]] = {}
+    for layer in layers:
+        if blocks_own_resolver(layer, member) and (action := _build_loss_action(layer.call.policy, "drop")):
+            tables.append(NftTable(layer=layer, hook=_INGRESS_HOOK, side="daddr", addresses=(_DOCKER_DNS,), rules=(action,)))
+        for link in (link for link in links_of(layer, endpoints) if member in link):
+            tables += _build_drop_tables(member, layer, link, endpoints)
+            tables += _build_detour_tables(layer, link[1] if member == link[0] else link[0], endpoints, host)
+            if member == link[0] and combine_queue_settings(layer.call.policy):
+                queued.setdefault(link[1], []).append(layer)
+    queues: dict[int, Netem | None] = {}
+    for receiver, applicable in queued.items():
+        queue = combine_queue_settings(*(layer.call.policy for layer in applicable))
+        assert queue is not None
         # Each link has its own rate limit. Other queues are shared, because newer kernels allow only one that duplicates.
         number = 1 + int(_short_hash((queue, receiver if queue.rate else "")), 16) % 0x7FFF
         while number in queues and (queue.rate or queues[number] != queue):
             number += 1
         queues[number] = queue
-        for layer in applicable:
-            action = f'counter name seen meta priority set "{_HANDLE}:{number:x}"'
-            rules = tuple(f"{packets} {action}" for packets in _build_packet_matches(layer.call, receiver, endpoints))
-            tables.append(
-                NftTable(layer=layer, hook=_EGRESS_HOOK, side="daddr", addresses=endpoint.addresses, rules=rules, queue=number)
-            )
+        action = f"counter name seen {_send_to_queue(number)}"
+        tables += (_build_link_table(layer, (member, receiver), endpoints, action, queue=number) for layer in applicable)
+    if endpoints[member].discards and any(table.queue for table in tables):  # adding it later would rebuild the other queues
+        queues[DISCARD_QUEUE] = None
     return DesiredRules(tables=tuple(tables), queues=queues)
 
 
-def _build_drop_tables(member: str, layer: LinkLayer, endpoints: Mapping[str, LinkEndpoint]) -> Iterator[NftTable]:
-    """Yield the nftables tables that drop the packets of one network fault (``layer``) as they arrive at a member."""
-    call, policy = layer.call, layer.call.policy
-    share = _MILLION if policy.cut else round(policy.loss.value * _MILLION)
-    if not share or call.member not in endpoints:
-        return
-    random_match = f"numgen random mod {_MILLION} < {share}" if policy.loss_burst == 1 else ""
-    action = (
-        f"counter name seen {(random_match or _build_burst_loss_match(policy)) if share < _MILLION else ''} counter name "
-        "dropped drop"
+def _send_to_queue(number: int) -> str:
+    return f'meta priority set "{_HANDLE}:{number:x}"'
+
+
+def _build_link_table(
+    layer: LinkLayer, link: tuple[str, str], endpoints: Mapping[str, LinkEndpoint], action: str, *, queue: int = 0
+) -> NftTable:
+    """Return the table that applies ``action`` to a link: at the sender if it uses a queue, or else at the receiver."""
+    rules = tuple(f"{packets} {action}" for packets in _build_packet_matches(layer.call.policy, *link, endpoints))
+    hook, side, peer = (_EGRESS_HOOK, "daddr", link[1]) if queue else (_INGRESS_HOOK, "saddr", link[0])
+    return NftTable(layer=layer, hook=hook, side=side, addresses=endpoints[peer].addresses, rules=rules, queue=queue)
+
+
+def _build_drop_tables(
+    member: str, layer: LinkLayer, link: tuple[str, str], endpoints: Mapping[str, LinkEndpoint]
+) -> Iterator[NftTable]:
+    """Yield the nftables tables that drop a link's packets at the end where ``member`` is."""
+    policy, (sender, receiver) = layer.call.policy, (endpoints[name] for name in link)
+    if member == link[1]:
+        if action := _build_loss_action(policy, "drop"):
+            yield _build_link_table(layer, link, endpoints, action)
+        if sender.starting and combine_queue_settings(policy):  # no packet may arrive before the sender has its queue
+            yield _build_link_table(layer, link, endpoints, "drop")
+    elif (
+        sender.discards
+        and (policy.cut or receiver.starting)
+        and (action := _build_loss_action(policy, _send_to_queue(DISCARD_QUEUE)))
+    ):
+        yield _build_link_table(layer, link, endpoints, action, queue=DISCARD_QUEUE)
+
+
+def _build_detour_tables(
+    layer: LinkLayer, peer: str, endpoints: Mapping[str, LinkEndpoint], host: Sequence[str]
+) -> Iterator[NftTable]:
+    """Yield a table that counts the packets which reach ``peer`` through a port of the host, and so escape the fault."""
+    policy, endpoint = layer.call.policy, endpoints[peer]
+    named = endpoint.ports.get(policy.port) if peer in policy.port_of else None
+    rules = tuple(
+        f"{protocol} dport {host_port} counter name detours"
+        for protocol, port, host_port in endpoint.published
+        if policy.only in {"all", protocol} or port == named
     )
-    if member in call.towards:
-        rules = tuple(f"{packets} {action}" for packets in _build_packet_matches(call, member, endpoints))
-        yield NftTable(layer=layer, hook=_INGRESS_HOOK, side="saddr", addresses=endpoints[call.member].addresses, rules=rules)
-    if policy.only == "dns" and member in policy.port_of and member in (call.member, *call.towards):
-        yield NftTable(layer=layer, hook=_INGRESS_HOOK, side="daddr", addresses=(_DOCKER_DNS,), rules=(action,))
+    if rules and host:
+        yield NftTable(layer=layer, hook=_EGRESS_HOOK, side="daddr", addresses=tuple(host), rules=rules)
+
+
+def _build_loss_action(policy: LinkPolicy, verdict: str) -> str:
+    """Return the end of a rule that applies ``verdict`` to the packets that a policy loses, or "" if it loses none."""
+    share = _MILLION if policy.cut else round(policy.loss.value * _MILLION)
+    if share in {0, _MILLION}:
+        return f"counter name seen counter name dropped {verdict}" if share else ""
+    match = f"numgen random mod {_MILLION} < {share}" if policy.loss_burst == 1 else _build_burst_loss_match(policy)
+    return f"counter name seen {match} counter name dropped {verdict}"
 
 
 def _build_burst_loss_match(policy: LinkPolicy) -> str:
@@ -214,12 +289,11 @@ def _build_burst_loss_match(policy: LinkPolicy) -> str:
     return f"numgen inc mod {position} {{ {', '.join(lost)} }}"
 
 
-def _build_packet_matches(call: Shape, receiver: str, endpoints: Mapping[str, LinkEndpoint]) -> list[str]:
+def _build_packet_matches(policy: LinkPolicy, sender: str, receiver: str, endpoints: Mapping[str, LinkEndpoint]) -> list[str]:
     """Return the nftables match expressions, one per rule, that select the packets which a network fault affects.
 
     The fault may be limited to a protocol, to DNS or to a named port of the sender or the ``receiver``.
     """
-    policy = call.policy
     match policy.only:
         case "all":
             return [""]
@@ -228,7 +302,7 @@ def _build_packet_matches(call: Shape, receiver: str, endpoints: Mapping[str, Li
         case "dns":
             ports = {"sport": 53, "dport": 53}
         case "port":
-            sides = {"sport": call.member, "dport": receiver}
+            sides = {"sport": sender, "dport": receiver}
             ports = {side: endpoints[member].ports[policy.port] for side, member in sides.items() if member in policy.port_of}
     return [f"meta l4proto {{ 6, 17 }} th {side} {number}" for side, number in ports.items()]
 
@@ -251,12 +325,15 @@ def build_update_commands(installed: InstalledRules, desired: DesiredRules, now:
     return [*commands, f"echo '{'; '.join(script)}' | nft --file -"] if script else commands
 
 
-def _build_queue_commands(number: int, queue: Netem) -> Iterator[str]:
+def _build_queue_commands(number: int, queue: Netem | None) -> Iterator[str]:
     """Yield the ``tc`` commands that create one traffic class and its queue."""
-    rate, name = queue.rate or _UNLIMITED_RATE, f"{_HANDLE}:{number:x}"
+    rate, name = (queue.rate if queue else 0) or _UNLIMITED_RATE, f"{_HANDLE}:{number:x}"
     burst = max(1600, rate // 8 // 250)  # one packet, or the traffic of one kernel tick
     htb = f"htb rate {rate}bit burst {burst} cburst {burst} quantum 1514"
     yield f"tc class add dev $device parent {_HANDLE}: classid {name} {htb}"
+    if queue is None:
+        yield f"tc qdisc add dev $device parent {name} blackhole"
+        return
     shares = {"duplicate": queue.duplicate, "reorder": queue.reorder, "corrupt": queue.corrupt}
     netem = f"netem delay {queue.delay_us}us {queue.jitter_us}us"
     netem += "".join(f" {option} {share:.4%}" for option, share in shares.items() if share)

@@ -5,8 +5,11 @@ The project is passed to Compose on stdin, because it contains the values of var
 
 from __future__ import annotations
 
+import contextlib
 import json
-from collections.abc import Callable, Mapping
+import re
+import tempfile
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -16,10 +19,6 @@ from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_for_marker, saved_engine_variables
 from meshkit_chaos.environments.kinds.compose.project_isolation import (
     ComposeModel,
-    ServiceOverrides,
-    isolate_project,
-    map_members_to_services,
-    run_service_name,
     with_named_images,
 )
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
@@ -30,37 +29,53 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 
 IMAGE_TIMEOUT_S: Final = 1800
+_BUILD_PROJECT: Final = "meshkit-chaos"
+"""Compose labels an image with its project's name, so a run's own name would give every run a new image."""
+_UP_HINT: Final = (
+    "if a service waits for another one's health check, shorten that check's `interval` or increase `compose.within`"
+)
 
 
 class ComposeProject:
     """A runner of Docker Compose commands for one project, whose files are read once.
 
-    Every method raises EnvironmentProblem.
+    Every method raises EnvironmentProblem. With ``dry_run``, no secret is read, and the environment file's variables are only
+    interpolated. As variables of the process, they could make Compose run other programs.
     """
 
-    def __init__(self, state: EnvironmentState) -> None:
+    def __init__(self, state: EnvironmentState, *, dry_run: bool = False) -> None:
         self._settings = compose_settings_of(state.description)
         self._folder = Path(state.description.path).parent
-        self._secrets = Secrets.from_description(state.description)
+        self._directory = (self._folder / next(iter(self._settings.files), "")).parent
+        self._secrets, self._dry_run = Secrets.from_description(state.description), dry_run
         self._engine, self._marker, self._values = saved_engine_variables(state), state.marker, state.members[0].values
+        self._name = project_name_for_marker(state.marker)
         self._program: tuple[str, ...] = ()
-        self._model: ComposeModel = {}
+        self._models: tuple[ComposeModel, ComposeModel] | None = None
 
-    async def load_model(self) -> ComposeModel:
+    async def load_models(self) -> tuple[ComposeModel, ComposeModel]:
+        """Return the project under the run's name and under its usual name."""
+        if self._models is None:
+            model = await self.read_files()
+            self._models = (model, model)
+            with contextlib.suppress(EnvironmentProblem):  # the directory's name may not be a valid project name
+                self._models = (model, await self.read_files(usual_name=True))
+        return self._models
+
+    async def read_files(self, *, usual_name: bool = False) -> ComposeModel:
         """Return the user's Compose files merged by Compose, with ``extends``, ``include``, profiles and variables resolved."""
-        if not self._model:
-            settings = self._settings
-            options = (
-                *(f"--file={self._folder / file}" for file in settings.files),
-                *(f"--env-file={self._folder / file}" for file in settings.env_files),
-                *(f"--profile={profile}" for profile in settings.profiles),
-            )
-            self._model = json.loads(await self._run(options, ("config", "--format=json")))
-        return self._model
+        options = (
+            *(() if usual_name else (f"--project-name={self._name}",)),
+            *(f"--file={self._folder / file}" for file in self._settings.files),
+            *(f"--profile={profile}" for profile in self._settings.profiles),
+        )
+        model: ComposeModel = json.loads(await self._run(options, ("config", "--format=json")))
+        return model
 
     async def fetch_images(self, engine: DockerEngine, report: Callable[[str], None]) -> None:
         """Build the images of services with a ``build`` section, and pull the images that the Docker Engine lacks."""
-        model = with_named_images(await self.load_model())
+        model, original = await self.load_models()
+        model = with_named_images(model, original["name"]) | {"name": _BUILD_PROJECT}
         built = {service["image"] for service in model["services"].values() if "build" in service}
         if built:
             report(f"building {', '.join(sorted(built))}")
@@ -73,21 +88,14 @@ class ComposeProject:
                 report(f"pulling {image}")
                 await self._run_with_model(model, "pull", "--quiet", name, within_s=IMAGE_TIMEOUT_S)
 
-    async def up(self, members: Mapping[str, ServiceOverrides], *, only: str = "") -> None:
-        """Run ``compose up`` for all services in ``depends_on`` order, or ``only`` for one member.
-
-        ``members`` holds the changes to make to each member's service definition.
-        """
-        model = await self.load_model()
-        selection = ("--no-deps", run_service_name(only, map_members_to_services(model, members)[only])) if only else ()
-        run_model = isolate_project(model, project_name_for_marker(self._marker), members)
-        await self._run_with_model(
-            run_model, "up", "--detach", "--no-recreate", *selection, within_s=self._settings.within.seconds
-        )
+    async def up(self, model: ComposeModel, *, only: str = "") -> None:
+        """Run ``compose up`` for all services of the run's project in ``depends_on`` order, or ``only`` for one service."""
+        selection = ("--no-deps", only) if only else ()
+        await self._run_with_model(model, "up", "--detach", "--no-recreate", *selection, within_s=self._settings.within.seconds)
 
     async def _run_with_model(self, model: ComposeModel, *command: str, within_s: float) -> None:
         """Run a Compose command with the project model on stdin."""
-        options = ("--file=-", f"--project-directory={(self._folder / self._settings.files[0]).parent}")
+        options = (f"--project-name={model['name']}", "--file=-", f"--project-directory={self._directory}")
         await self._run(options, command, stdin=json.dumps(model, ensure_ascii=False).encode(), within_s=within_s)
 
     async def _run(
@@ -96,13 +104,31 @@ class ComposeProject:
         """Run a Docker Compose command and return its output.
 
         The process is tagged with the test environment's unique id (its marker), so that it can be killed if it outlives its
-        runner.
+        runner. Every command gets the env files, because Compose reads the values of secrets and configs only at ``up``.
         """
-        variables = {name: self._secrets.reveal(render(text, self._values)) for name, text in self._settings.variables.items()}
-        env = build_docker_env(self._engine) | variables | self._engine | {MARKER_VARIABLE: self._marker}
-        self._program = self._program or await find_compose(env)
-        argv = (*self._program, "--ansi=never", f"--project-name={project_name_for_marker(self._marker)}", *options, *command)
-        try:
-            return await capture_output(argv, what=f"`compose {command[0]}`", env=env, stdin=stdin, within_s=within_s)
-        except EnvironmentProblem as error:
-            raise EnvironmentProblem(self._secrets.redactor.text(error.message), hint=error.hint) from None
+        with self._variables() as (variables, files):
+            env = variables | self._engine | {MARKER_VARIABLE: self._marker}
+            self._program = self._program or await find_compose(env)
+            argv = (*self._program, "--ansi=never", *(f"--env-file={file}" for file in files), *options, *command)
+            hint = _UP_HINT if command[0] == "up" else ""
+            try:
+                return await capture_output(
+                    argv, what=f"`compose {command[0]}`", env=env, stdin=stdin, within_s=within_s, timeout_hint=hint
+                )
+            except EnvironmentProblem as error:
+                raise EnvironmentProblem(self._secrets.redactor.text(error.message), hint=error.hint) from None
+
+    @contextlib.contextmanager
+    def _variables(self) -> Iterator[tuple[dict[str, str], list[Path]]]:
+        """Yield the process variables and the env files for a Compose command."""
+        variables = {name: render(text, self._values) for name, text in self._settings.variables.items()}
+        env, files = build_docker_env(self._engine), [self._folder / file for file in self._settings.env_files]
+        if not (self._dry_run and variables):
+            yield env | {name: self._secrets.reveal(text) for name, text in variables.items()}, files
+            return
+        with tempfile.NamedTemporaryFile("w", encoding="utf-8", suffix=".env") as extra:
+            for name, text in variables.items():
+                value = json.dumps(re.sub(r"\$\{secret\.\w+\}", "secret", text), ensure_ascii=False).replace("$", "\\$")
+                print(f"{name}={value}", file=extra, flush=True)
+            inherited = {name: text for name, text in env.items() if name not in variables or name in {"PATH", "HOME"}}
+            yield inherited, [*(files or filter(Path.is_file, [self._directory / ".env"])), Path(extra.name)]

@@ -1,20 +1,28 @@
 """Rewrites the user's project, as ``compose config`` prints it, into a project that is private to one run.
 
-Everything that two runs could conflict over is removed: the names of containers, networks and volumes, and host port numbers.
-Each replica that is a member becomes a service, so that it has a host name and can have its own settings. Members without a
-service are rejected.
+Everything that two runs could conflict over is removed: the names of containers, networks, volumes and built images, and host
+port numbers. Each container keeps the host names that it has under ``compose up``. For that, each replica becomes a service.
 """
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import hashlib
 import json
+import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final
 
-from meshkit_chaos.environments.kinds.compose.containers import to_member_name
+from meshkit_chaos.environments.kinds.compose.containers import (
+    HOST_PORTS_LABEL,
+    NAMES_LABEL,
+    ambiguous_name_error,
+    to_member_name,
+)
+from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
 from meshkit_chaos.errors import EnvironmentProblem
 
 BINARY_MOUNT_DIR: Final = "/meshkit-chaos"
@@ -26,9 +34,10 @@ ComposeModel = dict[str, Any]
 class ServiceOverrides:
     """The settings that the environment file adds to a member's Compose service.
 
-    ``binary`` names the environment's binary that the member runs, if any.
+    ``binary`` names the environment's binary that the member runs, if any. ``alias`` is its name in the environment file.
     """
 
+    alias: str = ""
     argv: tuple[str, ...] = ()
     binary: str = ""
     env: Mapping[str, str] = field(default_factory=dict)
@@ -36,18 +45,24 @@ class ServiceOverrides:
 
 
 def map_members_to_services(model: ComposeModel, members: Collection[str]) -> dict[str, str]:
-    """Return the user's Compose service for each member. Raises EnvironmentProblem if none matches."""
-    known = {to_member_name(service): service for service in model.get("services") or {}}
+    """Return the user's Compose service for each member. Raises EnvironmentProblem unless exactly one matches."""
+    known: dict[str, str] = {}
+    for service in model.get("services") or {}:
+        if known.setdefault(name := to_member_name(service), service) != service and {name, f"{name}-1"} & {*members}:
+            raise ambiguous_name_error(name, (known[name], service))
+    counts = {member: replica_count(model["services"][known[member]]) for member in members if member in known}
+    if replicated := {member: count for member, count in counts.items() if count != 1}:
+        member, count = next(iter(replicated.items()))
+        changes = " and ".join(f"{name} with {{service: {name}, replicas: {n or 3}}}" for name, n in replicated.items())
+        raise EnvironmentProblem(
+            f"the service {member} has {count} replicas, but is listed as a single container",
+            hint=f"in `members`, replace {changes}; list a replicated dependency or client as {member}-1, {member}-2 and so on",
+        )
     found = {}
     for member in members:
         stem, _, number = member.rpartition("-")
         if member in known:
             found[member] = known[member]
-            if (count := _replica_count(model["services"][known[member]])) != 1:
-                hint = f"write members: {{service: {member}, replicas: {count or 3}}}"
-                raise EnvironmentProblem(
-                    f"the service {member} has {count} replicas, but is listed as a single member", hint=hint
-                )
         elif number.isdecimal() and stem in known and stem not in members and f"{stem}-1" in members:
             found[member] = known[stem]
         else:
@@ -64,7 +79,7 @@ def external_names(model: ComposeModel, section: str) -> dict[str, str]:
     return {key: one["name"] for key, one in (model.get(section) or {}).items() if one.get("external")}
 
 
-def _replica_count(service: ComposeModel) -> int:
+def replica_count(service: ComposeModel) -> int:
     return int(service.get("scale", (service.get("deploy") or {}).get("replicas", 1)))
 
 
@@ -73,48 +88,84 @@ def run_service_name(member: str, service: str) -> str:
 
     The first replica keeps the original name, so that references to the service still work.
     """
-    return service if member in {to_member_name(service), f"{to_member_name(service)}-1"} else member
+    return service if member in {service, to_member_name(service), f"{to_member_name(service)}-1"} else member
 
 
-def with_named_images(model: ComposeModel) -> ComposeModel:
-    """Return a copy of a Compose project in which every built image has a name that is the same for all runs.
+def with_named_images(model: ComposeModel, original_name: str) -> ComposeModel:
+    """Return a copy of a Compose project in which every built image has a private name that is the same for all runs.
 
-    Compose would name the images after the project, and so leave an image behind for every run.
+    Otherwise a build would leave an image behind for every run, or replace the image of the team's own stack. An image that
+    another Dockerfile builds on must keep its name.
     """
-    model = copy.deepcopy(model)
+    model, renamed, bases = copy.deepcopy(model), {}, base_images(model)
     for name, service in model["services"].items():
         service.pop("profiles", None)  # only enabled services are left
-        if "build" in service and "image" not in service:
+        if "build" in service and service.get("image") not in bases:
+            service["build"].pop("tags", None)
             recipe = hashlib.sha256(json.dumps(service["build"], sort_keys=True).encode()).hexdigest()[:12]
-            service["image"] = f"meshkit-chaos-{to_member_name(name)}:{recipe}"
+            original = service.get("image", f"{original_name}-{name}").removesuffix(":latest")
+            service["image"] = renamed[original] = f"meshkit-chaos-{to_member_name(name)}:{recipe}"
+    for service in model["services"].values():
+        if (image := service.get("image", "").removesuffix(":latest")) in renamed:
+            service["image"] = renamed[image]
     return model
 
 
-def isolate_project(model: ComposeModel, project: str, members: Mapping[str, ServiceOverrides]) -> ComposeModel:
-    """Return a copy of a Compose project for one run, with private names and ports and one service per member.
+def base_images(model: ComposeModel) -> set[str]:
+    """Return the images that the project builds, and that the build of another of its services mentions."""
+    built = {name: service for name, service in model["services"].items() if "build" in service}
+    words: dict[str, set[str]] = {}
+    for name, service in built.items():
+        build = service["build"]
+        text = f"{json.dumps(build.get('args'))} {build.get('dockerfile_inline', '')}"
+        with contextlib.suppress(OSError):
+            dockerfile = Path(build.get("context", ""), build.get("dockerfile", "Dockerfile")).read_text("utf-8", "replace")
+            text += " ".join(re.findall(r"(?im)^ *(?:FROM|ARG) .*|--from=\S+", dockerfile))
+        words[name] = set(re.split(r"[^\w./-]+", text))
+    images = {name: service["image"] for name, service in built.items() if "image" in service}
+    return {
+        image
+        for name, image in images.items()
+        if any(image.partition(":")[0] in mentioned for other, mentioned in words.items() if images.get(other) != image)
+    }
 
-    The images must already exist, because nothing is built or pulled during a run.
+
+def isolate_project(
+    model: ComposeModel,
+    project: str,
+    members: Mapping[str, ServiceOverrides],
+    *,
+    original: ComposeModel | None = None,
+    kept_ports: Collection[int] = (),
+) -> ComposeModel:
+    """Return a copy of a Compose project for one run, with private names and ports and one service per container.
+
+    ``original`` is the project under its usual name. The images must already exist, because a run builds and pulls nothing.
     """
-    model = with_named_images(model) | {"name": project}
+    original = original or model
+    model = with_named_images(model, original.get("name", "")) | {"name": project}
     for section in ("networks", "volumes"):
         for name, found in (model.get(section) or {}).items():
             if not found.get("external"):
                 found["name"] = f"{project}_{name}"
-    services = model["services"]
-    by_container_name = {service["container_name"]: name for name, service in services.items() if "container_name" in service}
+    services, origins = model["services"], _map_containers_to_services(model, members)
+    names = {
+        name: _container_names(services[origin], name, origin, (project, original.get("name", project)))
+        for name, origin in origins.items()
+    }
+    by_container_name = {one: run_service_name(name, origin) for name, origin in origins.items() for one in names[name]}
     for service in services.values():
         _rewrite_container_references(service, by_container_name)
         service.pop("build", None)
+        service.pop("container_name", None)
         service["pull_policy"] = "never"
-        if "container_name" in service:
-            _add_aliases(service, service.pop("container_name"))
-        for port in service.get("ports") or ():
-            port.pop("published", None)
-    origins = map_members_to_services(model, members)
-    services |= {
-        run_service_name(member, origin): _build_member_service(services[origin], (member, origin), members[member])
-        for member, origin in origins.items()
-    }
+    split = {}
+    for name, origin in origins.items():
+        service = _build_member_service(services[origin], members.get(name, ServiceOverrides()))
+        _add_aliases(service, {origin, *names[name], *((members[name].alias or name,) if name in members else ())}, original)
+        _renumber_ports(service, kept_ports, replica=_replica_number(name, origin))
+        split[run_service_name(name, origin)] = service
+    services |= split
     for service in services.values():
         dependencies = service.get("depends_on") or {}
         dependencies |= {
@@ -123,6 +174,40 @@ def isolate_project(model: ComposeModel, project: str, members: Mapping[str, Ser
             if origin in dependencies
         }
     return model
+
+
+def _map_containers_to_services(model: ComposeModel, members: Collection[str]) -> dict[str, str]:
+    """Return the user's service for each container of a run, whether or not the environment file lists it."""
+    origins = map_members_to_services(model, members)
+    for origin in sorted(model["services"].keys() - origins.values()):
+        for number in range(1, replica_count(model["services"][origin]) + 1):
+            name = f"{to_member_name(origin)}-{number}" if number > 1 else origin
+            if name in origins or (number > 1 and name in model["services"]):
+                raise ambiguous_name_error(name, (origin, origins.get(name, name)))
+            origins[name] = origin
+    return origins
+
+
+def _replica_number(name: str, origin: str) -> int:
+    return 1 if run_service_name(name, origin) == origin else int(name.rpartition("-")[2])
+
+
+def _container_names(service: ComposeModel, name: str, origin: str, projects: Collection[str]) -> set[str]:
+    """Return the names that Compose would give a container in each of these projects."""
+    return {service.get("container_name") or f"{project}-{origin}-{_replica_number(name, origin)}" for project in projects}
+
+
+def _renumber_ports(service: ComposeModel, kept: Collection[int], *, replica: int) -> None:
+    """Let Docker choose a service's host ports, except those in ``kept``, and record the original numbers in a label."""
+    targets = {}
+    for port in service.get("ports") or ():
+        numbers = parse_port_range(port.pop("published", None))
+        for number in numbers[replica - 1 : replica]:
+            if port.get("protocol", "tcp") == "tcp":
+                targets[number] = port["target"]
+            if number in kept:
+                port["published"] = str(number)
+    service.setdefault("labels", {})[HOST_PORTS_LABEL] = json.dumps(targets)
 
 
 def _rewrite_container_references(service: ComposeModel, service_names: Mapping[str, str]) -> None:
@@ -140,12 +225,11 @@ def _rewrite_container_references(service: ComposeModel, service_names: Mapping[
                 service["volumes_from"][index] = ":".join((service_names[name], *mode))
 
 
-def _build_member_service(service: ComposeModel, aliases: tuple[str, ...], changes: ServiceOverrides) -> ComposeModel:
-    """Return a copy of a service for one member, with the member's aliases, command, variables and ports."""
+def _build_member_service(service: ComposeModel, changes: ServiceOverrides) -> ComposeModel:
+    """Return a copy of a service for one member, with the member's command, variables and ports."""
     service = copy.deepcopy(service)
     service.pop("scale", None)
     (service.get("deploy") or {}).pop("replicas", None)
-    _add_aliases(service, *aliases)
     service["environment"] = (service.get("environment") or {}) | {
         name: _escape_dollars(text) for name, text in changes.env.items()
     }
@@ -167,12 +251,16 @@ def _build_member_service(service: ComposeModel, aliases: tuple[str, ...], chang
     return service
 
 
-def _add_aliases(service: ComposeModel, *names: str) -> None:
-    """Add host name aliases to a service in all its networks."""
-    networks = service.get("networks") or {}
-    for network, existing in networks.items():
-        settings = existing or {}
-        networks[network] = settings | {"aliases": sorted({*settings.get("aliases", ()), *names})}
+def _add_aliases(service: ComposeModel, names: set[str], original: ComposeModel) -> None:
+    """Add host names to a service in all its networks. Docker also resolves ``NAME.NETWORK``, so that form is kept too."""
+    networks, names = service.get("networks") or {}, names | {service.get("hostname", "")} - {""}
+    for key, existing in networks.items():
+        aliases = {*(existing or {}).get("aliases", ()), *names}
+        if network := (original.get("networks") or {}).get(key, {}).get("name"):
+            aliases |= {f"{alias}.{network}" for alias in aliases}
+        networks[key] = (existing or {}) | {"aliases": sorted(aliases)}
+    every_name = names.union(*(network["aliases"] for network in networks.values()))
+    service.setdefault("labels", {})[NAMES_LABEL] = " ".join(sorted(every_name))
 
 
 def _escape_dollars(text: str) -> str:

@@ -12,7 +12,7 @@ from typing import Final
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE, DockerEngine
-from meshkit_chaos.environments.kinds.compose.network_helper_containers import HELPER_LABEL
+from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
 from meshkit_chaos.errors import EnvironmentProblem
 
 _RETRY_FOR_NS: Final = 6 * 10**9

@@ -5,12 +5,12 @@ Lint does not read the Compose files, because that would require running Compose
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 from typing import Final, TypeVar
 
 from msgspec import structs
 
-from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.scenario.environment_file_model import (
     ClientDescription,
     DependencyDescription,
@@ -18,10 +18,15 @@ from meshkit_chaos.scenario.environment_file_model import (
     MemberDescription,
 )
 from meshkit_chaos.scenario.environment_kinds.compose.settings import DEFAULT_STOP_TIMEOUT, ComposeSettings
-from meshkit_chaos.scenario.environment_kinds.compose.yaml_schema import ComposeText, OtherServiceText, ReplicatedMembers
+from meshkit_chaos.scenario.environment_kinds.compose.yaml_schema import (
+    ClientServiceText,
+    ComposeText,
+    OtherServiceText,
+    ReplicatedMembers,
+)
 from meshkit_chaos.scenario.health_check_lint import lint_check, lint_template, lint_url
 from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import CountedMembers, KindFileFormat
+from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS, CountedMembers, KindFileFormat, MemberText
 from meshkit_chaos.scenario.yaml_to_model.binaries import build_binary_descriptions, lint_command
 from meshkit_chaos.scenario.yaml_to_model.environment_members import (
     build_members,
@@ -37,31 +42,46 @@ from meshkit_chaos.yaml_loading.problem_collector import Location
 NonMember = TypeVar("NonMember", ClientDescription, DependencyDescription)
 
 
-def _replicas_as_members(text: ComposeText) -> ComposeText:
-    """Return a Compose environment file with ``members: {service, replicas}`` rewritten as a count and a name template.
+def _expand_replicas(entry: str | MemberText | ReplicatedMembers) -> list[str | MemberText]:
+    """Return the members of one entry. Replicas are named ``SERVICE-1``, ``SERVICE-2`` and so on."""
+    if not isinstance(entry, ReplicatedMembers):
+        return [entry]
+    own = {"command": entry.command, "env": entry.env, "ports": entry.ports}
+    return [
+        MemberText(name="replica").model_copy(update={"name": f"{entry.service}-{number}", **own})
+        for number in range(1, entry.replicas + 1)
+    ]
 
-    The members are named ``SERVICE-1``, ``SERVICE-2`` and so on, so that each name identifies its service.
-    """
-    if not isinstance(text.members, ReplicatedMembers):
+
+def _expand_members(text: ComposeText, *, first_only: bool = False) -> ComposeText:
+    """Return the file with every replica as a member of its own, or only the first replica of each service."""
+    if isinstance(text.members, CountedMembers):
         return text
-    members = CountedMembers(count=text.members.replicas, name=f"{text.members.service}-${{index}}")
+    entries = text.members if isinstance(text.members, list) else [text.members]
+    members = [member for entry in entries for member in _expand_replicas(entry)[: 1 if first_only else None]]
     return text.model_copy(update={"members": members})
 
 
 def _build_description(text: ComposeText, shared: EnvironmentDescription) -> EnvironmentDescription:
     """Complete the shared environment description with the members, services and settings of a Compose project."""
     others = (*(text.clients or ()), *(text.dependencies or ()))
-    ports = {service.name: service.ports for service in others if isinstance(service.ports, dict)}
+    settings = build_value(
+        ComposeSettings,
+        text.compose,
+        ports={other.name: other.ports for other in others if isinstance(other.ports, dict)},
+        services={other.name: other.service for other in others if other.service},
+        fixed_stop_timeout=text.stop_within is not None,
+    )
     return structs.replace(
         shared,
-        members=build_members(_replicas_as_members(text), MemberDescription(name="", command=text.command or ())),
-        clients=tuple(_build_non_member(ClientDescription, service) for service in text.clients or ()),
+        members=build_members(_expand_members(text), MemberDescription(name="", command=text.command or ())),
+        clients=tuple(map(_build_client, text.clients or ())),
         dependencies=tuple(_build_non_member(DependencyDescription, service) for service in text.dependencies or ()),
         binaries=build_binary_descriptions(text.binaries),
         membership=build_membership(text.membership),
         drain=text.drain.to_drain_settings() if text.drain else None,
         stop_within=text.stop_within or DEFAULT_STOP_TIMEOUT,
-        settings=to_plain_data(build_value(ComposeSettings, text.compose, ports=ports)),
+        settings=settings.to_recorded_data(),
     )
 
 
@@ -71,21 +91,57 @@ def _build_non_member(description_type: type[NonMember], text: OtherServiceText)
     return description_type(name=text.name, command=(), ports=tuple(text.ports or ()), metrics=text.metrics or "", ready=ready)
 
 
+def _build_client(text: ClientServiceText) -> ClientDescription:
+    client = _build_non_member(ClientDescription, text)
+    return structs.replace(client, once=bool(text.once), command=text.command or (), env=dict(text.env or {}))
+
+
 def _lint_description(text: ComposeText, description: EnvironmentDescription, at: Location) -> None:
     """Report problems that are specific to a Compose environment."""
-    text, known, binaries = _replicas_as_members(text), template_names_of(description), frozenset(description.binaries)
-    lint_members(text, description, at)
-    lint_member_keys(text, description, at, unsupported=("files", "host", "user"))
-    lint_ports(text, description, at, numbered=True)
+    known, binaries = template_names_of(description), frozenset(description.binaries)
+    text = _expand_members(text, first_only=True)  # one member for each entry, so that problems point at their entries
+    entries = structs.replace(description, members=build_members(text))
+    lint_members(text, entries, at)
+    _lint_replica_names(entries, description, at)
+    lint_member_keys(text, entries, at, unsupported=("files", "host", "user"))
+    lint_ports(text, entries, at, numbered=True)
     lint_command(text.command or (), at=at.child("command"), known=known, binaries=binaries)
-    for place, own, built in members_with_overrides(text, description, at):
+    for place, own, built in members_with_overrides(text, entries, at):
         member_known = replace(known, ports=frozenset(built.ports))
         lint_command(own.command or (), at=place.child("command"), known=member_known, binaries=binaries)
     for name, value in (text.compose.variables or {}).items():
         lint_template(value, at=at.child("compose", "variables", name), known=replace(known, member=(), ports=frozenset()))
     _lint_non_members(text, description, at)
+    for number, client in enumerate(text.clients or ()):
+        _lint_setup_client(client, description, at.child("clients", number))
     if text.compose.project:
-        _lint_running_project(text, description, at)
+        _lint_running_project(text, entries, at)
+
+
+def _lint_replica_names(entries: EnvironmentDescription, description: EnvironmentDescription, at: Location) -> None:
+    """Report the problems that appear only when all replicas are counted."""
+    listed, names = (Counter(member.name for member in one.members) for one in (entries, description))
+    if repeated := [name for name, count in names.items() if count > 1 >= max(listed.values())]:
+        at.child("members").report("MC110", f"two members are called {repeated[0]!r}", hint="list each replica once")
+    if names.total() > MAX_MEMBERS:
+        message = f"there are {names.total()} members; expected at most {MAX_MEMBERS}"
+        at.child("members").report("MC016", message, hint="use fewer replicas")
+
+
+def _lint_setup_client(client: ClientServiceText, description: EnvironmentDescription, at: Location) -> None:
+    """Report a client's keys that do not fit together, and unknown templates in its command."""
+    for key, fits, hint in (
+        ("command", client.once, "add `once: true`, or set the command in the Compose file"),
+        ("env", client.command, "add `command`, or set the variables in the Compose file"),
+        ("ready", not client.once, "remove it, because a client with `once` is ready when it has exited"),
+        ("metrics", not client.once, "remove it, because a client with `once` exits before the scenario starts"),
+    ):
+        if getattr(client, key) is not None and not fits:
+            at.child(key).report("MC122", f"the key {key!r} is not supported for this client", hint=hint, of_key=True)
+    known = replace(template_names_of(description), ports=frozenset(client.ports or ()))
+    lint_command(client.command or (), at=at.child("command"), known=known, binaries=frozenset())
+    for name, value in (client.env or {}).items():
+        lint_template(value, at=at.child("env", name), known=known)
 
 
 def _lint_non_members(text: ComposeText, description: EnvironmentDescription, at: Location) -> None:
@@ -97,9 +153,11 @@ def _lint_non_members(text: ComposeText, description: EnvironmentDescription, at
                 at.child(section, number),
                 replace(template_names_of(description), ports=frozenset(other.ports or ())),
             )
-            if other.name in names:
-                place.child("name").report("MC110", f"the service {other.name!r} is listed twice", hint="list it once")
-            names.add(other.name)
+            runs_command = isinstance(other, ClientServiceText) and other.command
+            claimed = {other.name} if runs_command else {other.name, other.service or other.name}
+            for name in sorted(claimed & names):
+                place.child("name").report("MC110", f"the service {name!r} is listed twice", hint="list it once")
+            names |= claimed
             if other.ports and not isinstance(other.ports, dict):
                 place.child("ports").report("MC122", "the ports of a service need numbers", hint="write ports: {client: 6379}")
             if other.metrics is not None:
@@ -113,7 +171,8 @@ def _lint_running_project(text: ComposeText, description: EnvironmentDescription
     """Report keys that would create or replace containers in a Compose project that is already running."""
     places: list[tuple[Location, object, tuple[str, ...]]] = [
         (at, text, ("command", "env", "binaries", "membership")),
-        (at.child("compose"), text.compose, ("profiles", "env_files", "variables")),
+        (at.child("compose"), text.compose, ("profiles", "env_files", "variables", "shared")),
+        *((at.child("clients", number), client, ("command",)) for number, client in enumerate(text.clients or ())),
         *((place, own, ("command", "env")) for place, own, _ in members_with_overrides(text, description, at)),
     ]
     for place, written, keys in places:

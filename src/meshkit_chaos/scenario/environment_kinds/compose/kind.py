@@ -33,11 +33,22 @@ class ComposeKind(EnvironmentKind):
     """The capabilities of a Docker Compose environment, which supports container actions and network faults."""
 
     outlives_boots = True
+    runs_workloads = True
     teardown_within = Duration(60 * 10**9)
 
     def deploys_system(self, description: EnvironmentDescription) -> bool:
         """Return whether the tool deploys the Compose project itself, instead of using one that is already running."""
         return not compose_settings_of(description).project
+
+    def extra_deploy_time(self, description: EnvironmentDescription) -> Duration:
+        """Return the time for copying data, starting the services, running each one-off client and becoming healthy."""
+        phases = 3 + sum(client.once for client in description.clients)
+        return compose_settings_of(description).within * phases if self.deploys_system(description) else Duration(0)
+
+    def extra_start_time(self, description: EnvironmentDescription) -> Duration:
+        """Return how long Docker's health check may take, if a member or dependency has no readiness check of its own."""
+        checks = (description.ready, *(dependency.ready for dependency in description.dependencies))
+        return compose_settings_of(description).within if None in checks else Duration(0)
 
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         """Return the actions (levers) that work on containers: process and network actions, and leave and
@@ -46,10 +57,10 @@ class ComposeKind(EnvironmentKind):
         return (*LIFECYCLE_LEVERS, *LINK_LEVERS, *(MEMBERSHIP_LEVERS if description.membership is not None else ()))
 
     def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
-        """Return the lasting changes (conditions) that faults can apply: CPU and memory limits, and any
-        user-defined actions.
+        """Return the lasting changes (conditions) that faults can apply: CPU and memory limits, signals to
+        single processes, and any user-defined actions.
         """
-        return ("limit-cpu", "limit-memory", *(("named-lever",) if description.named_levers else ()))
+        return ("limit-cpu", "limit-memory", "hit-process", *(("named-lever",) if description.named_levers else ()))
 
     def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         """Return True, because Docker shows when a member's process was replaced."""
@@ -72,10 +83,11 @@ class ComposeKind(EnvironmentKind):
         return "containers do not support this: define a custom action (`named_levers`), or use kind `process`"
 
     def find_rejections(self, scenario: Scenario, description: EnvironmentDescription) -> Iterator[PlanRejection]:
-        """Yield a reason why the scenario cannot run on Compose for each probe that is to be sent from a client.
-
-        Probes cannot run inside a container.
-        """
+        """Yield a reason why the scenario cannot run on Compose for each probe or workload with ``from``."""
+        for workload in scenario.workloads:
+            if workload.asked_from:
+                reason = f"the workload {workload.name} is sent from {workload.asked_from}, but cannot run inside a container"
+                yield PlanRejection(reason=reason, hint="remove `from`")
         for indicator in scenario.indicators:
             if indicator.probe is not None and indicator.probe.asked_from:
                 reason = (

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from msgspec import Struct
 
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.slo import Duration
 
 HELPER_IMAGE: Final = "meshkit-chaos-helper:1"
@@ -18,7 +19,9 @@ class ComposeSettings(Struct, frozen=True, kw_only=True):
     """The Compose project: ``files`` to deploy, relative to the environment file, or a running ``project``.
 
     ``ports`` holds the port numbers of dependencies and clients, by service and port name. Members' ports are in their own
-    descriptions.
+    descriptions. ``services`` holds the Compose service of each dependency or client that has another name, and for a one-off
+    client with a command, the container that runs the command. ``shared`` lists the paths and volumes that a run must not copy.
+    ``fixed_stop_timeout`` is true if the file sets ``stop_within``, which then overrides ``stop_grace_period``.
     """
 
     files: tuple[str, ...] = ()
@@ -29,3 +32,11 @@ class ComposeSettings(Struct, frozen=True, kw_only=True):
     within: Duration = Duration(60 * 10**9)
     helper_image: str = HELPER_IMAGE
     ports: dict[str, dict[str, int]] = {}
+    services: dict[str, str] = {}
+    shared: tuple[str, ...] = ()
+    fixed_stop_timeout: bool = False
+
+    def to_recorded_data(self) -> dict[str, Any]:
+        """Return the settings as plain data. Newer keys are omitted unless set, so that older runs stay comparable."""
+        newer = {"services", "shared", "fixed_stop_timeout"}
+        return {key: value for key, value in to_plain_data(self).items() if value or key not in newer}

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.scenario.environment_kinds.compose.settings import DEFAULT_STOP_TIMEOUT, ComposeSettings
+from meshkit_chaos.scenario.environment_kinds.compose.settings import ComposeSettings
 from meshkit_chaos.scenario.yaml_schema.binaries import BinaryText
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentList
 from meshkit_chaos.scenario.yaml_schema.member_drain_request import DrainText
@@ -15,7 +15,7 @@ from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import (
     MAX_MEMBERS,
     CountedMembers,
     EnvironmentText,
-    ListedMember,
+    MemberText,
 )
 from meshkit_chaos.scenario.yaml_schema.shared_process_keys import Ports, ReadyText
 from meshkit_chaos.yaml_loading.field_types import (
@@ -60,6 +60,12 @@ class ComposeProjectText(StrictModel):
     within: PositiveDuration | None = optional_key(
         "How long services may take to start, and then again to become healthy.", ComposeSettings.within
     )
+    shared: list[Line] | None = optional_key(
+        "The mounted paths and external volumes that runs may write to. Paths are relative to this file. Runs use a copy of "
+        "all others.",
+        as_list_field(ComposeSettings.shared),
+        examples=[["./coverage"]],
+    )
     helper_image: Line | None = optional_key(
         "The image that injects network faults. It must have `sh`, `sleep`, `nft` and `tc`. The default image is built on "
         "first use.",
@@ -82,6 +88,27 @@ class ReplicatedMembers(StrictModel):
     replicas: Annotated[int, Field(ge=1, le=MAX_MEMBERS)] = required_key(
         "The number of replicas. This overrides the Compose file.", examples=[3]
     )
+    command: ArgumentList | None = optional_key("The command of these members, instead of the common one.")
+    env: dict[VariableName, Text] | None = optional_key(
+        "Environment variables for these members, in addition to the common ones."
+    )
+    ports: Ports | None = optional_key("The ports of these members, instead of the common ones.")
+
+
+def _entry_union_tag(value: Any) -> str | None:
+    """Return the pydantic union tag for one entry of a list of members, or None if it has no valid form."""
+    if isinstance(value, dict):
+        return TAG_PREFIX + ("replicated" if "service" in value or "replicas" in value else "member")
+    return TAG_PREFIX + "name" if isinstance(value, str) else None
+
+
+_ENTRY_ERROR = "a member is a name, a mapping with the key name, or a mapping with service and replicas"
+_ListEntry = Annotated[
+    Annotated[Identifier, Tag(TAG_PREFIX + "name")]
+    | Annotated[MemberText, Tag(TAG_PREFIX + "member")]
+    | Annotated[ReplicatedMembers, Tag(TAG_PREFIX + "replicated")],
+    Discriminator(_entry_union_tag, custom_error_type="union", custom_error_message=_ENTRY_ERROR),
+]
 
 
 def _members_union_tag(value: Any) -> str | None:
@@ -95,7 +122,7 @@ _MEMBERS_ERROR = "members are a mapping with service and replicas, or a list of 
 ServiceMembers = Annotated[
     Annotated[ReplicatedMembers, Tag(TAG_PREFIX + "replicated")]
     | Annotated[CountedMembers, Tag(TAG_PREFIX + "counted")]
-    | Annotated[list[ListedMember], Field(min_length=1, max_length=MAX_MEMBERS), Tag(TAG_PREFIX + "listed")],
+    | Annotated[list[_ListEntry], Field(min_length=1, max_length=MAX_MEMBERS), Tag(TAG_PREFIX + "listed")],
     Discriminator(_members_union_tag, custom_error_type="union", custom_error_message=_MEMBERS_ERROR),
 ]
 
@@ -103,10 +130,23 @@ ServiceMembers = Annotated[
 class OtherServiceText(StrictModel):
     """A Compose service that is monitored, but is not a member."""
 
-    name: Identifier = required_key("The name of the Compose service.", examples=["store"])
+    name: Identifier = required_key("The name by which scenarios refer to the service.", examples=["store"])
+    service: Identifier | None = optional_key("The name of the Compose service, if it differs from `name`.", examples=["etcd1"])
     ports: Ports | None = optional_key("The service's ports inside the container.", examples=[{"client": 6379}])
     metrics: Line | None = optional_key("The URL of the service's metrics. May contain templates.")
     ready: ReadyText | None = optional_key("The service's readiness check. By default, Docker's health status is used.")
+
+
+class ClientServiceText(OtherServiceText):
+    """A Compose service that uses the members, or a command that sets them up."""
+
+    once: bool | None = optional_key(
+        "Whether the client runs once, and must exit with code 0 before the scenario starts.", default=False
+    )
+    command: ArgumentList | None = optional_key(
+        "With `once`: a command to run in the container of `service`, or else of the first member. May contain templates."
+    )
+    env: dict[VariableName, Text] | None = optional_key("Environment variables for `command`. May contain templates.")
 
 
 class ComposeText(EnvironmentText):
@@ -114,7 +154,8 @@ class ComposeText(EnvironmentText):
 
     compose: ComposeProjectText = required_key("The Compose project.", examples=[{"files": ["compose.yaml"]}])
     members: ServiceMembers = required_key(  # type: ignore[assignment]  # also accepts replicas
-        "The services that are members, or the replicas of one service.", examples=[{"service": "node", "replicas": 3}]
+        "The services that are members. Give a replicated service as `{service, replicas}`, alone or in the list.",
+        examples=[{"service": "node", "replicas": 3}],
     )
     command: ArgumentList | None = optional_key(
         "The entry point and arguments of a member, instead of its service's. If you give only a program, the service's "
@@ -127,11 +168,11 @@ class ComposeText(EnvironmentText):
     dependencies: Annotated[list[OtherServiceText], Field(max_length=_MAX_SERVICES)] | None = optional_key(
         "Services that the members depend on. Faults can target them.", examples=[[{"name": "store"}]]
     )
-    clients: Annotated[list[OtherServiceText], Field(max_length=_MAX_SERVICES)] | None = optional_key(
+    clients: Annotated[list[ClientServiceText], Field(max_length=_MAX_SERVICES)] | None = optional_key(
         "Services that send requests to the members during a run.", examples=[[{"name": "load"}]]
     )
     stop_within: PositiveDuration | None = optional_key(
-        "How long a member may take to exit after its stop signal.", default=DEFAULT_STOP_TIMEOUT
+        "How long a member may take to exit after its stop signal. The default is its service's `stop_grace_period`, or 10s."
     )
     drain: DrainText | None = optional_key(
         "The request that drains a member before it is stopped by a fault with `drain: first`."

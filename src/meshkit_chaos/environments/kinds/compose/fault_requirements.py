@@ -1,17 +1,18 @@
-"""What network faults require of the Docker Engine: the helper image, and a kernel with nftables, htb and netem."""
+"""What faults require of the Docker Engine: the helper image, and a kernel with nftables, htb and netem."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+import sys
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.environments.external_tool_runner import capture_output
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
-from meshkit_chaos.environments.kinds.compose.network_helper_containers import HELPER_BUILD_CONTEXT
+from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_BUILD_CONTEXT
 from meshkit_chaos.environments.kinds.compose.project_command_runner import IMAGE_TIMEOUT_S
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.faults import CATALOGUE, LeverName
 from meshkit_chaos.plan import InjectNode, Plan
 from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 
@@ -39,6 +40,18 @@ def list_network_faults(plan: Plan) -> list[str]:
     return [fault for fault in faults if "shape" in CATALOGUE[fault].pulls]
 
 
+def uses_action(plan: Plan, action: LeverName) -> bool:
+    """Return whether a fault of the plan needs an action (lever) for its injection or its revert."""
+    steps = (node.step for node in plan.nodes if isinstance(node, InjectNode))
+    return any(action in CATALOGUE[step.fault].given(step.parameters).levers for step in steps)
+
+
+def affects_everyone(plan: Plan) -> bool:
+    """Return whether a network fault of the plan also affects the services that the environment file does not list."""
+    steps = (node.step for node in plan.nodes if isinstance(node, InjectNode))
+    return any(CATALOGUE[step.fault].completed(step.parameters).get("links") == "everyone" for step in steps)
+
+
 def describe_unsupported_faults(plan: Plan, missing: Mapping[str, str]) -> Iterator[str]:
     """Yield a reason for each network fault of the plan that needs a ``missing`` kernel feature.
 
@@ -49,7 +62,25 @@ def describe_unsupported_faults(plan: Plan, missing: Mapping[str, str]) -> Itera
             yield f"the fault {fault} needs {feature} in the kernel of the Docker Engine, and {missing[feature]}"
 
 
-async def ensure_helper_image(engine: DockerEngine, image: str, report: Callable[[str], None]) -> None:
+def print_progress(line: str) -> None:
+    sys.stderr.write(f"{line} …\n")
+
+
+async def prepare_helper_image(engine: DockerEngine, image: str, plan: Plan, *, persistent: bool) -> None:
+    """Get the helper image if the plan signals single processes. Raises EnvironmentProblem.
+
+    In a ``persistent`` environment, restarted members may need the image to get their addresses back, but can run without it.
+    """
+    if uses_action(plan, "hit-process"):
+        await ensure_helper_image(engine, image)
+    elif persistent and uses_action(plan, "start"):
+        try:
+            await ensure_helper_image(engine, image)
+        except EnvironmentProblem as error:
+            sys.stderr.write(f"warning: restarted members may get other addresses, because {error.with_hint}\n")
+
+
+async def ensure_helper_image(engine: DockerEngine, image: str) -> None:
     """Make sure that Docker has the image of the helper container that injects network faults.
 
     The default image is built, and a custom image is pulled. Raises EnvironmentProblem.
@@ -61,7 +92,7 @@ async def ensure_helper_image(engine: DockerEngine, image: str, report: Callable
         if image == HELPER_IMAGE
         else ("pulling", ("pull", "--", image))
     )
-    report(f"{action} {image}, which injects network faults")
+    print_progress(f"{action} {image}, the image of the helper containers")
     try:
         await capture_output(
             ("docker", *args), what=f"{action} {image}", env=build_docker_env(engine.variables), within_s=IMAGE_TIMEOUT_S

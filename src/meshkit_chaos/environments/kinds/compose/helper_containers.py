@@ -1,7 +1,7 @@
-"""Helper containers that run ``nft`` and ``tc`` in a member's network namespace, with only ``NET_ADMIN``.
+"""Helper containers, which join one namespace of a member and have only the capability that their job needs.
 
-A helper keeps running and reads requests from stdin. That takes milliseconds, whereas starting a container takes hundreds. When
-a helper expires or is stopped, it removes its rules, and the Engine removes the helper.
+A helper keeps running and reads requests from stdin. That takes milliseconds, whereas starting a container takes hundreds. The
+Engine removes a helper when it exits.
 """
 
 from __future__ import annotations
@@ -11,51 +11,75 @@ import hashlib
 import re
 import uuid
 from collections.abc import Collection
+from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, strip_frame_headers
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.engine_client import strip_frame_headers
 from meshkit_chaos.errors import EnvironmentProblem
 
 HELPER_LABEL: Final = "meshkit-chaos.helper-of"
 HELPER_BUILD_CONTEXT: Final = Path(__file__).with_name("helper_image")
-_SCRIPT: Final = Path(__file__).with_name("helper.sh")
 _TIMEOUT_S: Final = 20
 
 
-def helper_name(member: Container) -> str:
-    """Return the name of the helper container that injects network faults into a member's container.
-
-    The name changes when the member restarts, because its new network namespace needs a new helper.
-    """
-    return f"meshkit-chaos-helper-{hashlib.sha256(member.identity.encode()).hexdigest()[:16]}"
+class HelperCommandFailed(EnvironmentProblem):
+    """A helper container ran a command, which failed."""
 
 
-class LinkHelpers:
-    """The helper containers that inject network faults in one project. Every method raises EnvironmentProblem."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HelperJob:
+    """One kind of helper container: the prefix of its names, its shell script and its capabilities."""
 
-    def __init__(self, engine: DockerEngine, project: str, image: str) -> None:
-        self._engine, self._project, self._image = engine, project, image
+    prefix: str
+    script: str
+    capabilities: tuple[str, ...] = ()
+
+
+def _read_script(name: str) -> str:
+    return Path(__file__).with_name(name).read_text(encoding="utf-8")
+
+
+NETWORK_RULES: Final = HelperJob(
+    prefix="meshkit-chaos-helper-", script=_read_script("network_helper.sh"), capabilities=("NET_ADMIN",)
+)
+PROCESS_SIGNALS: Final = HelperJob(
+    prefix="meshkit-chaos-signals-", script=_read_script("process_helper.sh"), capabilities=("KILL",)
+)
+ADDRESS_PLACEHOLDER: Final = HelperJob(prefix="meshkit-chaos-placeholder-", script="sleep 60")
+
+
+class HelperContainers:
+    """The helper containers that have one job in one project. Every method raises EnvironmentProblem."""
+
+    def __init__(self, containers: ProjectContainers, image: str, job: HelperJob) -> None:
+        self._engine, self._project, self._image, self._job = containers.engine, containers.project, image, job
+
+    def name_for(self, member: Container) -> str:
+        """Return the name of a container's helper. It changes with a restart, because new namespaces need a new helper."""
+        return self._job.prefix + hashlib.sha256(member.identity.encode()).hexdigest()[:16]
 
     async def listed(self) -> dict[str, bool]:
-        """Return whether each of the project's helper containers is running, by container name."""
+        """Return whether each of these helper containers is running, by container name."""
         found = await self._engine.list_by_label("containers", f"{HELPER_LABEL}={self._project}")
-        return {one["Names"][0].lstrip("/"): one["State"] == "running" for one in found if one["Names"]}
+        running = {one["Names"][0].lstrip("/"): one["State"] == "running" for one in found if one["Names"]}
+        return {name: runs for name, runs in running.items() if name.startswith(self._job.prefix)}
 
-    async def start(self, name: str, *, network: str, lifetime_s: int) -> None:
-        """Start a helper container, replacing any earlier one of that name. ``network`` is as in ``docker run``."""
+    async def start(self, name: str, *arguments: str, network: str = "none", pid: str = "") -> None:
+        """Start a helper container, replacing any of that name. ``network`` and ``pid`` are as in ``docker run``."""
         body = {
             "Image": self._image,
-            "Entrypoint": ["sh", "-c", _SCRIPT.read_text(encoding="utf-8"), "helper", str(lifetime_s)],
+            "Entrypoint": ["sh", "-c", self._job.script, "helper", *arguments],
             "User": "0",
             "OpenStdin": True,
             "Labels": {HELPER_LABEL: self._project},
             "HostConfig": {
                 "NetworkMode": network,
+                "PidMode": pid,
                 "CapDrop": ["ALL"],
-                "CapAdd": ["NET_ADMIN"],
+                "CapAdd": self._job.capabilities,
                 "SecurityOpt": ["no-new-privileges"],
                 "ReadonlyRootfs": True,
                 "AutoRemove": True,
@@ -89,9 +113,9 @@ class LinkHelpers:
         if matched[2] != "0":
             lines = matched[1].splitlines() or ["nothing"]
             reason = next((line for line in lines if "Error" in line), lines[-1])  # nft goes on to quote all its input
-            raise EnvironmentProblem(f"the helper container ({self._image}) reported: {reason[:200]}")
+            raise HelperCommandFailed(f"the helper container ({self._image}) reported: {reason[:200]}")
         return matched[1]
 
     async def remove(self, *, keep: Collection[str] = ()) -> None:
-        """Immediately remove all network fault helper containers except ``keep``. Rules that they installed stay in place."""
+        """Immediately remove all these helper containers except ``keep``. Rules that they installed stay in place."""
         await asyncio.gather(*(self._engine.remove_container(name) for name in await self.listed() if name not in keep))

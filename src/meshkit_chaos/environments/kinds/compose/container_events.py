@@ -1,0 +1,101 @@
+"""Counts the exits, restarts and out-of-memory kills of a project's containers during a run.
+
+The events are read as they occur, because the Engine keeps only its last 256, and health checks quickly displace those.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.logs import fetch_engine_time
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.run_journal.events import ProblemNoted
+from meshkit_chaos.text_formatting import format_count
+
+_RECONNECT_S: Final = 0.5
+
+
+@dataclass(slots=True)
+class _Incidents:
+    exit_codes: list[str] = field(default_factory=list)
+    restarts: int = 0
+    early_restarts: int = 0
+    oom_kills: int = 0
+    signalled: bool = False
+
+    def describe(self) -> str:
+        codes = ", ".join(dict.fromkeys(self.exit_codes))
+        counts = (
+            ("was restarted {} during the deployment", self.early_restarts),
+            ("ran out of memory (OOM kill) {}", self.oom_kills),
+            (f"exited {{}} with code {codes}", len(self.exit_codes)),
+            ("was restarted {}", self.restarts),
+        )
+        return " and ".join(
+            text.format("once" if count == 1 else format_count(count, "time")) for text, count in counts if count
+        )
+
+
+class IncidentWatcher:
+    """Watches all containers of a project. An exit that follows a fault's signal is no incident."""
+
+    def __init__(self, containers: ProjectContainers) -> None:
+        self._containers = containers
+        self._incidents: defaultdict[str, _Incidents] = defaultdict(_Incidents)
+        self._names: dict[str, str] = {}
+        self._expected: set[str] = set()
+        self._since = ""
+
+    def expect_exit(self, member: str) -> None:
+        """Note that a fault causes a member's next exit."""
+        self._expected.add(member)
+
+    async def note_deployment(self) -> None:
+        """Count the restarts so far. Later events are counted even if they occur before ``watch`` is called."""
+        self._since = await fetch_engine_time(self._containers.engine)
+        for name, container in (await self._containers.all()).items():
+            self._incidents[name].early_restarts = container.facts["RestartCount"]
+            self._incidents[name].oom_kills = int(container.facts["State"]["OOMKilled"])
+
+    async def watch(self) -> None:
+        """Count events until cancelled, and reconnect after an outage of the Engine."""
+        engine, label = self._containers.engine, f"{PROJECT_LABEL}={self._containers.project}"
+        filters = json.dumps({"type": ["container"], "label": [label], "event": ["die", "oom", "start"]})
+        while True:
+            with contextlib.suppress(EnvironmentProblem, ValueError):
+                self._since = self._since or await fetch_engine_time(engine)
+                async with engine.stream("GET", "/events", since=self._since, filters=filters) as response:
+                    async for line in response.aiter_lines():
+                        await self._count(json.loads(line))
+            await asyncio.sleep(_RECONNECT_S)
+
+    async def _count(self, event: Mapping[str, Any]) -> None:
+        container, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
+        if container not in self._names:
+            self._names |= {one.id: name for name, one in (await self._containers.listed()).items()}
+        name = self._names.get(container, attributes["name"])
+        incidents = self._incidents[name]
+        match event["Action"]:
+            case "oom":
+                incidents.oom_kills += 1
+            case "die":
+                incidents.signalled = name in self._expected
+                self._expected.discard(name)
+                incidents.exit_codes += [] if incidents.signalled else [attributes.get("exitCode", "unknown")]
+            case _:
+                incidents.restarts += not incidents.signalled
+                incidents.signalled = False
+        self._since = "{}.{:09}".format(*divmod(event["timeNano"] + 1, 10**9))
+
+    def take(self) -> list[ProblemNoted]:
+        """Return one event for each container that had incidents since the last call."""
+        described = {name: one.describe() for name, one in sorted(self._incidents.items())}
+        self._incidents.clear()
+        return [ProblemNoted(where=f"service {name}", message=f"it {text}") for name, text in described.items() if text]

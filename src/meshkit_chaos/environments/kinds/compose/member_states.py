@@ -1,0 +1,76 @@
+"""Builds the observed state of members from their containers, which a run compares before and after its faults."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from meshkit_chaos.environments.kinds.compose.address_retention import addresses_by_network
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
+from meshkit_chaos.faults import MemberState
+from meshkit_chaos.run_journal.events import MemberUp
+
+_UPDATABLE_SETTINGS: Final = ("BlkioWeight", "CpuShares", "CpusetCpus", "CpusetMems", "MemoryReservation", "PidsLimit")
+"""What ``docker update`` can change, apart from the restart policy and the limits that faults set."""
+
+
+def build_member_state(environment: EnvironmentState, spec: MemberSpec, container: Container | None) -> MemberState:
+    """Build a member's state from its container, without its active faults.
+
+    The binary digest is the image's digest, unless the container runs a binary that the environment mounted.
+    """
+    if container is None or not container.up:
+        return MemberState(up=False, paused=False)
+    mounted = container.facts["Config"]["Entrypoint"] == [f"{BINARY_MOUNT_DIR}/{spec.binary}"]
+    binary = environment.binaries.get(spec.binary) if mounted else None
+    return MemberState(
+        up=True,
+        paused=container.paused,
+        identity=container.identity,
+        binary_digest=binary.digest if binary is not None else container.facts["Image"].removeprefix("sha256:"),
+        configuration_digest=container.configuration_digest(without=spec.joining),
+    )
+
+
+def describe_member(environment: EnvironmentState, spec: MemberSpec, container: Container | None) -> MemberUp:
+    """Build the record of a deployed member, with its binary, digests and metrics URL."""
+    state = build_member_state(environment, spec, container)
+    return MemberUp(
+        name=spec.name,
+        pid=0,
+        binary=spec.binary or (str(container.facts["Config"]["Image"]) if container else ""),
+        binary_digest=state.binary_digest,
+        configuration_digest=state.configuration_digest,
+        metrics=spec.metrics,
+        executable=environment.binaries.get(spec.binary),
+        dependency=spec.dependency,
+    )
+
+
+def describe_settings(name: str, container: Container, *, stopping: bool) -> dict[str, str]:
+    """Return what a fault or a custom action can change about a running container in the Engine."""
+    config, policy = container.facts["HostConfig"], container.facts["HostConfig"]["RestartPolicy"]
+    restart = f"{policy['Name'] or 'no'}:{policy['MaximumRetryCount']}".removesuffix(":0")
+    settings = {
+        f"the container of {name}": "shutting down" if stopping else "running",
+        f"the restart policy of {name}": repr(restart),
+        f"the list of networks of {name}": ", ".join(sorted(container.networks)) or "empty",
+        **{f"{key} of {name}": str(config.get(key) or "unset") for key in _UPDATABLE_SETTINGS},
+    }
+    for network, addresses in addresses_by_network(container).items():
+        automatic = {container.id[:12], container.facts["Config"]["Hostname"]}
+        aliases = {container.name, *(container.networks[network].get("Aliases") or ())} - automatic
+        settings[f"the address of {name} in {network}"] = " and ".join(addresses)
+        settings[f"the list of host names of {name} in {network}"] = ", ".join(sorted(aliases))
+    return settings if container.up else {}
+
+
+def describe_unlisted_services(containers: Mapping[str, Container]) -> dict[str, str]:
+    """Return the state of the services that are no members and that run, or that Docker is about to restart."""
+    return {
+        f"the service {name}": "paused" if container.paused else "running"
+        for name, container in containers.items()
+        if container.exit_status is None
+    }

@@ -1,0 +1,157 @@
+"""Finds conflicts between a run's project and what already exists on the Engine: host names, ports and subnets.
+
+A typical case is the team's own project from the same Compose file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import ipaddress
+import re
+import socket
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from meshkit_chaos.environments.command_allowlist import CommandUse
+from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, Container
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeModel, external_names, replica_count
+from meshkit_chaos.errors import EnvironmentProblem
+
+_BRIDGE_NAME: Final = "com.docker.network.bridge.name"
+
+
+async def list_running_containers(engine: DockerEngine) -> list[Container]:
+    listed = await engine.get("/containers/json")
+    found = await asyncio.gather(*(engine.get(f"/containers/{entry['Id']}/json") for entry in listed))
+    return [Container(facts) for facts in found if facts is not None]
+
+
+def find_host_name_conflicts(model: ComposeModel, running: Sequence[Container]) -> Iterator[EnvironmentProblem]:
+    """Yield a problem if a running container already uses a service's host name in an external network.
+
+    Docker would resolve the name to either container. The run's container would then get the other's clients, and the other
+    container would hide the faults.
+    """
+    for key, network in external_names(model, "networks").items():
+        joined = (
+            service["networks"][key] or {} for service in model["services"].values() if key in service.get("networks", {})
+        )
+        names = {alias for settings in joined for alias in settings.get("aliases", ())}
+        for other in (container for container in running if network in container.networks):
+            if conflicts := names & {other.name, *(other.networks[network].get("Aliases") or ())}:
+                yield EnvironmentProblem(
+                    f"the container {other.name} already uses the host name {min(conflicts)} in the external network "
+                    f"{network}, and this environment needs the same name",
+                    hint="stop that container, or give the environment its own network by adding a compose file with "
+                    f"`networks: {{{key}: {{external: false}}}}`",
+                )
+                break
+
+
+def find_port_conflicts(
+    needed: Mapping[int, str], running: Sequence[Container], *, local: bool
+) -> Iterator[EnvironmentProblem]:
+    """Yield a problem if a host port that a run needs is in use. ``needed`` has the reason for each port."""
+    owners = {
+        int(binding["HostPort"]): container
+        for container in running
+        for bindings in (container.facts["NetworkSettings"]["Ports"] or {}).values()
+        for binding in bindings or ()
+    }
+    for port, reason in sorted(needed.items()):
+        if (owner := owners.get(port)) is not None or (local and _is_listening(port)):
+            user, alternative = (f"the container {owner.name}", _test_in_place(owner.labels)) if owner else ("a program", "")
+            yield EnvironmentProblem(
+                f"{reason}, so a run needs port {port} of the host, but {user} "
+                "is using that port and would get the run's traffic",
+                hint=f"stop it, or add a compose file in which services reach each other only by name{alternative}",
+            )
+            return
+
+
+def _is_listening(port: int) -> bool:
+    with socket.socket() as trial:
+        trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            trial.bind(("", port))
+        except OSError as error:
+            return error.errno == errno.EADDRINUSE
+    return False
+
+
+def _test_in_place(labels: Mapping[str, str]) -> str:
+    return (
+        f"; to test that stack itself, use `compose: {{project: {labels[PROJECT_LABEL]}}}`" if PROJECT_LABEL in labels else ""
+    )
+
+
+def find_network_conflicts(model: ComposeModel, existing: Sequence[Mapping[str, Any]]) -> Iterator[EnvironmentProblem]:
+    """Yield a problem for each external network that is missing, and each fixed subnet or bridge name that is taken."""
+    for key, network in (model.get("networks") or {}).items():
+        if network.get("external"):
+            if not any(network["name"] in (other["Name"], other["Id"]) for other in existing):
+                message = f"the external network {network['name']} does not exist"
+                yield EnvironmentProblem(message, hint=f"run `docker network create {network['name']}`")
+            continue
+        subnets = [pool["subnet"] for pool in (network.get("ipam") or {}).get("config") or () if "subnet" in pool]
+        bridge = (network.get("driver_opts") or {}).get(_BRIDGE_NAME)
+        for other in existing:
+            pools = other["IPAM"]["Config"] or ()
+            taken = [f"subnet {subnet}" for subnet in subnets if any(_overlap(subnet, pool["Subnet"]) for pool in pools)]
+            taken += [f"bridge name {bridge}"] if bridge and bridge == (other["Options"] or {}).get(_BRIDGE_NAME) else []
+            if taken:
+                yield EnvironmentProblem(
+                    f"the network {key} has the fixed {taken[0]}, which the Docker network {other['Name']} already uses",
+                    hint="remove that network with `docker compose down` (a stopped stack keeps its networks), or set another "
+                    f"value for runs through `compose.variables` or a further compose file"
+                    f"{_test_in_place(other['Labels'] or {})}",
+                )
+
+
+def _overlap(first: str, second: str) -> bool:
+    try:
+        return ipaddress.ip_network(first, strict=False).overlaps(ipaddress.ip_network(second, strict=False))
+    except ValueError:  # Docker reports an invalid subnet
+        return False
+
+
+def find_command_conflicts(
+    model: ComposeModel, commands: Iterable[CommandUse], *, renumbered: Collection[int]
+) -> Iterator[EnvironmentProblem]:
+    """Yield a problem for each command on this machine that would address the team's stack instead of the run's."""
+    names = {
+        service.get("container_name") or f"{model['name']}-{name}-{number}"
+        for name, service in model["services"].items()
+        for number in range(1, replica_count(service) + 1)
+    }
+    for use in commands:
+        text = " ".join(use.argv)
+        if "${member.container}" in text:
+            continue
+        if re.search(r"\bdocker\b", text):
+            found = sorted(names.intersection(re.split(r"[^\w.-]+", text))) or re.findall(
+                r"docker[ -]compose|\$\{member.name\}", text
+            )
+            hint = "use `docker` with ${member.container}"
+        else:
+            ports = re.findall(r"(?:localhost|127\.0\.0\.1)\W(?:\W*(?:p|port)\W*)?(\d+)", text)
+            ports += [] if ".host}" in text else re.findall(r" --?(?:p|port)[ =]?(\d+)", text)
+            found = [f"port {port} of this machine" for port in ports if int(port) in renumbered]
+            hint = "use ${member.host} and ${member.port.NAME}"
+        if found:
+            message = f"{use.where}: the command uses {found[0]}, which would address your own stack and not the run's copy"
+            yield EnvironmentProblem(message, hint=hint)
+
+
+def describe_outside_references(model: ComposeModel) -> Iterator[str]:
+    """Yield a warning for each network or container outside the project that the run's containers are attached to."""
+    for network in external_names(model, "networks").values():
+        yield f"the run's containers join the external network {network}, where they can reach other containers and be reached"
+    for name, service in model["services"].items():
+        for key in ("network_mode", "pid", "ipc", "volumes_from"):
+            values = service.get(key) or ()
+            for value in [values] if isinstance(values, str) else values:
+                if value.startswith("container:"):
+                    yield f"{name} may change a container outside the project, through `{key}: {value}`"

@@ -1,0 +1,150 @@
+"""Examines the user's Compose project and the Engine before a deployment, for both ``plan`` and ``run``. It changes nothing."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.command_allowlist import environment_commands, scenario_commands
+from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
+from meshkit_chaos.environments.kinds.compose.container_processes import describe_shared_processes
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.fault_requirements import list_network_faults, uses_action
+from meshkit_chaos.environments.kinds.compose.host_addresses import find_host_addresses
+from meshkit_chaos.environments.kinds.compose.host_port_references import find_used_host_ports, published_ports
+from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_of, specs_by_service
+from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
+    describe_outside_references,
+    find_command_conflicts,
+    find_host_name_conflicts,
+    find_network_conflicts,
+    find_port_conflicts,
+    list_running_containers,
+)
+from meshkit_chaos.environments.kinds.compose.network_faults import describe_shared_network
+from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
+from meshkit_chaos.environments.kinds.compose.project_isolation import (
+    ComposeModel,
+    ServiceOverrides,
+    base_images,
+    external_names,
+    isolate_project,
+    map_members_to_services,
+)
+from meshkit_chaos.environments.kinds.compose.shared_data import SharedPlace, contains, find_shared_places, outside_source
+from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
+from meshkit_chaos.slo import Duration
+
+_UNIT_NS: Final = {"h": 3600 * 10**9, "m": 60 * 10**9, "s": 10**9, "ms": 10**6}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Survey:
+    """What a run must do to leave the user's stack alone, and why it cannot.
+
+    ``warnings`` name what a run may change outside its project. ``notes`` name what it copies.
+    """
+
+    places: Sequence[SharedPlace] = ()
+    shared: tuple[str, ...] = ()
+    kept_ports: tuple[int, ...] = ()
+    problems: Sequence[EnvironmentProblem] = ()
+    warnings: Sequence[str] = ()
+    notes: Sequence[str] = ()
+
+
+async def survey_project(
+    engine: DockerEngine, state: EnvironmentState, project: ComposeProject, plans: Sequence[Plan]
+) -> Survey:
+    """Examine a project for these plans. Raises EnvironmentProblem."""
+    model, original = await project.load_models()
+    specs, local = specs_by_service(state), not (await locate_engine(engine)).remote
+    services = {name: model["services"][service] for name, service in map_members_to_services(model, specs).items()}
+    overrides = {name: ServiceOverrides(alias=spec.name, argv=spec.argv, env=spec.env) for name, spec in specs.items()}
+    isolated = isolate_project(model, project_name_of(state), overrides, original=original, kept_ports=published_ports(model))
+    running = await list_running_containers(engine)
+
+    used, published = find_used_host_ports(isolated, await find_host_addresses(engine)), published_ports(model)
+    needed = {port: reason for port, reason in used.items() if port in published}
+    for name, service in services.items():
+        if service.get("network_mode") == "host":
+            needed |= dict.fromkeys(ports_of(specs[name]).values(), f"{name} uses the host's network")
+
+    volumes = {name: await engine.get(f"/volumes/{name}") for name in external_names(model, "volumes").values()}
+    paths = {name: volume["Mountpoint"] for name, volume in volumes.items() if volume and local}
+    shared = _resolve_shared(state, model)
+    places = find_shared_places(model, shared=shared, volume_paths=paths)
+
+    scenarios = [plan.scenario for plan in plans]
+    commands = (*environment_commands(state.description, used_by=scenarios or None), *scenario_commands(scenarios))
+    problems = [
+        *(
+            EnvironmentProblem(f"the external volume {name} does not exist", hint=f"run `docker volume create {name}`")
+            for name, volume in volumes.items()
+            if volume is None
+        ),
+        *find_host_name_conflicts(isolated, running),
+        *find_port_conflicts(needed, running, local=local),
+        *find_network_conflicts(isolated, await engine.get("/networks")),
+        *find_command_conflicts(original, commands, renumbered=published - needed.keys()),
+        *_find_shared_namespaces({name: one for name, one in services.items() if not specs[name].once}, plans),
+    ]
+    warnings = [
+        *(place.describe(running) for place in places if place.why_not_copied),
+        *describe_outside_references(isolated),
+        *(f"{reason}, which is outside the project" for port, reason in used.items() if port not in needed),
+        *(
+            f"a run replaces the image {image}, because another Dockerfile needs that name"
+            for image in sorted(base_images(model))
+        ),
+    ]
+    if needed:
+        ports = ", ".join(map(str, sorted(needed)))
+        warnings.append(
+            f"{needed[min(needed)]}, so a run occupies the host's ports {ports}; do not start your own stack meanwhile"
+        )
+    return Survey(
+        places=places,
+        shared=shared,
+        kept_ports=tuple(needed),
+        problems=problems,
+        warnings=warnings,
+        notes=[place.describe(running) for place in places if not place.why_not_copied],
+    )
+
+
+def _resolve_shared(state: EnvironmentState, model: ComposeModel) -> tuple[str, ...]:
+    """Return the paths and volume names that ``compose.shared`` means. Raises EnvironmentProblem if one is not mounted."""
+    mounts = [mount for service in model["services"].values() for mount in service.get("volumes") or ()]
+    sources = {mount["source"]: source for mount in mounts if (source := outside_source(model, mount))}
+    sources |= {source: source for source in sources.values()}
+    resolved = []
+    for entry in compose_settings_of(state.description).shared:
+        resolved.append(sources.get(entry) or os.path.realpath(Path(state.description.path).parent / os.path.expanduser(entry)))  # noqa: PTH111  # never raises
+        if not any(contains(source, resolved[-1]) or contains(resolved[-1], source) for source in sources.values()):
+            hint = f"mounted from outside the project: {', '.join(sorted(set(sources.values()))) or 'nothing'}"
+            raise EnvironmentProblem(f"`compose.shared` lists {entry}, which no service mounts", hint=hint)
+    return tuple(resolved)
+
+
+def _find_shared_namespaces(services: dict[str, ComposeModel], plans: Sequence[Plan]) -> Iterator[EnvironmentProblem]:
+    """Yield a problem for each member whose shared network or processes rule out a planned fault."""
+    for name, service in services.items():
+        if (mode := service.get("network_mode", "bridge")) != "bridge" and any(map(list_network_faults, plans)):
+            yield EnvironmentProblem(describe_shared_network(name, mode))
+        if service.get("pid") and any(uses_action(plan, "hit-process") for plan in plans):
+            yield EnvironmentProblem(describe_shared_processes(name, service["pid"]))
+
+
+def grace_periods(model: ComposeModel) -> Iterator[Duration]:
+    """Yield each service's ``stop_grace_period``, which Compose prints in a form such as ``1m30.5s``."""
+    for service in model.get("services", {}).values():
+        parts = re.findall(r"([\d.]+)(ms|h|m|s)", service.get("stop_grace_period", ""))
+        yield Duration(round(sum(float(number) * _UNIT_NS[unit] for number, unit in parts)))

@@ -1,0 +1,133 @@
+"""Finds the places outside a project that its services can write to, and decides which of them a run copies."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeModel
+
+MAX_COPY_BYTES: Final = 2**30
+MAX_COPY_FILES: Final = 50_000
+_SYSTEM_TREES: Final = ("/proc", "/sys", "/dev", "/run", "/var/run", "/var/lib/docker", "/lib/modules", "/usr/lib/modules")
+_SYSTEM_FOLDERS: Final = frozenset({"/", "/etc", "/home", "/root", "/tmp", "/usr", "/var", "/var/lib", "/var/log"})  # noqa: S108
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SharedPlace:
+    """A path of the host or the name of a volume, and the services that can write to it.
+
+    ``why_not_copied`` is empty if a run uses a copy.
+    """
+
+    source: str
+    services: tuple[str, ...]
+    why_not_copied: str = ""
+
+    def describe(self, running: Sequence[Container]) -> str:
+        place = self.source if self.source.startswith("/") else f"the volume {self.source}"
+        if not self.why_not_copied:
+            return f"each run uses its own copy of {place}, which starts with the data that is there now"
+        users = ", ".join(
+            one.name for one in running if any(_overlaps(self.source, mount) for mount in one.facts["Mounts"] or ())
+        )
+        return (
+            f"{', '.join(self.services)} may write to {place}{f', which is in use by {users}' if users else ''}. "
+            f"It is not copied, because {self.why_not_copied}, so changes remain after the run and later scenarios see them"
+        )
+
+
+def contains(outer: str, inner: str) -> bool:
+    """Return whether ``inner`` is the same volume or path as ``outer``, or a path below it."""
+    return inner == outer or inner.startswith(f"{outer.rstrip('/')}/")
+
+
+def _overlaps(source: str, mount: Mapping[str, str]) -> bool:
+    return source == mount.get("Name") or bool(
+        mount["Source"] and (contains(source, mount["Source"]) or contains(mount["Source"], source))
+    )
+
+
+def outside_source(model: ComposeModel, mount: ComposeModel) -> str:
+    """Return the host path or the name of the external volume behind a mount, or "" if it is neither."""
+    source = mount.get("source", "")
+    if mount["type"] == "volume":
+        volume = (model.get("volumes") or {}).get(source, {})
+        if volume.get("external"):
+            return str(volume["name"])
+        options = volume.get("driver_opts") or {}
+        source = options.get("device", "") if {"bind", "rbind"} & set(options.get("o", "").split(",")) else ""
+    return os.path.realpath(source.replace("$$", "$")) if source.startswith("/") else ""
+
+
+def find_shared_places(model: ComposeModel, *, shared: Collection[str], volume_paths: Mapping[str, str]) -> list[SharedPlace]:
+    """Return every place outside the project that a service can write to. A path inside a copied one is not listed again.
+
+    ``shared`` holds the sources that the user does not want copied. ``volume_paths`` locates the external volumes' files.
+    """
+    writers: dict[str, list[str]] = {}
+    for name, service in model["services"].items():
+        for mount in service.get("volumes") or ():
+            source = outside_source(model, mount)
+            if source and (not mount.get("read_only") or source.endswith(".sock")):  # a read-only socket still takes requests
+                writers.setdefault(source, []).append(name)
+    places: list[SharedPlace] = []
+    for source, services in sorted(writers.items()):
+        if any(contains(one, source) for one in shared):
+            reason = "`compose.shared` lists it"
+        elif any(contains(one.source, source) and not one.why_not_copied for one in places):
+            continue
+        else:
+            reason = _why_not_copyable(source) if source.startswith("/") else _why_too_large(volume_paths.get(source, ""))
+        places.append(SharedPlace(source=source, services=tuple(dict.fromkeys(services)), why_not_copied=reason))
+    return [*places, *_find_other_storage(model)]
+
+
+def _find_other_storage(model: ComposeModel) -> Iterator[SharedPlace]:
+    """Yield the devices, and the volumes whose storage Docker does not manage, such as NFS."""
+    for name, service in model["services"].items():
+        for device in service.get("devices") or ():
+            source = device["source"] if isinstance(device, dict) else device.partition(":")[0]
+            yield SharedPlace(source=source, services=(name,), why_not_copied="it is a device")
+        for mount in service.get("volumes") or ():
+            volume = (model.get("volumes") or {}).get(mount.get("source"), {})
+            options = volume.get("driver_opts") or {}
+            foreign = volume.get("driver", "local") != "local" or (options.get("device") and options.get("type") != "tmpfs")
+            if foreign and not mount.get("read_only") and not outside_source(model, mount):
+                reason = f"its storage is {options.get('device') or volume['driver']}"
+                yield SharedPlace(source=mount["source"], services=(name,), why_not_copied=reason)
+
+
+def is_system_path(path: str) -> bool:
+    return path in _SYSTEM_FOLDERS or any(contains(tree, path) for tree in _SYSTEM_TREES)
+
+
+def _why_not_copyable(path: str) -> str:
+    if is_system_path(path):
+        return "it belongs to the host's operating system"
+    try:
+        mode = Path(path).stat().st_mode
+    except OSError:  # it does not exist yet, or only the Engine can read it
+        return ""
+    return _why_too_large(path) if stat.S_ISDIR(mode) or stat.S_ISREG(mode) else "it is a socket, pipe or device"
+
+
+def _why_too_large(path: str) -> str:
+    """Return which limit a file or directory exceeds, as far as this user can read it."""
+    size, pending = 0, [Path(path)] if path else []
+    for entry in pending:  # the list grows during iteration
+        try:
+            facts = entry.lstat()
+            pending += entry.iterdir() if stat.S_ISDIR(facts.st_mode) else ()
+        except OSError:
+            continue
+        if (size := size + facts.st_size) > MAX_COPY_BYTES:
+            return f"it has more than {MAX_COPY_BYTES // 2**30} GiB"
+        if len(pending) > MAX_COPY_FILES:
+            return f"it has more than {MAX_COPY_FILES:,} files"
+    return ""
