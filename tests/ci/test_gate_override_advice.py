@@ -121,3 +121,24 @@ def test_the_override_for_a_night_accepts_no_failure_of_the_build(team, gate, li
     assert (gate(build)["open"], run(["history", "import", "chaos-results"]), gate(build)["open"]) == (True, 0, False)
     merge_override(team, gate(build)["items"][0]["commands"][-1])
     assert gate(build)["open"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("within: 5s", "within: 7s"),
+        ("converge: one-leader, within: 5s", "converge: one-leader, within: 5s, informational: true"),
+    ],
+)
+@pytest.mark.parametrize("policy", ["runs: 2", "fresh: 1ms"])
+def test_every_rerun_uses_a_limit_that_was_relaxed_since_the_build(team, gate, old, new, policy):
+    """The build's own limit would fail it for good."""
+    team.slow_down()
+    build = team.push()
+    team.edit("chaos-scenarios.yaml", old, new)
+    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    {policy}')
+    team.push()
+    assert record(f"meshkit-chaos run --subject=commit={build} --subject=branch=main") == 0
+    commands = [command for item in gate(build)["items"] for command in item["commands"]]
+    assert commands
+    assert all(command.startswith("git restore") for command in commands)

@@ -128,7 +128,7 @@ def rerun_command(case: RequiredScenario, *extra: str, cluster: str = "", runs: 
         case.scenario in defined.in_build
         and not replaced
         and defined.commit not in case.subject.aliases
-        and not defined.stricter
+        and not (defined.stricter or defined.looser)
     ):
         own = structs.replace(defined, file=defined.in_build[case.scenario], own_environment="")
         return _format_run_command(replace(case, defined=own), extra, cluster, runs)

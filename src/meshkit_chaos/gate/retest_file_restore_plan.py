@@ -66,6 +66,7 @@ class RestorePlanner:
                 scenario,
                 environment_class=required.class_name if required else "",
                 built_environment=own,
+                looser=self._is_looser(scenario),
                 runs_commands=_runs_commands(scenario, required),
             )
             scenario = _with_build_facts(scenario, (own and self._environment(own, self._build)) or required)
@@ -162,6 +163,11 @@ class RestorePlanner:
         if self._outdated_scripts(defined, required, own.environment):
             return True
         return any(not easing.objective for easing in find_relaxations(defined.scenario, own.scenario))
+
+    def _is_looser(self, defined: DefinedScenario) -> bool:
+        """Return whether the required scenario is less strict in any way than the build's version."""
+        own = self._find_in_same_file(defined) or self._same_id.get(defined.scenario.id) or self._same_id.get(defined.was)
+        return own is not None and bool(find_relaxations(own.scenario, defined.scenario))
 
     def _find_build_environment(self, defined: DefinedScenario) -> str:
         """Return the path of the build's environment file for the system that a scenario tests. Empty if it has none."""

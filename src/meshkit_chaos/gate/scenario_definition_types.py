@@ -49,6 +49,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     changed_scripts: tuple[str, ...] = ()
     copies: tuple[tuple[str, str], ...] = ()
     """Restored files and their destinations, if ``own_environment`` is in another directory than ``environment``."""
+    looser: bool = False
+    """Whether the build's own version could fail where this one passes. That failure would block the build for good."""
     runs_commands: bool = False
     """Whether a run needs ``--allow-commands``."""
     builds: bool = False
