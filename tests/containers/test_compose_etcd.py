@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from lab_runs import Sandbox
 from private_docker_engine import PrivateEngine
-from small_compose_project import ROOT, deployed, write_project
+from small_compose_project import ROOT, deployed, running_project, write_project
 
 from meshkit_chaos.faults import Join, Leave
 from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
@@ -75,7 +75,7 @@ def test_metrics_come_from_the_projects_own_prometheus(corner: Sandbox, engine: 
 
 
 def test_member_leaves_and_rejoins_with_a_new_container(tmp_path: Path, engine: PrivateEngine) -> None:
-    """The member's container and volume are recreated, and both leaving and joining are idempotent."""
+    """The member's container and volume are recreated, but not the team's. Leaving and joining are idempotent."""
 
     async def work() -> None:
         async with deployed(tmp_path, MESH, COMPOSE) as mesh:
@@ -83,9 +83,12 @@ def test_member_leaves_and_rejoins_with_a_new_container(tmp_path: Path, engine: 
             for _ in range(2):
                 await mesh.pull(Leave("etcd-2"))
             assert diff_fingerprints(before, await mesh.observe()) == ("etcd-2 is down", "etcd-2 is not a member")
-            assert len(engine.docker("volume", "ls", "--quiet").split()) == 2
+            assert engine.docker("volume", "ls", "--quiet").count("chaos-") == 2
             for _ in range(2):
                 await mesh.pull(Join("etcd-2"))
             assert diff_fingerprints(before, await mesh.observe()) == ()
 
-    asyncio.run(work())
+    with running_project(tmp_path, MESH, COMPOSE):
+        team = engine.things(), engine.inspect("staging-etcd-2-1")["State"]
+        asyncio.run(work())
+        assert (engine.things(), engine.inspect("staging-etcd-2-1")["State"]) == team

@@ -147,6 +147,12 @@ def test_the_other_side_and_the_bridge_can_be_named() -> None:
             CATALOGUE["partition"].inject(make_aim("partition", "a", **given))
 
 
+@pytest.mark.parametrize("selection", [{"peers": "load"}, {"links": "clients"}])
+@pytest.mark.parametrize(("way", "links"), [("in", {("load", "a")}), ("both", {("load", "a"), ("a", "load")})])
+def test_incoming_packets_of_selected_peers_are_affected(selection: dict, way: str, links: set) -> None:
+    assert shaped_links("packet-loss", make_aim("packet-loss", "a", clients=("load",), way=way, **selection)) == links
+
+
 def test_port_block_applies_to_the_targets_own_port() -> None:
     """Traffic to and from the targets' port is dropped on all their links, but their own calls to others pass."""
     calls = CATALOGUE["port-blocked"].inject(make_aim("port-blocked", "a", "b", clients=("load",)))

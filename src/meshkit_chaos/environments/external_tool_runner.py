@@ -70,9 +70,10 @@ def _unset_variables_hint(stderr: bytes) -> str:
 def _summarise_stderr(stderr: bytes) -> str:
     """Return the last lines of a tool's stderr as one line.
 
-    If the final line repeats an earlier one, as with Compose, the other lines are only progress output and are dropped.
+    If the final line is Docker's error or repeats an earlier line, the other lines are only progress output and are dropped.
     """
     *before, last = [line.strip() for line in stderr.decode(errors="replace").splitlines() if line.strip()][
         -_MAX_ERROR_LINES:
     ] or [""]
-    return (last if any(line.endswith(f" {last}") for line in before) else "; ".join((*before, last)))[-_MAX_ERROR_LENGTH:]
+    is_complete = last.startswith("Error response from daemon") or any(line.endswith(f" {last}") for line in before)
+    return (last if is_complete else "; ".join((*before, last)))[-_MAX_ERROR_LENGTH:]

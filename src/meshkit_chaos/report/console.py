@@ -15,7 +15,12 @@ from typing import Final
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition, Verdict, VerdictName
 from meshkit_chaos.report.event_descriptions import describe_event, describe_targets
-from meshkit_chaos.report.scenario_row_key_facts import explain_scenario_verdict, find_key_measurement, find_scenario_hint
+from meshkit_chaos.report.scenario_row_key_facts import (
+    explain_scenario_verdict,
+    find_key_measurement,
+    find_scenario_hint,
+    list_noted_problems,
+)
 from meshkit_chaos.report.shared_labels_and_formats import (
     SIMULATED_NOTE,
     URGENCY,
@@ -133,6 +138,7 @@ def _build_row(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row
     label = VERDICT_LABELS[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
     reason, hint = one_line(explain_scenario_verdict(repetition, runs)), one_line(find_scenario_hint(repetition, runs))
     reason = "\n".join([reason, *_describe_other_objectives(runs, shown=reason, failed=repetition.verdict == "fail")])
+    reason += "".join(f"\nnote: {one_line(problem)}" for problem in list_noted_problems(runs))
     return repetition.verdict, label, one_line(repetition.scenario), measured, reason, hint
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict, Repetition, Verdict
-from meshkit_chaos.report.scenario_row_key_facts import explain_scenario_verdict, find_key_measurement
+from meshkit_chaos.report.scenario_row_key_facts import explain_scenario_verdict, find_key_measurement, list_noted_problems
 from meshkit_chaos.report.shared_labels_and_formats import (
     OUTCOME_LABELS,
     SIMULATED_NOTE,
@@ -55,6 +55,11 @@ def render_summary(
     ordered = sorted(invocation.scenarios, key=lambda repetition: (URGENCY[repetition.verdict], not repetition.flaky))
     rows = [_table_row(repetition, _runs_of(invocation, repetition)) for repetition in ordered]
     sections = [text for repetition in ordered if (text := _details_section(repetition, invocation=invocation, file=file))]
+    sections += (
+        f"Note on {markdown_code(truncate(one_line(repetition.scenario), 80))}: {_escape_cell(problem, _MAX_SENTENCE_LENGTH)}"
+        for repetition in ordered
+        for problem in list_noted_problems(_runs_of(invocation, repetition))
+    )
     remaining = budget - len(head) - len(_TABLE_HEAD) - _NOTE_RESERVE
     table = _take_fitting(rows, budget=remaining, gap=1)
     remaining -= sum(len(row) + 1 for row in table)

@@ -61,3 +61,9 @@ def find_scenario_hint(repetition: Repetition, runs: Iterable[Verdict]) -> str:
     if repetition.verdict == "pass":
         return next((finding.hint for run in runs for finding in run.findings if IDLE_WAIT_HINT in finding.hint), "")
     return next((hint for run in runs if run.verdict == repetition.verdict and (hint := find_run_hint(run))), "")
+
+
+def list_noted_problems(runs: Iterable[Verdict]) -> list[str]:
+    """Return the distinct problems that the runs noted without changing their verdicts, such as a service's restart."""
+    findings = (finding for run in runs for finding in run.findings)
+    return list(dict.fromkeys(one.sentence for one in findings if one.about == "outcome" and one.id.startswith("problem-")))

@@ -99,7 +99,7 @@ def with_copies(model: ComposeModel, copies: Sequence[DataCopy], *, shared: Sequ
             mounts[target] = _redirect(mount, source, copies, shared)
             for inner in (*(one.source for one in copies), *shared):
                 if source not in {"", "/", inner} and contains(source, inner) and os.path.exists(inner):  # noqa: PTH110  # never raises
-                    place = target.rstrip("/") + inner.removeprefix(source)
+                    place = target.rstrip("/") + inner.removeprefix(source).replace("$", "$$")
                     nested[place] = _redirect(_bind(mount, inner) | {"target": place}, inner, copies, shared)
         service["volumes"] = list((nested | mounts).values())
     return result

@@ -1,0 +1,149 @@
+"""Tests that a run's project works as under ``compose up``, and leaves the team's own stack alone."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from pathlib import Path
+
+import pytest
+from lab_runs import Sandbox
+from private_docker_engine import PrivateEngine
+from small_compose_project import (
+    deployed,
+    mesh_of,
+    running_project,
+    shell_service,
+    write_scenario,
+)
+
+from meshkit_chaos.run_journal import events as ev
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
+RECOVERS = "{recover: answers, within: 20s, settle: 1s}"
+WRITES = "for f in /data/log /kept/log /bound/log /settings /output/log; do hostname >>$f; done"
+MOUNTS = "volumes: ['./data:/data', 'kept:/kept', 'bound:/bound', './settings:/settings', './output:/output']"
+TRAFFIC = "while :; do wget -qO- staging-node-1:8080/hostname || echo lost; seq 30000 >/dev/null; sleep 0.1; done"
+STACK = f"""
+name: staging
+services:
+  node: {shell_service(f"{WRITES}; (while :; do busybox httpd -f -p 81; done) & true", MOUNTS, "scale: 2", "restart: always")}
+  front: {shell_service(f"sleep 1; {TRAFFIC}", "container_name: front", "ports: ['28080:8080']", "depends_on: [node]")}
+networks: {{default: {{name: team-net}}}}
+volumes:
+  kept: {{external: true}}
+  bound: {{driver: local, driver_opts: {{type: none, o: bind, device: ./bound}}}}
+"""
+STACK_MESH = (
+    mesh_of("[{service: node, replicas: 2}, front]").replace("yaml]", "yaml], shared: [./output]")
+    + """
+named_levers:
+  mark:
+    do: [docker, exec, "${member.container}", busybox, touch, /etc/mark]
+    undo: [docker, exec, "${member.container}", busybox, rm, /etc/mark]
+    check: {http: {url: "http://${member.host}:8080/mark"}}
+  touch:
+    do: [docker, exec, "${member.container}", busybox, touch, /etc/touched]
+    check: {http: {url: "http://${member.host}:8080/touched"}}
+"""
+)
+FAULTS = (
+    "partition, with: {links: everyone}", "packet-loss, with: {loss: 50%}", "bandwidth, with: {rate: 64kbit}", "udp-blocked",
+    "dns-failure", "port-blocked, with: {port: web}", "cpu-pressure, with: {share: 5%}", "memory-pressure, with: {more: 8mb}",
+    "pause", "pause, with: {arguments: '^busybox httpd -f'}", "kill", "stop", "lever, with: {name: mark}",
+)  # fmt: skip
+MOMENTARY_FAULTS = ("restart", "rolling-restart", "act, with: {name: touch}")
+
+
+@pytest.mark.timeout(1200)
+def test_every_fault_leaves_the_teams_stack_untouched(corner: Sandbox, engine: PrivateEngine) -> None:
+    """Faults that need netem use the same queues as ``bandwidth``. ``membership-surge`` is tested with etcd."""
+    folder, names = corner.folder, ("staging-node-1", "staging-node-2", "front")
+    (folder / "bound").mkdir()
+    (folder / "settings").touch()
+    engine.docker("volume", "create", "kept")
+
+    def snapshot() -> list:
+        facts = [engine.inspect(name) | {"Mounts": None, "ExecIDs": None} for name in (*names, "team-net")]
+        data = engine.shell(names[0], "cat /data/log /kept/log /bound/log /settings; ls /etc")
+        return [facts, data, engine.things(), engine.docker("images", "--quiet")]
+
+    with running_project(folder, STACK_MESH, STACK):
+        steps = [*(f"{fault}, hold: 1s" for fault in FAULTS), *MOMENTARY_FAULTS]
+        text = ", ".join(f"{{fault: {step}, target: {{names: [node-1]}}}}" for step in steps)
+        write_scenario(folder, text, "{recover: answers, within: 20s, settle: 1s, after: fault-1}")
+        plan = json.loads(corner.command("plan", "--format=json", within=180)[1])
+        assert (len(plan["notes"]), [f"{folder}/output" in warning for warning in plan["warnings"]]) == (4, [True])
+        before = snapshot()
+        run = corner.run("trial", "--allow-commands")
+        run.ended(within=900)
+        assert len(list(run.record().of(ev.FaultInjected))) == len(steps), run.said()
+        assert snapshot() == before
+        team_node = engine.inspect(names[0])["Config"]["Hostname"]
+        assert set(engine.docker("logs", "front").split()) == {team_node}
+        assert team_node not in (run.folder / "logs/front/front.log").read_text()
+        assert len(set((folder / "output/log").read_text().split())) == 4
+    engine.docker("volume", "rm", "kept")
+
+
+def test_copies_behave_like_the_originals(tmp_path: Path, engine: PrivateEngine) -> None:
+    """Owners, modes and links are kept, services see each other's writes, and nothing appears in the user's directory."""
+    data = tmp_path / "our $data"
+    (data / "inner").mkdir(parents=True)
+    (data / "inner/file").write_text("old\n")
+    (tmp_path / "link").symlink_to(data / "inner")
+    data.chmod(0o700)
+    for path in (data, data / "inner/file"):
+        os.chown(path, 999, 998)
+    a = shell_service("true", "volumes: ['./our $$data:/data', './absent:/new']")
+    b = shell_service("true", "volumes: ['./link:/inner:ro', '.:/all:ro', './our $$data/inner/file:/file', './absent:/new:ro']")
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh_of("[a, b]"), f"services: {{a: {a}, b: {b}}}"):
+            write = "echo new | tee /new/file >>/data/inner/file; stat -c %u:%g:%a /data /data/inner/file"
+            assert engine.shell(engine.container("a"), write).split() == ["999:998:700", "999:998:644"]
+            read = "cat /inner/file /all/our*/inner/file /file /new/file"
+            assert engine.shell(engine.container("b"), read).split() == [*["old", "new"] * 3, "new"]
+
+    asyncio.run(work())
+    assert ((data / "inner/file").read_text(), (tmp_path / "absent").exists()) == ("old\n", False)
+
+
+def test_names_ports_and_secrets_work_as_under_compose_up(tmp_path: Path, engine: PrivateEngine) -> None:
+    networks = "networks: {default: {}, front: {ipv4_address: 10.95.0.9}}"
+    a = shell_service(
+        "httpd -p 10.95.0.9:81 -h /etc", networks, "ports: ['28080:8080']", "secrets: [token]", "container_name: first"
+    )
+    compose = f"""
+name: shop
+services: {{a: {a}, Work_er: {shell_service("true", "scale: 2")}}}
+networks: {{front: {{ipam: {{config: [subnet: 10.95.0.0/24]}}}}}}
+secrets: {{token: {{environment: TOKEN}}}}
+"""
+    (tmp_path / "team.env").write_text("TOKEN=from-the-file\n")
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh_of("[a]").replace("yaml]", "yaml], env_files: [team.env]"), compose) as mesh:
+            lookups = "for n in shop-Work_er-1 shop-Work_er-2.shop_default first; do wget -qO- $n:8080/hostname; done"
+            assert engine.shell(engine.container("a"), lookups).split() == [
+                *map(engine.container, ("Work_er", "work-er-2", "a"))
+            ]
+            assert engine.shell(engine.container("a"), "cat /run/secrets/token") == "from-the-file"
+            for address in ("a:81", "localhost:28080", "first:8080"):
+                assert (await mesh.client().get(f"http://{address}/hostname")).text.strip() == engine.container("a")
+
+    asyncio.run(work())
+
+
+def test_plan_rejects_a_taken_subnet_and_a_taken_host_port(corner: Sandbox) -> None:
+    a = shell_service("true", "ports: ['28080:8080']", "environment: {PEER: '${HOST:?}:28080'}")
+    compose = f"services: {{a: {a}}}\nnetworks: {{default: {{ipam: {{config: [subnet: 10.96.0.0/24]}}}}}}"
+    (corner.folder / ".env").write_text("HOST=elsewhere\n")
+    mesh = mesh_of("[a]").replace("yaml]", "yaml], variables: {HOST: host.docker.internal, PATH: /nowhere}")
+    with running_project(corner.folder, mesh, compose):
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 1s}", RECOVERS)
+        code, printed, _ = corner.command("plan", "--format=json")
+        port, subnet = json.loads(printed)["cannot_run"]
+        assert (code, "staging-a-1 is using that port" in port, "staging_default already uses" in subnet) == (2, True, True)
+    assert corner.command("plan")[0] == 0

@@ -1,0 +1,129 @@
+"""Tests that a network fault holds for the whole project and through restarts, or else gives no pass."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+from lab_runs import Sandbox, wait_for
+from private_docker_engine import PrivateEngine, run_checked
+from small_compose_project import (
+    deployed,
+    mesh_of,
+    send_datagrams,
+    shape_link,
+    shell_service,
+    write_project,
+    write_scenario,
+)
+
+from meshkit_chaos.faults import Kill, LinkPolicy, Start, Unshape
+from meshkit_chaos.slo import Ratio
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
+PEER = '  peer: {probe: {http: {url: "http://${member.host}:8080/peer"}, every: 300ms, timeout: 2s, need: all}}'
+STAYS = "{stay: peer, during: hold, tolerate: 0s}"
+REACHED = shell_service("touch /etc/peer")
+
+
+def polling(address: str, *keys: str) -> str:
+    """Return a service that serves /peer while it reaches the address, and that also pings b directly."""
+    poll = f"timeout 2 wget -qO /dev/null {address}/hostname && touch /etc/peer || rm -f /etc/peer"
+    return shell_service(f"ping b >/dev/null & while :; do {poll}; sleep 0.2; done", "depends_on: [b]", *keys)
+
+
+def pings_received(engine: PrivateEngine, service: str) -> int:
+    names, values = engine.shell(engine.container(service), "grep ^Icmp: /proc/net/snmp").splitlines()
+    return int(dict(zip(names.split(), values.split(), strict=True))["InEchos"])
+
+
+@pytest.mark.parametrize(
+    ("parameters", "code"),
+    [("links: everyone", 1), pytest.param("links: everyone, way: in", 1, marks=pytest.mark.nightly), ("links: members", 0)],
+)
+def test_a_proxy_is_cut_off_or_named(corner: Sandbox, parameters: str, code: int) -> None:
+    relay = shell_service("nc -ll -p 9001 -e busybox nc b 8080")
+    write_project(corner.folder, mesh_of("[a, b]"), f"services: {{a: {polling('relay:9001')}, b: {REACHED}, relay: {relay}}}")
+    step = f"{{until: peer, timeout: 30s}}, {{fault: partition, target: {{names: [a]}}, with: {{{parameters}}}, hold: 5s}}"
+    write_scenario(corner.folder, step, STAYS, more=PEER)
+    run = corner.run("trial")
+    assert run.ended(within=180) == code, run.said()
+    assert ("relay could still reach both sides" in (run.out / "summary.md").read_text()) == (code == 0)
+
+
+def test_traffic_through_a_host_port_works_but_gives_no_pass(corner: Sandbox) -> None:
+    a = polling("host.docker.internal:28082", "extra_hosts: ['host.docker.internal:host-gateway']")
+    b = shell_service("touch /etc/peer", "ports: ['28082:8080']")
+    write_project(corner.folder, mesh_of("[a, b]"), f"services: {{a: {a}, b: {b}}}")
+    write_scenario(
+        corner.folder, "{until: peer, timeout: 30s}, {fault: partition, target: {names: [a]}, hold: 4s}", STAYS, more=PEER
+    )
+    run = corner.run("trial")
+    assert run.ended(within=180) == 2
+    assert "a went around the fault through a published port" in run.said()
+
+
+@pytest.mark.parametrize("policy", [LinkPolicy(cut=True), LinkPolicy(loss=Ratio(1))], ids=["cut", "loss"])
+def test_no_packet_gets_through_while_either_end_restarts(tmp_path: Path, engine: PrivateEngine, policy: LinkPolicy) -> None:
+    """The receiver's kernel counts the pings. After a restart from outside, only a cut is still in force."""
+    sender = shell_service("while :; do ping -i 0.01 10.94.0.9 >/dev/null; done")
+    subnet = "networks: {default: {ipam: {config: [subnet: 10.94.0.0/24]}}}"
+    receiver = shell_service("true", "networks: {default: {ipv4_address: 10.94.0.9}}")
+    compose = f"services: {{node-1: {sender}, node-2: {receiver}}}\n" + subnet
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh_of("[node-1, node-2]"), compose) as mesh:
+            wait_for(lambda: pings_received(engine, "node-2"), within=30, what="pings arrive")
+            await mesh.pull(shape_link(policy))
+            for calls in (
+                (Kill("node-2"), Start("node-2")),
+                (Kill("node-1"), Kill("node-2"), Start("node-2"), Start("node-1")),
+            ):
+                for call in calls:
+                    await mesh.pull(call)
+                assert (pings_received(engine, "node-2"), (await mesh.observe())["node-1"].layers) == (0, ("trial",))
+            engine.docker("restart", engine.container("node-2"))
+            if not policy.cut:
+                wait_for(lambda: pings_received(engine, "node-2"), within=30, what="pings get through")
+            (layer,) = (await mesh.observe())["node-1"].layers
+            assert (pings_received(engine, "node-2") == 0) == (layer == "trial") == policy.cut
+            engine.docker("restart", "-t0", engine.container("node-1"), engine.container("node-2"))
+            assert "restarted" in (await mesh.observe())["node-1"].layers[0]
+
+    asyncio.run(work())
+
+
+def test_a_cut_leaves_the_members_own_queue_alone(tmp_path: Path, engine: PrivateEngine) -> None:
+    async def work() -> None:
+        async with deployed(tmp_path, mesh_of("{service: node, replicas: 2}")) as mesh:
+            pid = (await mesh.containers.require("node-1")).facts["State"]["Pid"]
+            run_checked("nsenter", f"--target={pid}", "--net", "tc", "qdisc", "add", "dev", "eth0", "root", "pfifo")
+            before = engine.rules()
+            await mesh.pull(shape_link(LinkPolicy(cut=True)))
+            assert (await send_datagrams(mesh), (await mesh.observe())["node-1"].layers) == ([], ("trial",))
+            await mesh.pull(Unshape(member="node-1", layer="trial"))
+            assert engine.rules() == before
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize(
+    ("restart", "may_exit", "code"),
+    [
+        ("always", "may_exit: [target]", 0),
+        ("'no'", "may_exit: [a]", 0),
+        pytest.param("always", "", 2, marks=pytest.mark.nightly),
+    ],
+)
+def test_a_member_may_fence_itself(corner: Sandbox, restart: str, may_exit: str, code: int) -> None:
+    ping = "ping -c1 -W2 b >/dev/null"
+    a = shell_service(
+        f"until {ping}; do :; done; while {ping}; do sleep 0.2; done; exit 9", f"restart: {restart}", "depends_on: [b]"
+    )
+    write_project(corner.folder, mesh_of("[a, b]"), f"services: {{a: {a}, b: {REACHED}}}")
+    step = f"{{fault: partition, target: {{names: [a]}}, hold: 7s, {may_exit}}}"
+    write_scenario(corner.folder, step, "{recover: answers, within: 20s, settle: 1s}")
+    run = corner.run("trial")
+    assert run.ended(within=180) == code, run.said()
+    assert "service a: it exited once with code 9" in run.said()

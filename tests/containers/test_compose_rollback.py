@@ -1,0 +1,124 @@
+"""Tests that a running project is exactly as before after a run, or that the run reports it as dirty."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+from lab_runs import Sandbox, wait_for
+from private_docker_engine import PrivateEngine
+from small_compose_project import (
+    MESH,
+    STAGING,
+    deployed,
+    mesh_of,
+    running_project,
+    shell_service,
+    write_project,
+    write_scenario,
+)
+from test_compose_crashes import kill_together, run_recover, wait_for_event
+
+from meshkit_chaos.faults import Kill, Start, Stop
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.slo import Duration
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
+RECOVERS = "{recover: answers, within: 20s, settle: 1s}"
+IDLE = shell_service("true")
+CRASHES_ON_REQUEST = "until rm /crash 2>/dev/null; do sleep 0.2; done; exit 7"
+
+
+def addresses(engine: PrivateEngine, *services: str) -> list[str]:
+    networks = (engine.inspect(engine.container(name))["NetworkSettings"]["Networks"] for name in services)
+    return [one[key] for each in networks for one in each.values() for key in ("IPAddress", "GlobalIPv6Address")]
+
+
+@pytest.mark.parametrize("mesh", [STAGING, pytest.param(MESH, marks=pytest.mark.nightly)], ids=["running", "own"])
+def test_stop_waits_for_the_grace_period(corner: Sandbox, mesh: str) -> None:
+    slow = shell_service("trap 'sleep 13; exit 0' TERM", "stop_grace_period: 1m30s")
+    with running_project(corner.folder, mesh_of("[a]", mesh), f"services: {{a: {slow}}}"):
+        write_scenario(corner.folder, "{fault: stop, target: {names: [a]}, hold: 1s}", RECOVERS)
+        run = corner.run("trial")
+        assert run.ended(within=180) == 0, run.said()
+        assert run.record().started.plan.environment.stop_within == Duration.parse("90s")
+
+
+@pytest.mark.parametrize("runner_dies", [False, True])
+def test_an_ignored_stop_signal_leaves_the_restart_policy_working(
+    corner: Sandbox, engine: PrivateEngine, runner_dies: bool
+) -> None:
+    deaf = shell_service(f"trap 'touch /signalled' TERM; {CRASHES_ON_REQUEST}", "restart: always", "stop_grace_period: 3s")
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {deaf}}}"):
+        write_scenario(corner.folder, "{fault: stop, target: {names: [a]}, hold: 1s}", RECOVERS)
+        run = corner.run("trial")
+        if runner_dies:
+            wait_for(lambda: "signalled" in engine.docker("diff", "staging-a-1"), within=120, what="the signal arrives")
+            kill_together(run.process.pid, run.watchdog)
+        assert run.ended(within=180) == (-9 if runner_dies else 2), run.said()
+        assert run_recover(run)[0] == 0
+        engine.docker("exec", "--detach", "staging-a-1", "busybox", "touch", "/crash")
+        wait_for(lambda: engine.inspect("staging-a-1")["RestartCount"] == 1, within=60, what="Docker restarts the member")
+
+
+def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:
+    """That holds in any order of starts, in several networks, and although a finished job has freed a lower address."""
+    both = "networks: [default, six]"
+    compose = f"""
+services:
+  job: {IDLE}
+  b: {shell_service("true", both, "depends_on: [job]")}
+  a: {shell_service("true", both, "depends_on: [b]")}
+networks:
+  six: {{enable_ipv6: true, ipam: {{config: [{{subnet: 10.93.0.0/16, ip_range: 10.93.5.0/24}}, {{subnet: "fd00:93::/64"}}]}}}}
+"""
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh_of("[a, b]"), compose) as mesh:
+            engine.docker("kill", engine.container("job"))
+            before = addresses(engine, "a", "b"), engine.things()
+            for call in (Kill("a"), Stop("b"), Start("a"), Start("b")):
+                await mesh.pull(call)
+            assert (addresses(engine, "a", "b"), engine.things()) == before
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize(
+    ("command", "difference"),
+    [
+        ("update --restart=always staging-a-1", "the restart policy of a is 'always', but was 'no'"),
+        pytest.param("network connect bridge staging-a-1", "the list of networks of a is bridge, ", marks=pytest.mark.nightly),
+        pytest.param("update --pids-limit=99 staging-a-1", "PidsLimit of a is 99", marks=pytest.mark.nightly),
+        ("kill staging-worker-1", "the service worker is no longer running"),
+    ],
+)
+def test_any_change_in_the_engine_is_dirty(corner: Sandbox, engine: PrivateEngine, command: str, difference: str) -> None:
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {IDLE}, worker: {IDLE}}}"):
+        write_scenario(
+            corner.folder, "{fault: pause, target: {names: [b]}, hold: 3s}", "{recover: answers, within: 3s, settle: 1s}"
+        )
+        file = corner.folder / "chaos-scenarios.yaml"
+        file.write_text(file.read_text().replace("{within: 20s}", "{within: 4s}"))
+        run = corner.run("trial")
+        wait_for_event(run, ev.FaultInjected)
+        engine.docker(*command.split())
+        assert run.ended(within=180) == 3, run.said()
+        kill_together(run.watchdog)
+        code, printed = run_recover(run)
+        assert (code, difference in printed, "--accept" in printed) == (3, True, True), printed
+        assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
+
+
+def test_a_persistent_environment_shows_usable_addresses_and_missing_containers(corner: Sandbox, engine: PrivateEngine) -> None:
+    write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {IDLE}}}")
+    write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 1s}", RECOVERS)
+    for command in (("up", "mesh.yaml"), ("status",)):
+        printed = corner.command("env", *command, within=180)[1]
+        assert f"web {addresses(engine, 'a')[0]}:8080" in printed
+        assert "Compose project chaos-" in printed
+    engine.docker("rm", "--force", engine.container("a"))
+    code, _, said = corner.command("run", "--env", "mesh")
+    assert (code, "has no container for a" in said, "env down mesh" in said) == (2, True, True), said
+    assert corner.command("env", "down", "mesh")[0] == 0

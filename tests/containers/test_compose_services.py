@@ -1,0 +1,144 @@
+"""Tests for replicated services, one-off clients, workloads, single processes, incidents and logs in containers."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from pathlib import Path
+
+import pytest
+from lab_runs import Sandbox, wait_for
+from private_docker_engine import PrivateEngine
+from small_compose_project import (
+    deployed,
+    mesh_of,
+    shell_service,
+    write_project,
+    write_scenario,
+)
+from test_compose_crashes import wait_for_event
+
+from meshkit_chaos.environments.kinds.compose.driver import DRIVER
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Impose, Kill, Lift, ProcessHit
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.slo import Duration
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
+IDLE = shell_service("true")
+SUPERVISOR = shell_service(
+    "(while :; do busybox httpd -f -p 81 -h /etc; sleep 1; done) & busybox httpd -f -p 82 -h /etc & true"
+)
+
+
+def test_replicated_services_a_renamed_dependency_and_setup_clients(tmp_path: Path, engine: PrivateEngine) -> None:
+    job = shell_service("sleep 2; touch /data/seeded; exit 0", "volumes: ['data:/data']")
+    watcher = shell_service("httpd -p 81 -h /etc", "volumes: ['data:/data']")
+    compose = f"services: {{server: {IDLE}, watcher: {watcher}, db1: {IDLE}, seed: {job}}}\nvolumes: {{data: }}"
+    mesh = (
+        mesh_of("[{service: server, replicas: 2}, {service: watcher, replicas: 2, ports: {web: 81}}]")
+        + """
+dependencies: [{name: store, service: db1, ports: {web: 8080}}]
+clients:
+  - {name: seed, once: true}
+  - name: form
+    once: true
+    service: watcher-2
+    env: {STORE: "${dependency.store.host}"}
+    command: [busybox, sh, -c, "ls /data/seeded && wget -O /formed $STORE:8080/hostname"]
+"""
+    )
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh, compose) as deployment:
+            assert [one.name for one in await deployment.members()] == [
+                "server-1",
+                "server-2",
+                "watcher-1",
+                "watcher-2",
+                "store",
+            ]
+            assert engine.shell(engine.container("watcher-2"), "cat /formed") == engine.container("db1")
+            await deployment.pull(Kill("store"))
+            assert engine.inspect(engine.container("db1"))["State"]["Status"] == "exited"
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize(
+    ("more", "other", "said"),
+    [
+        ("clients: [{name: form, once: true, command: [busybox, ls, /no]}]", IDLE, "form exited with code 1.*ls: /no"),
+        ("clients: [{name: b, once: true}]", shell_service("sleep 1; echo broken; exit 4"), "b exited with code 4.*broken"),
+        ("", shell_service("true", "healthcheck: {test: [CMD, busybox, 'true'], interval: 90s}"), "compose.within"),
+        ("", "{image: '${UNSET_IMAGE}'}", "code 1: service .b. has neither an image.*set UNSET_IMAGE"),
+    ],
+    ids=["command", "job", "slow health check", "unset variable"],
+)
+def test_a_failed_deployment_names_its_cause(tmp_path: Path, more: str, other: str, said: str) -> None:
+    mesh = mesh_of("[a]").replace("yaml]", "yaml], within: 5s" if "within" in said else "yaml]") + more
+    with pytest.raises(EnvironmentProblem) as raised:
+        asyncio.run(deployed(tmp_path, mesh, f"services: {{a: {IDLE}, b: {other}}}").__aenter__())
+    assert re.search(said, raised.value.with_hint)
+
+
+def test_a_fault_on_one_process_spares_the_others(tmp_path: Path, engine: PrivateEngine) -> None:
+    def servers() -> dict[str, tuple[str, str]]:
+        lines = (line.split() for line in engine.docker("top", engine.container("a"), "-o", "pid,state,args").splitlines())
+        return {words[6]: (words[0], words[1]) for words in lines if words[2:5] == ["busybox", "httpd", "-f"]}
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh_of("[a]"), f"services: {{a: {SUPERVISOR[:-1]}, user: '1000'}}}}") as mesh:
+            fingerprint, things = await mesh.observe(), engine.things()
+            for action in ("pause", "kill", "stop"):
+                before, hit = servers(), ProcessHit(act=action, program="busybox", arguments="^busybox httpd -f -p 81 ")
+                await mesh.pull(Impose(member="a", condition=hit, layer=action, lasting=Duration(0)))
+                assert (servers().get("81") == (before["81"][0], "T")) == (action == "pause")
+                assert action in (await mesh.observe())["a"].conditions
+                await mesh.pull(Lift(member="a", condition="hit-process", layer=action))
+                assert (servers()["81"] == before["81"], servers()["82"]) == (action == "pause", before["82"])
+                assert (await mesh.observe(), engine.things()) == (fingerprint, things)
+
+    asyncio.run(work())
+
+
+def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: PrivateEngine) -> None:
+    wait = "until rm /go 2>/dev/null; do sleep 0.2; done"
+    services = {
+        "looping": shell_service(f"{wait}; exit 7", "restart: always"),
+        "greedy": shell_service(f"{wait}; busybox dd if=/dev/zero of=/dev/null bs=99M count=1", "mem_limit: 16m"),
+        "finished": shell_service(f"{wait}; exit 0"),
+    }
+    write_project(
+        corner.folder, mesh_of("[a]"), f"services:\n  a: {IDLE}\n" + "".join(f"  {k}: {v}\n" for k, v in services.items())
+    )
+    write_scenario(
+        corner.folder, "{fault: kill, target: {names: [a]}, hold: 6s}", "{recover: answers, within: 20s, settle: 1s}"
+    )
+    run = corner.run("trial")
+    wait_for_event(run, ev.FaultIntended)
+    for name in services:
+        engine.docker("exec", "--detach", engine.container(name), "busybox", "touch", "/go")
+    assert run.ended(within=180) == 0, run.said()
+    for report in (run.printed(), *((run.out / name).read_text() for name in ("summary.md", "report.html", "junit.xml"))):
+        assert "service looping: it exited once with code 7 and was restarted once" in report
+        assert "service greedy: it ran out of memory" in report
+        assert "service finished: it exited once with code 0" in report
+        assert "service a:" not in report
+
+
+@pytest.mark.nightly
+def test_the_end_of_a_huge_log_is_kept(tmp_path: Path, engine: PrivateEngine) -> None:
+    scripts = {"a": "seq 1500000", "b": "head -c 150000000 /dev/zero | tr '\\0' x"}
+    compose = "services:\n" + "".join(f"  {name}: {shell_service(f'{one}; echo THE END')}\n" for name, one in scripts.items())
+
+    async def work() -> list:
+        async with deployed(tmp_path, mesh_of("[a, b]"), compose) as mesh:
+            for container in map(engine.container, scripts):
+                wait_for(
+                    lambda one=container: "THE END" in engine.docker("logs", "-n1", one), within=300, what="the output ends"
+                )
+            return await DRIVER.collect_logs(mesh, tmp_path / "logs")
+
+    assert {event.path for event in asyncio.run(work()) if event.truncated} == {"logs/a/a.log", "logs/b/b.log"}
+    assert all((tmp_path / f"logs/{name}/{name}.log").read_text().endswith("THE END\n") for name in scripts)

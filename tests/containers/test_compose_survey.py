@@ -1,0 +1,76 @@
+"""Tests for finding what a Compose project shares with its host, which need no Engine."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from meshkit_chaos.environments.command_allowlist import CommandUse
+from meshkit_chaos.environments.kinds.compose.host_port_references import find_used_host_ports
+from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import find_command_conflicts
+from meshkit_chaos.environments.kinds.compose.shared_data import find_shared_places
+
+GATEWAY = {"extra_hosts": ["outside=host-gateway"]}
+PUBLISHER = {"ports": [{"published": "7001", "target": 1}, {"published": "7002-7003", "target": 2}]}
+
+
+@pytest.mark.parametrize(
+    ("service", "ports"),
+    [
+        ({"command": ["--join=host.docker.internal:7001"]}, {7001}),
+        ({"environment": {"PEER": "http://192.0.2.1:7003/", "UNSET": None}}, {7003}),
+        ({"environment": {"PEER": "192.0.2.11:7003", "OWN": "localhost:7001"}}, set()),
+        (GATEWAY | {"environment": {"TRACES": "outside:4317"}}, {4317}),
+        (GATEWAY | {"command": ["--announce-ip", "outside"]}, {7001, 7002, 7003}),
+        (GATEWAY, {7001, 7002, 7003}),
+        ({"network_mode": "host", "command": ["localhost:7002"]}, {7002}),
+    ],
+)
+def test_references_to_host_ports(service: dict, ports: set[int]) -> None:
+    assert find_used_host_ports({"services": {"a": service, "b": PUBLISHER}}, ["192.0.2.1"]).keys() == ports
+
+
+def test_a_reference_in_a_mounted_file(tmp_path: Path) -> None:
+    (tmp_path / "sentinel.conf").write_text("sentinel monitor main host.docker.internal 7002 2\n")
+    (tmp_path / "README.md").write_text("Connect to host.docker.internal:7001.\n")
+    service = {"volumes": [{"type": "bind", "source": str(tmp_path)}]}
+    assert find_used_host_ports({"services": {"a": service, "b": PUBLISHER}}, []).keys() == {7002}
+
+
+def test_only_ordinary_data_of_moderate_size_is_copied(tmp_path: Path) -> None:
+    (tmp_path / "large").mkdir()
+    with (tmp_path / "large/file").open("wb") as file:
+        file.truncate(2**30 + 1)
+    os.mkfifo(tmp_path / "pipe")
+    binds = [
+        {"type": "bind", "source": str(tmp_path / name)} for name in ("large", "large/small", "pipe", "data", "data/in", "/sys")
+    ]
+    volumes = {
+        "nfs": {"driver_opts": {"type": "nfs", "device": ":/export"}},
+        "memory": {"driver_opts": {"type": "tmpfs", "device": "tmpfs"}},
+        "theirs": {"external": True, "name": "team-data"},
+        "own": {},
+    }
+    mounts = binds + [{"type": "volume", "source": name} for name in volumes]
+    places = find_shared_places({"services": {"a": {"volumes": mounts}}, "volumes": volumes}, shared=(), volume_paths={})
+    assert {Path(one.source).name for one in places if one.why_not_copied} == {"large", "pipe", "sys", "nfs"}
+    assert {Path(one.source).name for one in places if not one.why_not_copied} == {"small", "data", "team-data"}
+
+
+@pytest.mark.parametrize(
+    ("command", "rejected"),
+    [
+        ("docker exec shop-db-1 halt", True),
+        ("docker compose exec db halt", True),
+        ("curl http://localhost:7001/stop", True),
+        ("redis-cli -p 7001 shutdown", True),
+        ("docker exec ${member.container} curl localhost:7001", False),
+        ("redis-cli -h ${member.host} -p 7001 shutdown", False),
+        ("curl http://localhost:9999/", False),
+    ],
+)
+def test_commands_that_would_address_the_teams_stack(command: str, rejected: bool) -> None:
+    uses = [CommandUse("action", tuple(command.split()))]
+    assert bool(list(find_command_conflicts({"name": "shop", "services": {"db": {}}}, uses, renumbered={7001}))) == rejected
