@@ -358,6 +358,16 @@ def test_ticket_closes_after_the_was_key_is_removed(while_renamed):
     assert occasions(run_nightly(world, 6, ScenarioSpec("new", "fail")), "issues") == ["first-failure"]
 
 
+@pytest.mark.parametrize("while_renamed", ["fail", "pass"])
+@pytest.mark.parametrize("after_revert", [FAILS, PASSES])
+def test_ticket_closes_after_a_rename_is_reverted(while_renamed, after_revert):
+    world = NotifySimulator(make_routing(more=NIGHTLY))
+    for day, shown in enumerate([FAILS, ScenarioSpec("new", while_renamed, was="leader-killed"), after_revert, *[PASSES] * 3]):
+        run_nightly(world, day, shown)
+    assert len(world.sent("issues", "recovered")) == 1
+    assert occasions(run_nightly(world, 6, FAILS), "issues") == ["first-failure"]
+
+
 def test_reused_id_is_no_longer_treated_as_a_former_id():
     """If a new scenario in another shard reuses an old id and keeps failing, passes of the renamed one do not
     close its ticket.

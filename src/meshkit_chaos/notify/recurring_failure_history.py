@@ -136,15 +136,16 @@ def load_cause_history(
     nightly: dict[str, str],
     is_ancestor: AncestryCheck | None = None,
     jobs: ProjectJobs = NO_JOBS,
+    reported: Iterable[str] = (),
 ) -> CauseHistory:
     """Query the history for other results of an invocation's scenarios.
 
     ``results`` replaces what the history holds for this invocation. ``nightly``: the subject labels that identify a nightly
     run; empty if there are none. If the invocation ran in a cluster, only that cluster's results are read, unless the cluster
-    was created for this run.
+    was created for this run. ``reported``: the scenario ids in earlier notifications.
     """
     causes = _query_history(invocation, results, history, nightly=nightly, jobs=jobs, renames=find_renames(results, history))
-    if forgotten := _find_forgotten_renames(causes, history):
+    if forgotten := _find_forgotten_renames(causes, history) + _find_reverted_renames(causes, history, reported):
         causes = _query_history(
             invocation, results, history, nightly=nightly, jobs=jobs, renames=find_renames([*results, *forgotten], history)
         )
@@ -186,6 +187,22 @@ def _find_forgotten_renames(past: CauseHistory, history: HistoryReader) -> list[
     )
     reused = {one.scenario for one in later if one.at > newest[one.scenario].at}
     return [one for former_id, one in newest.items() if former_id not in reused]
+
+
+def _find_reverted_renames(past: CauseHistory, history: HistoryReader, reported: Iterable[str]) -> list[PastScenario]:
+    """Return a result that records the rename back, for each ``reported`` scenario that has its former id again.
+
+    The former id must have run twice since. After one run, it may be a new scenario whose shard reported first.
+    """
+    current, branch = {one.scenario: one for one in past.results}, past.invocation.subject.get("branch", "")
+    absent = tuple(sorted({*reported} - current.keys() - past.renames.keys()))
+    query = ResultQuery(scenarios=absent, subject={"branch": branch} if branch else {}, newest=1)
+    line = merge_results(*past.line.values())
+    return [
+        structs.replace(current[last.was], was=last.scenario)
+        for last in (history.results(query) if absent else ())
+        if last.was in current and sum(one.scenario == last.was and one.at > last.at for one in line) > 1
+    ]
 
 
 def _query_history(

@@ -67,7 +67,10 @@ def decide_notifications(
     Superseded ones may be omitted unless they report this invocation. ``now``: wall-clock ns.
     """
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
-    past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor, jobs=jobs)
+    reported = (cause.scenario for one in deliveries for cause in one.action.causes)
+    past = load_cause_history(
+        invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor, jobs=jobs, reported=reported
+    )
     past = replace(past, find_restores=find_restores)
     occurrences = find_occurrences(past)
     night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
