@@ -142,3 +142,17 @@ def test_every_rerun_uses_a_limit_that_was_relaxed_since_the_build(team, gate, o
     commands = [command for item in gate(build)["items"] for command in item["commands"]]
     assert commands
     assert all(command.startswith("git restore") for command in commands)
+
+
+@pytest.mark.parametrize("further_commit", [False, True])
+def test_the_advice_never_names_a_simulation_that_the_policy_rejects(team, gate, further_commit):
+    Path("etcd.yaml").write_text((Path(__file__).parents[2] / "examples/etcd/etcd-5.yaml").read_text())
+    team.edit("chaos-scenarios.yaml", "simulated-mesh.yaml", "etcd.yaml")
+    team.edit("chaos-gate.yaml", "simulated: accepted", "simulated: refused")
+    team.push()
+    assert record(f"{NIGHT} --env=simulated-mesh.yaml") == 0
+    if further_commit:
+        team.slow_down()
+        team.push()
+    (command,) = gate()["items"][0]["commands"]
+    assert "simulated" not in command

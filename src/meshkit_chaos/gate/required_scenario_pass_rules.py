@@ -126,6 +126,8 @@ class RequiredScenario:
     def command_templates(self) -> tuple[PastScenario, ...]:
         """The earlier results whose command-line options a suggested rerun command can copy, best first."""
         usable = [one for one in (*self.trail, *self.former_trail) if one.context.environment not in self.foreign_environments]
+        if not self.requirement.simulated:  # the environment that the scenario file names may be a real one
+            usable = [one for one in usable if not (one.simulated and one.context.environment)]
         siblings = (one for one in self.siblings if in_required_class(self.requirement, one))
         earlier = [one for one in usable if in_required_class(self.requirement, one)]
         ranked = (*self.own, *usual_environment_first((*siblings, *usable), earlier))

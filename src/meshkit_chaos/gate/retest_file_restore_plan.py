@@ -66,6 +66,7 @@ class RestorePlanner:
                 scenario,
                 environment_class=required.class_name if required else "",
                 built_environment=own,
+                is_real=required is not None and required.simulated is None,
                 looser=self._is_looser(scenario),
                 runs_commands=_runs_commands(scenario, required),
             )

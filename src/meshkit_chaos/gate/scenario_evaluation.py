@@ -329,7 +329,7 @@ def _simulated_only_item(case: RequiredScenario, simulated: tuple[PastScenario, 
         "it ran only in a simulated environment, which is no evidence about a real build",
         remedy="run it in a real environment; or, to try the gate out, set `simulated: accepted` in the policy",
     )
-    if any(one.classes for one in case.listed):
+    if any(one.classes for one in case.listed) or (case.defined is not None and case.defined.is_real):
         item = _first_run_item(case, item.code, item.sentence, _RERUN_REMEDY)
     return structs.replace(item, notes=(note,), simulated=True)
 
