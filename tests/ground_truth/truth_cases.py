@@ -25,7 +25,9 @@ outages, and ``throughput`` counts that work at 10 per member and interval.
 """
 BANDS: dict[Counter, str] = {"errors": "== 0", "noise": "<= 40", "progress": ">= 1", "throughput": ">= 7"}
 RULE = "job:member_ok:sum"
-TroubleKind = Literal["stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes", "server-stall", "cancel"]
+TroubleKind = Literal[
+    "stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes", "server-stall", "cancel", "slow-engine"
+]
 _TROUBLES: dict[Source, tuple[TroubleKind, ...]] = {
     "scrape": ("stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes"),
     "probe": ("stall", "late-probes", "late-probes", "slow-lookup", "hung-relay"),
@@ -64,6 +66,7 @@ class Case:
 
     ``latency``, ``stop_time`` and ``boot_time`` are how long a member takes to respond, to stop, and to become ready. With
     ``alert``, the indicator is an alert expression. ``rule_every`` is the interval of its recording rule, or 0.
+    Without ``keep_alive``, real members close the connection after each response.
     """
 
     seed: int
@@ -81,6 +84,7 @@ class Case:
     troubles: tuple[Trouble, ...]
     alert: bool = False
     rule_every: float = 0
+    keep_alive: bool = True
 
     @property
     def period(self) -> float:

@@ -65,9 +65,9 @@ def plan_of(case: Case) -> Plan | None:
     return make_plan(loaded.value.scenarios[0], environment, capabilities_of(environment), seed=case.seed)
 
 
-def run_case(case: Case, plan: Plan) -> Result:
+def run_case(case: Case, plan: Plan, system_type: type[TrueSystem] = TrueSystem) -> Result:
     loop = VirtualTimeLoop()
-    clock, system = VirtualClock(loop), TrueSystem(case, loop)
+    clock, system = VirtualClock(loop), system_type(case, loop)
     metrics = plan.environment.metrics
     prometheus = metrics.external and TrueConnection(
         external=metrics.external,

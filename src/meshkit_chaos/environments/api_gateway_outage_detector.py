@@ -1,30 +1,33 @@
-"""Detect outages of the server through which members are reached, so that they are not blamed on the members."""
+"""Detect outages and delays of the server through which members are reached, so that they are not blamed on the members."""
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import Final
 
 from meshkit_chaos.environments.protocol import BehindGateway, Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.pausable_request_timeout import MemberTimeout
-from meshkit_chaos.run_journal.events import ProblemNoted
-from meshkit_chaos.run_journal.gateway_outage_finder import GATEWAY
+from meshkit_chaos.run_journal.events import GatewaySlow, ProblemNoted
+from meshkit_chaos.run_journal.gateway_outage_finder import GATEWAY, PING_INTERVAL_NS
 from meshkit_chaos.slo import Duration
 
-_PING_INTERVAL_S: Final = 0.5
+_SLOW_S: Final = 0.15
+"""A ping is slow if it takes this much longer than the quickest. The limit is relative, because a server can be far away."""
 _PING_TIMEOUT: Final = Duration(2 * 10**9)
 """This timeout plus the ping interval must be less than ``NOTED_WITHIN_NS``."""
 
 
-async def watch_gateway(environment: Environment, report: Callable[[ProblemNoted], object]) -> None:
-    """Ping the server through which members are reached, such as the Docker Engine, and ``report`` its first outage.
+async def watch_gateway(environment: Environment, report: Callable[[ProblemNoted | GatewaySlow], object]) -> None:
+    """Ping the server through which members are reached, such as the Docker Engine, and ``report`` slow responses.
 
-    The function then returns, because one outage counts for the rest of the run.
+    The function reports the first outage and then returns, because one outage counts for the rest of the run.
     """
     if not isinstance(environment, BehindGateway):
         return
+    quickest = math.inf
     while True:
         timeout = MemberTimeout(_PING_TIMEOUT)
         try:
@@ -41,4 +44,8 @@ async def watch_gateway(environment: Environment, report: Callable[[ProblemNoted
         except EnvironmentProblem as error:
             report(ProblemNoted(where=GATEWAY, message=error.message))
             return
-        await asyncio.sleep(_PING_INTERVAL_S)
+        else:
+            quickest = min(quickest, timeout.stopwatch.counted)
+            if timeout.stopwatch.counted > quickest + _SLOW_S:
+                report(GatewaySlow(gateway=environment.gateway, took=round(timeout.stopwatch.elapsed * 1e9)))
+        await asyncio.sleep(PING_INTERVAL_NS / 1e9)

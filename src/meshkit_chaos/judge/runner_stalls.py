@@ -1,4 +1,4 @@
-"""Determines from a record when the runner was stalled, and how that changed the run's timing."""
+"""Determines from a record when the runner was stalled or waited for a slow gateway, and how that changed the run's timing."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Final
 from meshkit_chaos.indicators import probes_by_name
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record, fault_windows
+from meshkit_chaos.run_journal.gateway_outage_finder import find_slow_gateway_periods
 from meshkit_chaos.scenario.model import ParallelStep, RepeatStep, Step
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list
 
@@ -32,12 +33,12 @@ def describe_lateness(record: Record) -> str:
 
 
 def revert_delay(record: Record, since: int, until: int) -> int:
-    """Return how much longer than planned runner stalls kept faults active between two times, in ns."""
+    """Return how much longer than planned runner stalls and a slow gateway kept faults active between two times, in ns."""
     undos = [
         (window.intended, window.acted) if window.restarts else (window.revert_intended, window.undone)
         for window in fault_windows(record)
     ]
-    return sum(
+    stalled = sum(
         max(0, min(entry.t, until) - max(event.since - _STALL_PROXIMITY_NS // 5, since))
         for entry, event in record.of(ev.RunnerStalled)
         if any(
@@ -45,6 +46,23 @@ def revert_delay(record: Record, since: int, until: int) -> int:
             for begun, done in undos
         )
     )
+    injections = [(window.intended, window.acted) for window in fault_windows(record)]  # a hold is timed from their end
+    waiting = (
+        (max(start, begun), min(end, done))
+        for start, end in find_slow_gateway_periods(record)
+        for begun, done in (*injections, *undos)
+        if begun and done
+    )
+    return min(until - since, stalled + covered_time(waiting, since, until))
+
+
+def covered_time(periods: Iterable[tuple[int, int]], since: int, until: int) -> int:
+    """Return how many ns between two times lie in at least one of the periods."""
+    covered = 0
+    for start, end in sorted(periods):
+        if (length := min(end, until) - max(start, since)) > 0:
+            covered, since = covered + length, end
+    return covered
 
 
 def find_delayed_period(record: Record) -> ExcusedPeriod | None:

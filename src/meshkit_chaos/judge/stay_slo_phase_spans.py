@@ -10,8 +10,10 @@ from dataclasses import replace
 
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.judge.injection_windows import find_injections
+from meshkit_chaos.judge.runner_stalls import covered_time
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, PhaseSpan, Record, phase_spans
+from meshkit_chaos.run_journal.gateway_outage_finder import find_slow_gateway_periods
 from meshkit_chaos.slo import PhaseName
 
 
@@ -20,7 +22,7 @@ def find_phase_spans(record: Record, during: PhaseName | None, *, without_stalls
 
     The injection of a rolling fault lasts until its last member is back. A wait without an active fault counts as a hold only
     if the run never held a fault. A hold continues while another fault is injected or reverted. With ``without_stalls``, each
-    phase begins as early as it might have without runner stalls.
+    phase begins as early as it might have without runner stalls or a slow gateway.
     """
     phases = _phases_without_stalls(record, during) if without_stalls else phase_spans(record)
     spans = tuple(span for span in phases if span.phase == during and span.end > span.start)
@@ -52,16 +54,17 @@ def _hold_spans(record: Record, phases: Sequence[PhaseSpan]) -> tuple[PhaseSpan,
 
 
 def _phases_without_stalls(record: Record, during: PhaseName | None) -> list[PhaseSpan]:
-    """Return the phases with their boundaries moved to where they might have been without runner stalls.
+    """Return the phases with their boundaries moved to where they might have been without runner stalls or a slow gateway.
 
     An injection or revert ends when the runner sees its acknowledgement, so a stall delays the next phase. A stall that is too
     short to be recorded can explain an action that took no longer than that.
     """
     stalls = [(event.since - ev.STALL_CHECK_NS, entry.t) for entry, event in record.of(ev.RunnerStalled)]
+    stalls += find_slow_gateway_periods(record)
     phases = list(phase_spans(record))
     for index, span in enumerate(phases[:-1]):
         if span.phase in {"inject", "revert"}:
-            stalled = sum(max(0, min(end, span.end) - max(start, span.start)) for start, end in stalls)
+            stalled = covered_time(stalls, span.start, span.end)
             if span.phase != during and span.end - span.start - stalled <= ev.UNRECORDED_STALL_NS:
                 stalled = span.end - span.start
             border = max(span.start + 1, span.end - stalled) if stalled else span.end

@@ -26,7 +26,7 @@ from meshkit_chaos.report.shared_labels_and_formats import format_span
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.model import FaultStep
-from meshkit_chaos.text_formatting import format_count, format_injection_offset
+from meshkit_chaos.text_formatting import format_count, format_duration, format_injection_offset
 
 Importance = Literal["main", "detail", "noise", "alarm"]
 
@@ -261,6 +261,7 @@ _SAFETY_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.WatchdogStarted: lambda e: EventDescription("watchdog", f"started as process {e.pid}", "detail"),
     ev.WatchdogDied: lambda e: EventDescription("watchdog", f"process {e.pid} died", "alarm"),
     ev.RunnerStalled: lambda _: EventDescription("stalled", "the runner was stalled, so samples are missing", "alarm"),
+    ev.GatewaySlow: lambda e: EventDescription("slow", f"{e.gateway} took {format_duration(e.took)} to respond", "detail"),
     ev.FingerprintTaken: lambda e: EventDescription(
         "fingerprint", f"{e.when} the fault: {sum(s.up for s in e.members.values())} of {len(e.members)} members up", "detail"
     ),

@@ -420,6 +420,15 @@ class RunnerStalled(Event, frozen=True, kw_only=True, tag="runner.stalled"):
     since: int
 
 
+class GatewaySlow(Event, frozen=True, kw_only=True, tag="gateway.slow"):
+    """The server through which members are reached, such as the Docker Engine, was slow to answer a ping. The ping took
+    ``took`` nanoseconds and has just ended. Injections and reverts around this time may have been delayed.
+    """
+
+    gateway: str
+    took: int
+
+
 class RunFinished(Event, frozen=True, kw_only=True, tag="run.finished"):
     """The last entry of a run. A journal without it belongs to a run that crashed."""
 
@@ -478,6 +487,7 @@ AnyEvent = (
     | SecretLeaked
     | ProblemNoted
     | RunnerStalled
+    | GatewaySlow
     | RunFinished
 )
 
