@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from truth_cases import case_of
 from truth_laws import Tally
-from truth_real import run_case
+from truth_real import Director, run_case
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 IN_CI, IN_ALL = 4, 100
@@ -17,6 +17,6 @@ IN_CI, IN_ALL = 4, 100
 def test_a_real_run_has_no_wrong_verdict(tmp_path: Path, seed: int) -> None:
     """The truth comes from the members' own heartbeats and the scripted outages."""
     tally = Tally()
-    if (result := run_case(case_of(seed, real=True), tmp_path)) is not None:
+    if (result := run_case(Director(case_of(seed, real=True), tmp_path))) is not None:
         tally.add(result)
     assert not tally.wrong, (tmp_path / "output").read_text()

@@ -1,10 +1,13 @@
 """A member for ground-truth runs on real processes: ``truth_member.py NAME HOST PORT SHARED_DIRECTORY``.
 
-It follows the outages in ``SHARED_DIRECTORY/script.json``, and writes the times at which it runs to ``NAME.log`` there. Both
-use the monotonic clock, which containers and pods on one machine share. It needs only the standard library.
+It follows the outages in ``SHARED_DIRECTORY/script.json``, and writes the times at which it runs to the named pipe
+``heartbeats`` there, which also works in a read-only mount. Both use the monotonic clock, which containers and pods on one
+machine share. It needs only the standard library.
 """
 
 import json
+import os
+import signal
 import sys
 import threading
 import time
@@ -24,10 +27,10 @@ def outage_now(shared, name):
 
 
 def serve(name, host, port, shared):
-    log, errors = (shared / f"{name}.log").open("a", buffering=1), [0]
+    log, errors = (shared / "heartbeats").open("a", buffering=1), [0]
 
     class Handler(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
+        protocol_version = "HTTP/1.1" if script(shared)["keep_alive"] else "HTTP/1.0"
         disable_nagle_algorithm = True
 
         def do_GET(self):
@@ -42,16 +45,18 @@ def serve(name, host, port, shared):
         def log_message(self, *_):
             """Requests are not logged."""
 
-    log.write(f"started {time.monotonic()}\n")
+    log.write(f"{name} started {time.monotonic()}\n")
     time.sleep(script(shared)["boot_time"])  # the scripted start-up time
     server = ThreadingHTTPServer((host, port), Handler)
     server.handle_error = lambda *_: None  # a probe that has timed out is gone
     threading.Thread(target=server.serve_forever, daemon=True).start()
     while True:
-        log.write(f"alive {time.monotonic()}\n")
+        log.write(f"{name} alive {time.monotonic()}\n")
         errors[0] += outage_now(shared, name) is not None
         time.sleep(HEARTBEAT_S)
 
 
 if __name__ == "__main__":
+    if os.getpid() == 1:  # the first process of a container ignores signals that it does not handle
+        signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     serve(sys.argv[1], sys.argv[2], int(sys.argv[3]), Path(sys.argv[4]))

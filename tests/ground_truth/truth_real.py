@@ -2,8 +2,9 @@
 
 python tests/ground_truth/truth_real.py 0 40     checks a range of seeds on local processes
 
-To test another kind of environment, pass ``run_case`` a function that describes it. Its members must be called as in
-``truth_cases.MEMBERS``, have a port called ``http``, and run ``truth_member.py`` with the shared directory mounted.
+To test another kind of environment, pass ``run_case`` a subclass of ``Director``, as ``tests/containers/truth_compose.py``
+does. Its members must be called as in ``truth_cases.MEMBERS``, have a port called ``http``, and run ``truth_member.py`` with
+the shared directory mounted.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -32,102 +33,128 @@ _SILENT_S = 0.15
 """A member without a heartbeat for this long was down or frozen."""
 _REJECTED = 4
 
-Describe = Callable[[Path], Mapping[str, Any]]
-"""From the shared directory to the keys of an environment file that depend on its kind."""
 
+class Director:
+    """Directs one case on local processes, with its files in ``folder``.
 
-def local_processes(shared: Path) -> dict[str, Any]:
-    arguments = ["${member.name}", "${member.host}", "${member.port.http}", str(shared)]
-    return {
-        "kind": "process",
-        "members": {"count": len(MEMBERS), "name": "node-${index}"},
-        "ports": ["http"],
-        "command": [sys.executable, "-I", "-S", str(MEMBER_PROGRAM), *arguments],
-    }
+    It follows the journal, starts the outages that each injection and undo causes, and stops and continues the runner.
+    """
 
-
-class _Director:
-    """Follows the journal. It starts the outages that each injection and undo causes, and stops and continues the runner."""
-
-    def __init__(self, case: Case, shared: Path, journal: Path) -> None:
-        self._case, self._shared, self._journal = case, shared, journal
+    def __init__(self, case: Case, folder: Path) -> None:
+        self.case, self.folder = case, folder
+        self.shared, self.run = folder / "shared", folder / "results" / "runs" / "case" / "001"
         self.lines: list[dict[str, Any]] = []
         self.outages: list[dict[str, Any]] = []
-        self._nodes: list[str] = []
+        self.logs: dict[str, list[list[str]]] = {name: [] for name in MEMBERS}
+        self.nodes: list[str] = []
         self._stalls: list[Span] = []
         self._stopped = False
+
+    def describe(self) -> dict[str, Any]:
+        """Return the keys of the environment file that depend on its kind."""
+        arguments = ["${member.name}", "${member.host}", "${member.port.http}", str(self.shared)]
+        return {
+            "kind": "process",
+            "members": {"count": len(MEMBERS), "name": "node-${index}"},
+            "ports": ["http"],
+            "command": [sys.executable, "-I", "-S", str(MEMBER_PROGRAM), *arguments],
+        }
+
+    @contextlib.contextmanager
+    def prepared(self) -> Iterator[dict[str, str]]:
+        """Set up the shared directory, and yield additional environment variables for the runner."""
+        self.shared.mkdir()
         self._write_script()
+        os.mkfifo(self.shared / "heartbeats")
+        with (self.shared / "heartbeats").open("r+b", buffering=0) as self._heartbeats:
+            os.set_blocking(self._heartbeats.fileno(), False)
+            yield {}
+
+    def injections(self) -> list[Injection]:
+        return _injections(self.lines, self.logs)
 
     def step(self) -> None:
-        with contextlib.suppress(FileNotFoundError):
-            for text in self._journal.read_bytes().split(b"\n")[len(self.lines) : -1]:
-                self.lines.append(json.loads(text))
-                self._react(self.lines[-1]["event"])
+        for name, *words in map(str.split, (self._heartbeats.read() or b"").decode().splitlines()):
+            self.logs[name].append(words)
+        for line in new_lines(self.run / "journal.jsonl", len(self.lines)):
+            self.lines.append(line)
+            if line["event"]["kind"] == "fault.intended":
+                self.nodes.append(line["event"]["node"])
+            self.react(line["event"], time.monotonic())
         if self._stopped != any(start <= time.monotonic() < end for start, end in self._stalls):
             self._stopped = not self._stopped
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.lines[0]["event"]["pid"], signal.SIGSTOP if self._stopped else signal.SIGCONT)
 
-    def _react(self, event: Mapping[str, Any]) -> None:
-        now = time.monotonic()
+    def react(self, event: Mapping[str, Any], now: float) -> None:
+        """Handle a new event in the journal."""
         if event["kind"] == "fault.intended":
-            self._nodes.append(event["node"])
-            self._stalls = self._stalls or [span for trouble in self._case.troubles for span in self._stalls_of(trouble, now)]
-        if anchor := {"fault.intended": "injection", "revert.intended": "undo"}.get(event["kind"]):
-            for one in self._case.outages:
-                if (one.anchor, one.number) == (anchor, self._nodes.index(event["node"])):
-                    start = now + one.delay
-                    self.outages.append({"members": one.members, "hangs": one.hangs, "start": start, "end": start + one.length})
-            self._write_script()
+            self._stalls = self._stalls or [span for trouble in self.case.troubles for span in self._stalls_of(trouble, now)]
+            self.start_outages("injection", event["node"])
+        elif event["kind"] == "revert.intended":
+            self.start_outages("undo", event["node"])
+
+    def start_outages(self, anchor: str, node: str) -> None:
+        now = time.monotonic()
+        for one in self.case.outages:
+            if (one.anchor, one.number) == (anchor, self.nodes.index(node)):
+                start = now + one.delay
+                self.outages.append({"members": one.members, "hangs": one.hangs, "start": start, "end": start + one.length})
+        self._write_script()
 
     def _stalls_of(self, trouble: Any, now: float) -> list[Span]:
         start = now + trouble.delay
         if trouble.kind == "stall":
             return [(start, start + trouble.length)]
-        spacing = self._case.interval * math.ceil(1.1 * trouble.size / self._case.interval)
+        spacing = self.case.interval * math.ceil(1.1 * trouble.size / self.case.interval)
         starts = (start + number * spacing for number in range(math.ceil(trouble.length / spacing)))
         return [(one, one + trouble.size) for one in starts]
 
     def _write_script(self) -> None:
-        (self._shared / "script.new").write_text(json.dumps({"boot_time": self._case.boot_time, "outages": self.outages}))
-        (self._shared / "script.new").replace(self._shared / "script.json")
+        script = {"boot_time": self.case.boot_time, "keep_alive": self.case.keep_alive, "outages": self.outages}
+        (self.shared / "script.new").write_text(json.dumps(script))
+        (self.shared / "script.new").replace(self.shared / "script.json")
 
 
-def run_case(
-    case: Case, folder: Path, describe: Describe = local_processes, *, env: Mapping[str, str] = os.environ
-) -> Result | None:
-    """Run a case with the real command and return its result, or None if lint rejects the scenario."""
-    shared, run = folder / "shared", folder / "results" / "runs" / "case" / "001"
-    shared.mkdir()
+def new_lines(path: Path, known: int) -> list[dict[str, Any]]:
+    """Return the complete lines of a growing JSON Lines file, except for the first ``known`` lines."""
+    try:
+        return [json.loads(text) for text in path.read_bytes().split(b"\n")[known:-1]]
+    except FileNotFoundError:
+        return []
+
+
+def run_case(director: Director) -> Result | None:
+    """Run the director's case with the real command and return its result, or None if lint rejects the scenario."""
+    case, folder = director.case, director.folder
     common = {
         "version": 1,
         "name": "true-system",
         "ready": {"tcp": {"address": "${member.host}:${member.port.http}"}, "within": "60s"},
         "metrics": {"url": f"{URL}/metrics", "every": f"{round(case.interval * 1000)}ms"},
     }
-    (folder / "system.yaml").write_text(json.dumps(common | describe(shared)))
+    (folder / "system.yaml").write_text(json.dumps(common | director.describe()))
     (folder / "chaos-scenarios.yaml").write_text(case.scenario_file("system.yaml"))
-    director = _Director(case, shared, run / "journal.jsonl")
     command = [sys.executable, "-m", "meshkit_chaos", "run", "--out", "results", "--seed", str(case.seed)]
-    variables = {**env, "MESHKIT_CHAOS_STATE": str(folder / "state"), "MESHKIT_CHAOS_MACHINE": "ignored"}
+    variables = {**os.environ, "MESHKIT_CHAOS_STATE": str(folder / "state"), "MESHKIT_CHAOS_MACHINE": "ignored"}
     with (
+        director.prepared() as additional,
         (folder / "output").open("w") as output,
-        subprocess.Popen(command, cwd=folder, env=variables, stdout=output, stderr=output) as process,
+        subprocess.Popen(command, cwd=folder, env=variables | additional, stdout=output, stderr=output) as process,
     ):
         try:
             while process.poll() is None:
                 director.step()
                 time.sleep(0.005)
+            director.step()
         finally:
             process.kill()
     if process.returncode == _REJECTED and "MC10" in (folder / "output").read_text():
         return None
     assert process.returncode in {0, 1, 2}, (folder / "output").read_text()
-    director.step()
-    logs = {name: [line.split() for line in (shared / f"{name}.log").read_text().splitlines()] for name in MEMBERS}
-    outages, injections = _outages(case, director.outages, logs), _injections(director.lines, logs)
+    outages, injections = _outages(case, director.outages, director.logs), director.injections()
     truth = truth_of(case, outages=outages, injections=injections, journal=director.lines, slack=_SLACK)
-    return Result(case=case, verdict=json.loads((run / "verdict.json").read_text()), truth=truth)
+    return Result(case=case, verdict=json.loads((director.run / "verdict.json").read_text()), truth=truth)
 
 
 def _outages(case: Case, scripted: Sequence[Mapping[str, Any]], logs: Mapping[str, list[list[str]]]) -> tuple[Span, ...]:
@@ -172,7 +199,7 @@ if __name__ == "__main__":
     tally = Tally()
     for seed in range(*map(int, sys.argv[1:])):
         with tempfile.TemporaryDirectory() as temporary:
-            if (result := run_case(case_of(seed, real=True), Path(temporary))) is not None:
+            if (result := run_case(Director(case_of(seed, real=True), Path(temporary)))) is not None:
                 tally.add(result)
     sys.stdout.write(f"{tally}\n")
     sys.exit(bool(tally.wrong))
