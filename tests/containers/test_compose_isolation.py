@@ -50,7 +50,7 @@ named_levers:
 )
 FAULTS = (
     "partition, with: {links: everyone}", "packet-loss, with: {loss: 50%}", "bandwidth, with: {rate: 64kbit}", "udp-blocked",
-    "dns-failure", "port-blocked, with: {port: web}", "cpu-pressure, with: {share: 5%}", "memory-pressure, with: {more: 8mb}",
+    "dns-failure", "port-blocked, with: {port: web}", "cpu-pressure, with: {share: 5%}", "memory-pressure, with: {left: 8mb}",
     "pause", "pause, with: {arguments: '^busybox httpd -f'}", "kill", "stop", "lever, with: {name: mark}",
 )  # fmt: skip
 MOMENTARY_FAULTS = ("restart", "rolling-restart", "act, with: {name: touch}")

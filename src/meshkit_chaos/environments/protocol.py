@@ -5,12 +5,12 @@ All operations are asynchronous and bounded in time, and every action (lever cal
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import LeverCall, MemberState
+from meshkit_chaos.faults import LeverCall, MemberState, Shape
 from meshkit_chaos.plan import Capabilities, Plan
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.slo import Check, CheckResult, Duration
@@ -189,6 +189,15 @@ class PullsTogether(Protocol):
 
         ``lasting`` is the longest time for which the fault is needed once it is active.
         """
+        ...
+
+
+@runtime_checkable
+class ShapesTogether(Protocol):
+    """An environment that applies a network fault to all its links at once, because each separate action is slow."""
+
+    async def shape_together(self, calls: Sequence[Shape]) -> None:
+        """Run the actions of one network fault as a batch."""
         ...
 
 

@@ -13,9 +13,9 @@ from functools import partial
 from typing import Final, Protocol
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.protocol import Environment, PullsTogether
+from meshkit_chaos.environments.protocol import Environment, PullsTogether, ShapesTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
-from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, Start
+from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, Shape, Start
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_call
@@ -183,6 +183,10 @@ class FaultExecutor:
         async with asyncio.timeout(limit.seconds):
             if isinstance(self._environment, PullsTogether):
                 await self._environment.pull_together(calls, lasting=lasting)
+                return
+            shapes = tuple(call for call in calls if isinstance(call, Shape))
+            if shapes == calls and isinstance(self._environment, ShapesTogether):
+                await self._environment.shape_together(shapes)
                 return
             for call in calls:
                 await self._pull_lever(call, until=until)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Iterable
+from collections.abc import Awaitable, Iterable, Sequence
 from pathlib import Path
 
 import httpx2
@@ -193,7 +193,7 @@ class ComposeEnvironment:
     async def pull(self, call: LeverCall) -> None:
         """Run an action, such as kill or pause, on a member by dispatching it to the responsible component."""
         if isinstance(call, Shape | Unshape):  # the sender may also be the unlisted services
-            await (self._links.shape(call) if isinstance(call, Shape) else self._links.unshape(call))
+            await (self._links.shape([call]) if isinstance(call, Shape) else self._links.unshape(call))
             return
         spec = self._spec(call.member)
         if isinstance(call, Kill | Stop | Leave):
@@ -216,6 +216,9 @@ class ComposeEnvironment:
                 await self._join(spec)
             case Impose() | Lift():
                 await self._change_condition(call, spec)
+
+    async def shape_together(self, calls: Sequence[Shape]) -> None:
+        await self._links.shape(calls)
 
     async def _stop(self, call: Stop) -> None:
         """Drain the member if the call requests it, then stop its container gracefully."""

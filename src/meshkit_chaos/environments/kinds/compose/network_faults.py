@@ -74,6 +74,7 @@ class ContainerLinks:
         self._installed_for: Topology | None = None
         self._gaps: dict[str, str] = {}
         """For each layer that this process installed, why packets may have escaped it, or an empty string."""
+        self._removing: set[str] = set()
         self._cannot_discard: set[str] = set()
         self._host: tuple[str, ...] = ()
         self.relays: dict[str, list[str]] = {}
@@ -86,33 +87,52 @@ class ContainerLinks:
             up, _ = await self._inspect()
             await self._read_rules(up, required=up if unlisted else self._ports)
 
-    async def shape(self, call: Shape) -> None:
-        """Record a network fault on the traffic that one member sends to others, then install its nftables and tc rules."""
+    async def shape(self, calls: Sequence[Shape]) -> None:
+        """Record a network fault on the traffic of each sender, then install all its nftables and tc rules at once."""
+        listed = await self._containers.listed()
+        for call in calls:
+            self._require_possible(call, listed)
+        async with self._turn:
+            for call in calls:
+                layer = LinkLayer(call, self._clock.wall_ns() + call.lasting.ns)
+                self._undo_records.write(layer.key, layer)
+                self._removing.discard(layer.key)
+            await self._sync_rules()
+
+    def _require_possible(self, call: Shape, listed: Mapping[str, Container]) -> None:
         if reason := container_policy_limitation(call.policy):
             raise EnvironmentProblem(reason)
         ends = (call.member, *call.towards)
-        if unknown := sorted({*ends} - {*self._ports, UNLISTED}):
-            raise EnvironmentProblem(f"there is no member {unknown[0]!r} in project {self._containers.project}")
-        for name, container in (await self._containers.listed()).items():
+        for name, container in listed.items():
             may_relay = UNLISTED in ends and _is_partition(call) and container.up and container.shared_network == "host"
             if container.shared_network and (name in ends or may_relay):
                 raise EnvironmentProblem(describe_shared_network(name, container.shared_network))
+        self._require_known(ends)
         for name in call.policy.port_of if call.policy.port else ():
             if call.policy.port not in self._ports[name]:
                 raise EnvironmentProblem(f"{name} has no port {call.policy.port!r}", hint="define it under `ports`")
-        layer = LinkLayer(call, self._clock.wall_ns() + call.lasting.ns)
-        async with self._turn:
-            self._undo_records.write(layer.key, layer)
-            await self._sync_rules()
+
+    def _require_known(self, names: Iterable[str]) -> None:
+        if unknown := sorted({*names} - {*self._ports, UNLISTED}):
+            raise EnvironmentProblem(f"there is no member {unknown[0]!r} in project {self._containers.project}")
 
     async def unshape(self, call: Unshape) -> None:
-        """Remove the rules of one network fault from a member's outgoing links, then delete the fault's undo record."""
-        key = layer_key(call.member, call.layer)
+        """Remove the rules of one network fault from a member's outgoing links, then delete the fault's undo record.
+
+        Concurrent calls are served together, so that a fault ends on all its links at once.
+        """
+        self._require_known([call.member])
+        self._removing.add(layer_key(call.member, call.layer))
+        await asyncio.sleep(0)
         async with self._turn:
-            await self._sync_rules(without=key)
-            if not self._keeps_helpers and self._undo_records.all().keys() <= {key}:
+            if not (keys := set(self._removing)):
+                return
+            await self._sync_rules(without=keys)
+            if not self._keeps_helpers and self._undo_records.all().keys() <= keys:
                 await self._helpers.remove()
-            self._undo_records.delete(key)
+            for key in keys:
+                self._undo_records.delete(key)
+            self._removing -= keys
 
     @contextlib.asynccontextmanager
     async def enforced_while_starting(self, member: str) -> AsyncIterator[None]:
@@ -166,13 +186,13 @@ class ContainerLinks:
             counts[name if name in self._ports else UNLISTED] |= dict.fromkeys(stray, _ZERO_COUNTS)
         return counts
 
-    async def _sync_rules(self, *, without: str = "", starting: str = "") -> dict[str, Container]:
+    async def _sync_rules(self, *, without: Collection[str] = (), starting: str = "") -> dict[str, Container]:
         """Make each container's nftables and tc rules match the recorded network faults, and return the running containers.
 
-        ``without`` is the key of a fault to leave out, because it is being removed.
+        ``without`` has the keys of the faults to leave out, because they are being removed.
         """
         recorded, (up, topology) = self._undo_records.all(), await self._inspect(starting)
-        layers = self._unexpired(layer for key, layer in recorded.items() if key != without)
+        layers = self._unexpired(layer for key, layer in recorded.items() if key not in without)
         for layer in layers:
             if self._installed_for is not None and self._gaps.get(layer.key) == "":
                 self._gaps[layer.key] = find_gap(layer, self._installed_for, topology)

@@ -15,7 +15,7 @@ from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeMo
 MAX_COPY_BYTES: Final = 2**30
 MAX_COPY_FILES: Final = 50_000
 _SYSTEM_TREES: Final = ("/proc", "/sys", "/dev", "/run", "/var/run", "/var/lib/docker", "/lib/modules", "/usr/lib/modules")
-_SYSTEM_FOLDERS: Final = frozenset({"/", "/etc", "/home", "/root", "/tmp", "/usr", "/var", "/var/lib", "/var/log"})  # noqa: S108
+_SYSTEM_FOLDERS: Final = frozenset({"/", "/etc", "/home", "/root", "/tmp", "/usr", "/var", "/var/lib", "/var/log"})  # noqa: S108  # only compared
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
