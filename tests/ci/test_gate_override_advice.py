@@ -146,6 +146,7 @@ def test_every_rerun_uses_a_limit_that_was_relaxed_since_the_build(team, gate, o
 
 @pytest.mark.parametrize("further_commit", [False, True])
 def test_the_advice_never_names_a_simulation_that_the_policy_rejects(team, gate, further_commit):
+    """The suggested run uses the real environment that the scenario file names."""
     Path("etcd.yaml").write_text((Path(__file__).parents[2] / "examples/etcd/etcd-5.yaml").read_text())
     team.edit("chaos-scenarios.yaml", "simulated-mesh.yaml", "etcd.yaml")
     team.edit("chaos-gate.yaml", "simulated: accepted", "simulated: refused")

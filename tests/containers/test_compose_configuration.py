@@ -102,6 +102,7 @@ def test_a_member_is_exactly_one_container(member: str, said: str) -> None:
     ],
 )
 def test_services_with_the_same_member_name_are_rejected(services: dict, members: list[str]) -> None:
+    """Neither of two services is chosen silently."""
     with pytest.raises(EnvironmentProblem, match="would both be called"):
         isolate_project({"services": services}, "own", dict.fromkeys(members, ServiceOverrides()))
 
@@ -111,10 +112,12 @@ def test_services_with_the_same_member_name_are_rejected(services: dict, members
     [("1.12", "1.41", "1.41"), ("1.24", "1.100", "1.41"), ("1.44", "1.52", "1.44"), ("1.9", "1.40", "1.40")],
 )
 def test_api_version_is_pinned_unless_the_engine_rejects_it(oldest: str, newest: str, chosen: str) -> None:
+    """Versions are compared as numbers, not as text."""
     assert choose_api_version({"MinAPIVersion": oldest, "ApiVersion": newest}) == chosen
 
 
 def test_a_build_keeps_the_teams_image_name_only_if_another_build_needs_it() -> None:
+    """Services that use a renamed image follow it."""
     services = {
         "base": {"image": "shop/base", "build": {"dockerfile_inline": "FROM scratch"}},
         "web": {"image": "shop/web:latest", "build": {"dockerfile_inline": "FROM shop/base", "tags": ["shop/web:1"]}},

@@ -111,6 +111,7 @@ def test_copies_behave_like_the_originals(tmp_path: Path, engine: PrivateEngine)
 
 
 def test_names_ports_and_secrets_work_as_under_compose_up(tmp_path: Path, engine: PrivateEngine) -> None:
+    """Container names, published ports, a second network and a secret from an env file all reach the run's containers."""
     networks = "networks: {default: {}, front: {ipv4_address: 10.95.0.9}}"
     a = shell_service(
         "httpd -p 10.95.0.9:81 -h /etc", networks, "ports: ['28080:8080']", "secrets: [token]", "container_name: first"
@@ -137,6 +138,7 @@ secrets: {{token: {{environment: TOKEN}}}}
 
 
 def test_plan_rejects_a_taken_subnet_and_a_taken_host_port(corner: Sandbox) -> None:
+    """The file's variables are interpolated, but cannot choose the program that `plan` runs."""
     a = shell_service("true", "ports: ['28080:8080']", "environment: {PEER: '${HOST:?}:28080'}")
     compose = f"services: {{a: {a}}}\nnetworks: {{default: {{ipam: {{config: [subnet: 10.96.0.0/24]}}}}}}"
     (corner.folder / ".env").write_text("HOST=elsewhere\n")

@@ -43,6 +43,7 @@ def pings_received(engine: PrivateEngine, service: str) -> int:
     [("links: everyone", 1), pytest.param("links: everyone, way: in", 1, marks=pytest.mark.nightly), ("links: members", 0)],
 )
 def test_a_proxy_is_cut_off_or_named(corner: Sandbox, parameters: str, code: int) -> None:
+    """`everyone` cuts off a service that the environment file does not list. Otherwise the summary names that service."""
     relay = shell_service("nc -ll -p 9001 -e busybox nc b 8080")
     write_project(corner.folder, mesh_of("[a, b]"), f"services: {{a: {polling('relay:9001')}, b: {REACHED}, relay: {relay}}}")
     step = f"{{until: peer, timeout: 30s}}, {{fault: partition, target: {{names: [a]}}, with: {{{parameters}}}, hold: 5s}}"
@@ -53,6 +54,7 @@ def test_a_proxy_is_cut_off_or_named(corner: Sandbox, parameters: str, code: int
 
 
 def test_traffic_through_a_host_port_works_but_gives_no_pass(corner: Sandbox) -> None:
+    """The port keeps its number, and packets that go around the partition make the run invalid."""
     a = polling("host.docker.internal:28082", "extra_hosts: ['host.docker.internal:host-gateway']")
     b = shell_service("touch /etc/peer", "ports: ['28082:8080']")
     write_project(corner.folder, mesh_of("[a, b]"), f"services: {{a: {a}, b: {b}}}")
@@ -95,6 +97,8 @@ def test_no_packet_gets_through_while_either_end_restarts(tmp_path: Path, engine
 
 
 def test_a_cut_leaves_the_members_own_queue_alone(tmp_path: Path, engine: PrivateEngine) -> None:
+    """The receiver alone then enforces the cut."""
+
     async def work() -> None:
         async with deployed(tmp_path, mesh_of("{service: node, replicas: 2}")) as mesh:
             pid = (await mesh.containers.require("node-1")).facts["State"]["Pid"]
@@ -117,6 +121,7 @@ def test_a_cut_leaves_the_members_own_queue_alone(tmp_path: Path, engine: Privat
     ],
 )
 def test_a_member_may_fence_itself(corner: Sandbox, restart: str, may_exit: str, code: int) -> None:
+    """With `may_exit`, the run passes whether Docker or the revert starts the member again."""
     ping = "ping -c1 -W2 b >/dev/null"
     a = shell_service(
         f"until {ping}; do :; done; while {ping}; do sleep 0.2; done; exit 9", f"restart: {restart}", "depends_on: [b]"

@@ -37,6 +37,7 @@ def addresses(engine: PrivateEngine, *services: str) -> list[str]:
 
 @pytest.mark.parametrize("mesh", [STAGING, pytest.param(MESH, marks=pytest.mark.nightly)], ids=["running", "own"])
 def test_stop_waits_for_the_grace_period(corner: Sandbox, mesh: str) -> None:
+    """A member that drains for longer than Docker's default of ten seconds passes."""
     slow = shell_service("trap 'sleep 13; exit 0' TERM", "stop_grace_period: 1m30s")
     with running_project(corner.folder, mesh_of("[a]", mesh), f"services: {{a: {slow}}}"):
         write_scenario(corner.folder, "{fault: stop, target: {names: [a]}, hold: 1s}", RECOVERS)
@@ -49,6 +50,7 @@ def test_stop_waits_for_the_grace_period(corner: Sandbox, mesh: str) -> None:
 def test_an_ignored_stop_signal_leaves_the_restart_policy_working(
     corner: Sandbox, engine: PrivateEngine, runner_dies: bool
 ) -> None:
+    """After the rollback, Docker restarts the member when it crashes."""
     deaf = shell_service(f"trap 'touch /signalled' TERM; {CRASHES_ON_REQUEST}", "restart: always", "stop_grace_period: 3s")
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {deaf}}}"):
         write_scenario(corner.folder, "{fault: stop, target: {names: [a]}, hold: 1s}", RECOVERS)
@@ -95,6 +97,7 @@ networks:
     ],
 )
 def test_any_change_in_the_engine_is_dirty(corner: Sandbox, engine: PrivateEngine, command: str, difference: str) -> None:
+    """`recover` names the change, and `--accept` keeps it."""
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {IDLE}, worker: {IDLE}}}"):
         write_scenario(
             corner.folder, "{fault: pause, target: {names: [b]}, hold: 3s}", "{recover: answers, within: 3s, settle: 1s}"
@@ -112,6 +115,7 @@ def test_any_change_in_the_engine_is_dirty(corner: Sandbox, engine: PrivateEngin
 
 
 def test_a_persistent_environment_shows_usable_addresses_and_missing_containers(corner: Sandbox, engine: PrivateEngine) -> None:
+    """The status has the container's own address, and a run names a container that was removed."""
     write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {IDLE}}}")
     write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 1s}", RECOVERS)
     for command in (("up", "mesh.yaml"), ("status",)):

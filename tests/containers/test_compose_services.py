@@ -32,6 +32,7 @@ SUPERVISOR = shell_service(
 
 
 def test_replicated_services_a_renamed_dependency_and_setup_clients(tmp_path: Path, engine: PrivateEngine) -> None:
+    """The job finishes before the command runs, and the dependency's new name works as a host name and as a target."""
     job = shell_service("sleep 2; touch /data/seeded; exit 0", "volumes: ['data:/data']")
     watcher = shell_service("httpd -p 81 -h /etc", "volumes: ['data:/data']")
     compose = f"services: {{server: {IDLE}, watcher: {watcher}, db1: {IDLE}, seed: {job}}}\nvolumes: {{data: }}"
@@ -76,6 +77,7 @@ clients:
     ids=["command", "job", "slow health check", "unset variable"],
 )
 def test_a_failed_deployment_names_its_cause(tmp_path: Path, more: str, other: str, said: str) -> None:
+    """The error has the output or the key that leads to the fix."""
     mesh = mesh_of("[a]").replace("yaml]", "yaml], within: 5s" if "within" in said else "yaml]") + more
     with pytest.raises(EnvironmentProblem) as raised:
         asyncio.run(deployed(tmp_path, mesh, f"services: {{a: {IDLE}, b: {other}}}").__aenter__())
@@ -83,6 +85,8 @@ def test_a_failed_deployment_names_its_cause(tmp_path: Path, more: str, other: s
 
 
 def test_a_fault_on_one_process_spares_the_others(tmp_path: Path, engine: PrivateEngine) -> None:
+    """Only the matching process of another user is signalled, and no helper container remains."""
+
     def servers() -> dict[str, tuple[str, str]]:
         lines = (line.split() for line in engine.docker("top", engine.container("a"), "-o", "pid,state,args").splitlines())
         return {words[6]: (words[0], words[1]) for words in lines if words[2:5] == ["busybox", "httpd", "-f"]}
@@ -103,6 +107,7 @@ def test_a_fault_on_one_process_spares_the_others(tmp_path: Path, engine: Privat
 
 
 def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: PrivateEngine) -> None:
+    """Every report names the incidents of unlisted services, but not the exit that the fault caused."""
     wait = "until rm /go 2>/dev/null; do sleep 0.2; done"
     services = {
         "looping": shell_service(f"{wait}; exit 7", "restart: always"),
@@ -129,6 +134,7 @@ def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: Privat
 
 @pytest.mark.nightly
 def test_the_end_of_a_huge_log_is_kept(tmp_path: Path, engine: PrivateEngine) -> None:
+    """Neither very many lines nor one very long line loses the last output."""
     scripts = {"a": "seq 1500000", "b": "head -c 150000000 /dev/zero | tr '\\0' x"}
     compose = "services:\n" + "".join(f"  {name}: {shell_service(f'{one}; echo THE END')}\n" for name, one in scripts.items())
 

@@ -29,10 +29,12 @@ PUBLISHER = {"ports": [{"published": "7001", "target": 1}, {"published": "7002-7
     ],
 )
 def test_references_to_host_ports(service: dict, ports: set[int]) -> None:
+    """A host name without a port counts for every published port."""
     assert find_used_host_ports({"services": {"a": service, "b": PUBLISHER}}, ["192.0.2.1"]).keys() == ports
 
 
 def test_a_reference_in_a_mounted_file(tmp_path: Path) -> None:
+    """Settings count, and documentation does not."""
     (tmp_path / "sentinel.conf").write_text("sentinel monitor main host.docker.internal 7002 2\n")
     (tmp_path / "README.md").write_text("Connect to host.docker.internal:7001.\n")
     service = {"volumes": [{"type": "bind", "source": str(tmp_path)}]}
@@ -40,6 +42,7 @@ def test_a_reference_in_a_mounted_file(tmp_path: Path) -> None:
 
 
 def test_only_ordinary_data_of_moderate_size_is_copied(tmp_path: Path) -> None:
+    """Everything else that is outside the project is listed with a reason."""
     (tmp_path / "large").mkdir()
     with (tmp_path / "large/file").open("wb") as file:
         file.truncate(2**30 + 1)
@@ -72,5 +75,6 @@ def test_only_ordinary_data_of_moderate_size_is_copied(tmp_path: Path) -> None:
     ],
 )
 def test_commands_that_would_address_the_teams_stack(command: str, rejected: bool) -> None:
+    """Container names and published ports are rejected, and templates are accepted."""
     uses = [CommandUse("action", tuple(command.split()))]
     assert bool(list(find_command_conflicts({"name": "shop", "services": {"db": {}}}, uses, renumbered={7001}))) == rejected

@@ -65,6 +65,7 @@ for request in map(json.loads, sys.stdin):
 
 @pytest.mark.parametrize(("durable", "verdict"), [pytest.param("yes", "pass", marks=pytest.mark.nightly), ("no", "fail")])
 def test_both_kinds_of_client_find_lost_writes(corner: Sandbox, engine: PrivateEngine, durable: str, verdict: str) -> None:
+    """Request templates and a client program agree on whether the crash lost writes."""
     engine.image_of("redis-server")
     command = f"redis-server --protected-mode no --appendonly {durable}"
     files = {

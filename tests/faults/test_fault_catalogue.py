@@ -150,6 +150,7 @@ def test_the_other_side_and_the_bridge_can_be_named() -> None:
 @pytest.mark.parametrize("selection", [{"peers": "load"}, {"links": "clients"}])
 @pytest.mark.parametrize(("way", "links"), [("in", {("load", "a")}), ("both", {("load", "a"), ("a", "load")})])
 def test_incoming_packets_of_selected_peers_are_affected(selection: dict, way: str, links: set) -> None:
+    """The target receives under the fault although it is not one of the selected peers."""
     assert shaped_links("packet-loss", make_aim("packet-loss", "a", clients=("load",), way=way, **selection)) == links
 
 

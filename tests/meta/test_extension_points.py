@@ -113,7 +113,7 @@ def test_containers_declare_exactly_the_limits_that_they_can_impose():
     """An undeclared limit could never be planned, and a limit without a resource would fail in the middle of a run."""
     path = ROOT / "examples/etcd/etcd-compose.yaml"
     description = load_environment_file(path)
-    assert set(kind_of(description).supported_conditions(description)) - {"named-lever"} == set(RESOURCES)
+    assert set(kind_of(description).supported_conditions(description)) - {"named-lever", "hit-process"} == set(RESOURCES)
 
 
 def test_every_condition_that_processes_declare_has_a_handler():

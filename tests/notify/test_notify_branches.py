@@ -361,6 +361,7 @@ def test_ticket_closes_after_the_was_key_is_removed(while_renamed):
 @pytest.mark.parametrize("while_renamed", ["fail", "pass"])
 @pytest.mark.parametrize("after_revert", [FAILS, PASSES])
 def test_ticket_closes_after_a_rename_is_reverted(while_renamed, after_revert):
+    """The reverted file has no `was`, so only the history shows that the other id is gone."""
     world = NotifySimulator(make_routing(more=NIGHTLY))
     for day, shown in enumerate([FAILS, ScenarioSpec("new", while_renamed, was="leader-killed"), after_revert, *[PASSES] * 3]):
         run_nightly(world, day, shown)
