@@ -10,7 +10,7 @@ from meshkit_chaos.errors import DocumentError, Problem, UsageError
 if TYPE_CHECKING:
     from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
     from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
-    from meshkit_chaos.scenario.model import ScenarioFile
+    from meshkit_chaos.scenario.model import ScenarioFile, ScenarioFilter
 
 SCENARIOS: Final = "chaos-scenarios.yaml"
 TESTS: Final = "chaos-scenarios.test.yaml"
@@ -38,6 +38,29 @@ def read_document(path: Path) -> bytes:
         raise UsageError(f"{path} cannot be read: {error.strerror}", hint=hint) from error
 
 
+def read_if_possible(path: str) -> bytes | None:
+    """Return the bytes of a user's YAML file, or None if it is not a regular file that can be read."""
+    try:
+        return read_document(Path(path)) if Path(path).is_file() else None
+    except (OSError, UsageError):
+        return None
+
+
+def read_environment_sources(file: Path) -> dict[str, bytes]:
+    """Return the content of an environment file and of the files that it extends, by path. Raises UsageError."""
+    from meshkit_chaos.scenario.environment_inheritance import merge_with_bases  # noqa: PLC0415  # start-up time
+
+    return merge_with_bases(read_document(file), path=str(file), read_base=read_if_possible).sources
+
+
+def load_environment_if_valid(file: Path) -> EnvironmentDescription | None:
+    """Load an environment file, or return None if it is missing or invalid."""
+    try:
+        return load_environment_file(file) if file.is_file() else None
+    except DocumentError:
+        return None
+
+
 def load_sibling_labels(file: Path) -> ScenarioLabels | None:
     """Return the owners, modules and tags in the scenario file next to ``file``, or None if it is missing or invalid."""
     from meshkit_chaos.scenario.lint.similar_names import collect_scenario_labels  # noqa: PLC0415  # start-up time
@@ -49,12 +72,12 @@ def load_sibling_labels(file: Path) -> ScenarioLabels | None:
 
 
 def load_scenarios_and_environment(
-    file: Path, environment: Path | None
+    file: Path, environment: Path | None, is_selected: ScenarioFilter | None = None
 ) -> tuple[ScenarioFile, EnvironmentDescription, tuple[Problem, ...]]:
     """Load a scenario file and its environment, and return both with their warnings.
 
     ``environment`` replaces the environment file that the scenario file names. Raises UsageError if there is neither, and
-    DocumentError with all problems of both files.
+    DocumentError with all problems of both files. With ``is_selected``, only those scenarios have to fit the environment.
     """
     from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios  # noqa: PLC0415  # start-up time
 
@@ -62,18 +85,19 @@ def load_scenarios_and_environment(
     environment_file = environment or named_environment_file(file, data)
     if environment_file is None:
         raise UsageError(f"{file} does not name an environment", hint="add `environment: FILE` to it, or pass --env FILE")
-    loaded_environment = load_environment(read_document(environment_file), path=str(environment_file))
-    loaded = load_scenarios(data, path=str(file), environment=loaded_environment.value)
+    sources = read_environment_sources(environment_file)
+    loaded_environment = load_environment(sources[str(environment_file)], path=str(environment_file), read_base=sources.get)
+    loaded = load_scenarios(data, path=str(file), environment=loaded_environment.value, is_selected=is_selected)
     problems = (*loaded_environment.problems, *loaded.problems)
     if loaded_environment.value is None or loaded.value is None:
-        raise build_document_error(problems, {str(environment_file): read_document(environment_file), str(file): data})
+        raise build_document_error(problems, {**sources, str(file): data})
     return loaded.value, loaded_environment.value, problems
 
 
-def load_checked_scenarios(file: Path) -> ScenarioFile:
+def load_checked_scenarios(file: Path, is_selected: ScenarioFilter | None = None) -> ScenarioFile:
     """Load a scenario file, and check it against its environment file if it names one. Raises DocumentError."""
     return (
-        load_scenarios_and_environment(file, None)[0]
+        load_scenarios_and_environment(file, None, is_selected)[0]
         if named_environment_file(file, read_document(file))
         else load_scenarios_alone(file)
     )
@@ -88,19 +112,21 @@ def load_environment_file(file: Path) -> EnvironmentDescription:
     """Load an environment file. Raises DocumentError with every problem."""
     from meshkit_chaos.scenario.yaml_file_loaders import load_environment  # noqa: PLC0415  # start-up time
 
-    data = read_document(file)
-    loaded = load_environment(data, path=str(file))
+    sources = read_environment_sources(file)
+    loaded = load_environment(sources[str(file)], path=str(file), read_base=sources.get)
     if loaded.value is None:
-        raise build_document_error(loaded.problems, {str(file): data})
+        raise build_document_error(loaded.problems, sources)
     return loaded.value
 
 
-def load_scenarios_for(file: Path, environment: EnvironmentDescription | None) -> ScenarioFile:
+def load_scenarios_for(
+    file: Path, environment: EnvironmentDescription | None, is_selected: ScenarioFilter | None = None
+) -> ScenarioFile:
     """Load a scenario file for a known environment. Raises DocumentError with every problem."""
     from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
 
     data = read_document(file)
-    loaded = load_scenarios(data, path=str(file), environment=environment)
+    loaded = load_scenarios(data, path=str(file), environment=environment, is_selected=is_selected)
     if loaded.value is None:
         raise build_document_error(loaded.problems, {str(file): data})
     return loaded.value

@@ -11,11 +11,19 @@ from typing import TYPE_CHECKING, Final
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.git import without_password
-from meshkit_chaos.input_files import MODULES, OVERRIDES, POLICY, ROUTES, load_sibling_labels, read_document
+from meshkit_chaos.input_files import (
+    MODULES,
+    OVERRIDES,
+    POLICY,
+    ROUTES,
+    load_sibling_labels,
+    read_document,
+    read_environment_sources,
+)
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project, project_or_defaults
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.yaml_file_loaders import lint_environment, load_environment, load_scenarios
 from meshkit_chaos.text_files import plain_utf8
 from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
@@ -26,6 +34,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.scenario.model import ScenarioFile
 
 _ENVIRONMENT_KEYS: Final = frozenset({"members", "command", "ports", "joined", "roles"})
+_INHERITANCE_KEYS: Final = frozenset({"extends", "abstract"})
 _FOREIGN_KEYS: Final = {b"services": "a compose file", b"apiVersion": "a Kubernetes manifest"}
 _OWN_KEYS: Final = frozenset({b"scenarios", b"members", b"tests", b"routes", b"requirements", b"overrides", b"clusters"})
 
@@ -160,8 +169,9 @@ def _lint_file(file: Path, data: bytes, context: _LintContext, sources: dict[str
         return load_matrix(data, path=str(file)).problems
     if "tests" in keys:
         return _lint_tests(file, data, context, sources)
-    if keys & _ENVIRONMENT_KEYS:
-        return load_environment(data, path=str(file)).problems
+    if keys & _ENVIRONMENT_KEYS or (keys & _INHERITANCE_KEYS and "scenarios" not in keys):
+        sources |= read_environment_sources(file) if "extends" in keys else {}
+        return lint_environment(data, path=str(file), read_base=sources.get)
     return _lint_scenarios(file, data, context, sources)[0]
 
 
@@ -209,8 +219,8 @@ def _lint_scenarios(
     if environment_file is None:
         standalone = load_scenarios(data, path=str(file), exported=exported) if exported is not None else standalone
         return standalone.problems, standalone.value, None
-    sources[str(environment_file)] = read_document(environment_file)
-    environment = load_environment(sources[str(environment_file)], path=str(environment_file))
+    sources |= read_environment_sources(environment_file)
+    environment = load_environment(sources[str(environment_file)], path=str(environment_file), read_base=sources.get)
     if (
         exported is None
         and environment.value is not None

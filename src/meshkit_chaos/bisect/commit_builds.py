@@ -22,12 +22,12 @@ from meshkit_chaos.clock import Clock
 from meshkit_chaos.durable_files import make_folders, sync_folder, write_durably
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
+from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
 from meshkit_chaos.native_binaries.build import BuildContext, build
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 
 class CommitBuild(Struct, frozen=True, kw_only=True):
@@ -104,7 +104,7 @@ def _binaries_at_commit(
     The default commands in ``recipe`` are used if the commit's worktree has none that can be read.
     """
     file = worktree / recipe.document
-    environment = load_environment(file.read_bytes(), path=str(file)).value if file.is_file() else None
+    environment = load_environment_if_valid(file)
     if environment is None:
         return recipe.varied
     environment = structs.replace(environment, vars={**environment.vars, **recipe.given})

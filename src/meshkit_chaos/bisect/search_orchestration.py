@@ -14,7 +14,7 @@ from meshkit_chaos.bisect.search_algorithm import SearchSettings
 from meshkit_chaos.bisect.search_loop import Bisection
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, open_commit_runner, this_machine
 from meshkit_chaos.campaign.scenario_loop import write_derived
-from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
 from meshkit_chaos.history.project_store_opener import open_history
@@ -57,7 +57,7 @@ def find_failed_night(
     """
     from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures  # noqa: PLC0415  # only needed with a history
 
-    scenarios, environment, _ = load_scenarios_and_environment(options.file, options.environment)
+    scenarios, environment, _ = load_scenarios_and_environment(options.file, options.environment, lambda one: one.id == name)
     ids = [scenario.id for scenario in select_scenarios(scenarios.scenarios, patterns=[name] if name else [], tags=[])]
     with open_history(history) as opened_history:
         found = find_recorded_failures(
@@ -84,8 +84,9 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
     repository = options.repository()
     good, bad = repository.commit(good_ref), repository.commit(search.bad or (failure.bad if failure else "HEAD"))
     history = repository.load_range(good, bad)
-    with open_commit_runner(options, repository, documents_of=bad) as runner:
-        scenario = _select_scenario(runner, failure.failed.scenario if failure else search.name)
+    name = failure.failed.scenario if failure else search.name
+    with open_commit_runner(options, repository, selection_filter([name or "*"]), documents_of=bad) as runner:
+        scenario = _select_scenario(runner, name)
         settings = _build_search_settings(scenario, search, failure)
         runner.check_permitted([scenario])
         question = (bad.id, scenario.id, runner.scenarios.digest, runner.environment.digest, sorted(options.variables.items()))

@@ -34,7 +34,13 @@ from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, U
 from meshkit_chaos.execution.crashed_run_cleanup import find_runs_to_recover
 from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, compute_environment_class
 from meshkit_chaos.exit_status import note_results_directory
-from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment, named_environment_file, read_document
+from meshkit_chaos.input_files import (
+    SCENARIOS,
+    load_scenarios_and_environment,
+    named_environment_file,
+    read_document,
+    read_environment_sources,
+)
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.report.text_escaping import one_line
@@ -42,7 +48,7 @@ from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, undo_run
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
-from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile
+from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile, ScenarioFilter
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_measured_time
 
@@ -189,7 +195,9 @@ def _raise_if_stopped_early(out: Path, verdict: Verdict, *, signalled: bool) -> 
 
 
 @contextmanager
-def open_commit_runner(options: CommitOptions, repository: SourceRepository, *, documents_of: Commit) -> Iterator[CommitRunner]:
+def open_commit_runner(
+    options: CommitOptions, repository: SourceRepository, is_selected: ScenarioFilter | None = None, *, documents_of: Commit
+) -> Iterator[CommitRunner]:
     """Provide a runner that builds commits and runs scenarios on them, for ``bisect`` and ``compare``.
 
     It uses the scenario and environment files as of the commit ``documents_of``. Tracked files, and the programs next to them,
@@ -210,13 +218,14 @@ def open_commit_runner(options: CommitOptions, repository: SourceRepository, *, 
 
         file = then(options.file)
         named = options.environment or named_environment_file(file, read_document(file))
-        scenarios, environment, _ = load_scenarios_and_environment(file, named and then(now(named)))
+        scenarios, environment, _ = load_scenarios_and_environment(file, named and then(now(named)), is_selected)
         if is_virtual(environment) or not is_deployed(environment):
             hint = "use --env to choose an environment that starts its members from `binaries:`"
             raise UsageError(
                 f"environment {environment.name} (kind: {environment.kind}) cannot deploy the build of a commit", hint=hint
             )
-        for used in (file, Path(environment.path)):
+        documents = (file, *map(Path, read_environment_sources(Path(environment.path))))
+        for used in documents:
             if now(used).is_file() and read_document(now(used)) != read_document(used):
                 logger.warning(f"using {used.name} from commit {documents_of.short}; the version in your checkout is different")
         folder = now(Path(environment.path)).parent
@@ -226,7 +235,7 @@ def open_commit_runner(options: CommitOptions, repository: SourceRepository, *, 
             options=options,
             scenarios=scenarios,
             environment=environment,
-            documents=tuple(path.relative_to(root) for path in (file, Path(environment.path)) if path.is_relative_to(root)),
+            documents=tuple(path.relative_to(root) for path in documents if path.is_relative_to(root)),
             builds=BuildCache(options.out / "builds", recipe, worktrees=worktrees, clock=SystemClock(), report=logger.info),
         )
 

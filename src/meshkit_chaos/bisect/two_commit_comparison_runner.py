@@ -17,7 +17,7 @@ from meshkit_chaos.bisect.paired_build_statistics import TrialPair, default_pair
 from meshkit_chaos.bisect.result_json_types import CompareResult
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, describe_trial, open_commit_runner
 from meshkit_chaos.campaign.scenario_loop import write_derived
-from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError
 from meshkit_chaos.input_files import MODULES, read_document
@@ -65,7 +65,8 @@ def run_comparison(
     """
     repository, out = options.repository(), options.out
     try:
-        with open_commit_runner(options, repository, documents_of=repository.commit(files_from)) as runner:
+        is_selected = selection_filter(selection, tags)
+        with open_commit_runner(options, repository, is_selected, documents_of=repository.commit(files_from)) as runner:
             _write_result(out, _unfinished_result(comparison, "the comparison did not finish"))
             chosen = select_scenarios(runner.scenarios.scenarios, patterns=selection, tags=tags)
             if not chosen:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from fnmatch import fnmatchcase
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.model import Scenario, ScenarioFilter
 from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 
 
@@ -25,9 +25,12 @@ def select_scenarios(scenarios: Sequence[Scenario], *, patterns: Sequence[str], 
                 f"there is no scenario {pattern!r}",
                 hint=f"did you mean {near[0]!r}?" if near else f"available: {', '.join(ids) or 'none'}",
             )
-    return tuple(
-        scenario
-        for scenario in scenarios
-        if (not patterns or any(fnmatchcase(scenario.id, pattern) for pattern in patterns))
+    return tuple(filter(selection_filter(patterns, tags), scenarios))
+
+
+def selection_filter(patterns: Sequence[str], tags: Sequence[str] = ()) -> ScenarioFilter:
+    """Return a function that determines whether ``select_scenarios`` selects a scenario."""
+    return lambda scenario: (
+        (not patterns or any(fnmatchcase(scenario.id, pattern) for pattern in patterns))
         and (not tags or have_common_name(tags, scenario.tags))
     )

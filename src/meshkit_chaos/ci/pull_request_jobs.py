@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import product
 from pathlib import Path
 
+from meshkit_chaos.campaign.scenario_selection import selection_filter
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.job_context import JobContext
 from meshkit_chaos.ci.job_page import show_summary
@@ -44,7 +45,7 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
         project.history, project.artifacts, source_branches=(job.trusted_branch or "main", *project.branches)
     )
     for file, environment in product(project.scenarios, filter(is_file_name, project.all_environments)):
-        load_scenarios_and_environment(Path(file), Path(environment))
+        load_scenarios_and_environment(Path(file), Path(environment), selection_filter((), project.tags))
     if any(next(Path().glob(pattern), None) for platform in PLATFORMS.values() for pattern in platform.file_patterns):
         steps.run("pipelines", "check", *form, tolerate=2)  # 2: those files are for something else
     if any(map(Path.exists, project.test_files)):

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import yaml
 
-from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, TAGS, VARS, format_json, parse_key_values
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.shared_template_variables import with_variables
@@ -44,7 +44,7 @@ def rbac_command(
 
     SELECTION is a list of scenario ids or globs, by default all scenarios. The command does not contact a cluster.
     """
-    scenarios, described = load_for_plan(file, environment)
+    scenarios, described = load_for_plan(file, environment, selection_filter(selection, tags))
     chosen = select_scenarios(scenarios.scenarios, patterns=selection, tags=tags)
     if not chosen:
         raise UsageError("no scenario was selected", hint="`meshkit-chaos plan` lists the scenarios")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.options import FILE, FORMAT, TAGS, format_json
 from meshkit_chaos.entry_points import installed_plugins
@@ -56,7 +56,8 @@ def scenarios_command(selection: tuple[str, ...], file: Path, tags: tuple[str, .
     """List the scenarios that `run` would select, with their faults, tags and titles. SELECTION is a list of ids or globs, by
     default all scenarios.
     """
-    chosen = select_scenarios(load_checked_scenarios(file).scenarios, patterns=selection, tags=tags)
+    loaded = load_checked_scenarios(file, selection_filter(selection, tags))
+    chosen = select_scenarios(loaded.scenarios, patterns=selection, tags=tags)
     faults = {scenario.id: list(dict.fromkeys(step.fault for step in fault_steps(scenario.steps))) for scenario in chosen}
     if form == "json":
         data = [

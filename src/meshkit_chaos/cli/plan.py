@@ -34,12 +34,12 @@ def plan_command(
 
     Exits with code 2 if a scenario cannot run.
     """
-    from meshkit_chaos.campaign.scenario_selection import select_scenarios  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.kinds.driver import DeploymentReview, load_driver  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.plan_timeline import format_timeline  # noqa: PLC0415  # start-up time
 
-    scenarios, described = load_for_plan(file, environment)
+    scenarios, described = load_for_plan(file, environment, selection_filter(selection, tags))
     chosen = select_scenarios(scenarios.scenarios, patterns=selection, tags=tags)
     driver = load_driver(described)
     described = driver.complete_description(described)

@@ -49,6 +49,6 @@ def _build_schema(file_type: str) -> dict[str, Any]:
         from meshkit_chaos.notify.routes_schema_and_reference import notify_schema  # noqa: PLC0415  # imports pydantic's schema writer
 
         return notify_schema()
-    from meshkit_chaos.scenario.json_schema_generator import json_schema  # noqa: PLC0415  # imports pydantic's schema writer
+    from meshkit_chaos.scenario.json_schema_generator import editor_schema  # noqa: PLC0415  # imports pydantic's schema writer
 
-    return json_schema(cast("DocumentKind", file_type))
+    return editor_schema(cast("DocumentKind", file_type))

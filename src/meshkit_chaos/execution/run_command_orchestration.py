@@ -15,7 +15,7 @@ from typing import Final
 from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.campaign.invocation_event_log import LOG
 from meshkit_chaos.campaign.scenario_loop import Campaign, CampaignListener, run_campaign
-from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
@@ -47,7 +47,7 @@ from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
-from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile
+from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile, ScenarioFilter
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_list
 
@@ -70,7 +70,7 @@ class TargetOptions:
     history: str = DEFAULT_HISTORY
     lease: str | None = None
 
-    def open(self, observers: RunObservers) -> tuple[RunTarget, ScenarioFile]:
+    def open(self, observers: RunObservers, is_selected: ScenarioFilter | None = None) -> tuple[RunTarget, ScenarioFile]:
         """Load the scenario file, and open its environment for executing runs. The caller must close the returned target."""
         return open_run_target(
             self.file,
@@ -81,6 +81,7 @@ class TargetOptions:
             allow_commands=self.allow_commands,
             allow_writes=self.allow_writes,
             built=self.built,
+            is_selected=is_selected,
         )
 
     def to_arguments(self) -> Iterator[str]:
@@ -134,7 +135,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
     """
     with ExitStack() as until_reported:
         with live_progress() as progress:
-            run_target, scenarios = target.open(progress.build_observers())
+            run_target, scenarios = target.open(progress.build_observers(), selection_filter(options.selection, options.tags))
             with (
                 closing(run_target),
                 hold_environment_lease(run_target, target.history, target.lease, wait=target.wait) as lease,
@@ -269,6 +270,7 @@ def open_run_target(
     allow_commands: bool = False,
     allow_writes: bool = False,
     built: Path | None = None,
+    is_selected: ScenarioFilter | None = None,
 ) -> tuple[RunTarget, ScenarioFile]:
     """Load the scenario file, and open the environment that its scenarios run in.
 
@@ -288,11 +290,11 @@ def open_run_target(
         run_target = PersistentRunTarget(environment, observers, wait=wait, allow_writes=allow_writes)
         try:
             _require_same_variables(environment, run_target.description, variables)
-            return run_target, load_scenarios_for(file, run_target.description)
+            return run_target, load_scenarios_for(file, run_target.description, is_selected)
         except (DocumentError, UsageError):
             run_target.close()
             raise
-    scenarios, description, _ = load_scenarios_and_environment(file, Path(environment) if environment else None)
+    scenarios, description, _ = load_scenarios_and_environment(file, Path(environment) if environment else None, is_selected)
     validate_built_option(description, built)
     if is_virtual(description):
         return SimulatedRunTarget(description, variables, observers), scenarios

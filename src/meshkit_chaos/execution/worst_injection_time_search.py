@@ -9,7 +9,7 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import RunTarget
@@ -42,7 +42,7 @@ def search_worst_offset(
     """
     with ExitStack() as until_reported:
         with live_progress() as progress:
-            run_target, scenarios = target.open(progress.build_observers())
+            run_target, scenarios = target.open(progress.build_observers(), selection_filter([name]))
             with closing(run_target), hold_environment_lease(run_target, target.history, None, wait=ZERO_DURATION) as lease:
                 scenario = _prepare_scenario(scenarios.scenarios, name, spread, search.runs)
                 run_target.authorize_commands([scenario], allow=target.allow_commands)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from functools import cache
+from collections.abc import Iterator
+from functools import cache, partial
 from pathlib import Path
 
 from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
@@ -31,14 +32,24 @@ class EnvironmentVersions:
         top = git_output(Path(), "rev-parse", "--show-toplevel")
         options = ("--name-status", "--find-renames=40%", "--no-relative", "-z", "--end-of-options")
         words = iter(git_output(Path(), "diff", *options, commit, other).split("\0"))
-        changes = []
+        changes, edited = [], set()
         for status in filter(None, words):
             old = next(words)
             new = next(words) if status.startswith(("R", "C")) else old
             if new.lower().endswith((".yaml", ".yml", ".json")):
                 old, new = (os.path.relpath(Path(top, name)) for name in (old, new))
                 changes.append(EnvironmentChange(self.load(old, commit), self.load(new, other)))
+                edited.add(new)
+        changes += self._inherited_changes(Path(top), commit, other, edited) if edited else ()
         return _pair_by_name([one for one in changes if any(one)])
+
+    def _inherited_changes(self, top: Path, commit: str, other: str, edited: set[str]) -> Iterator[EnvironmentChange]:
+        """Yield the environments whose own file is not among the ``edited`` ones, but whose base files differ."""
+        matches = git_output(top, "grep", "-lzw", "-e", "extends", other, "--", "*.yaml", "*.yml", "*.json").split("\0")
+        paths = {os.path.relpath(top / match.removeprefix(f"{other}:")) for match in matches if match}
+        for path in sorted(paths - edited):
+            if (old := self.load(path, commit)) != (new := self.load(path, other)):
+                yield EnvironmentChange(old, new)
 
 
 def _pair_by_name(changes: list[EnvironmentChange]) -> tuple[EnvironmentChange, ...]:
@@ -58,7 +69,19 @@ def _load_environment_at(path: str, commit: str) -> EnvironmentDescription | Non
     """Load an environment file at a commit, or return None if it is missing or invalid."""
     from meshkit_chaos.scenario.yaml_file_loaders import load_environment  # noqa: PLC0415  # only with a ref
 
+    data = _read_at(commit, path)
+    return load_environment(data, path=path, read_base=partial(_read_at, commit)).value if data is not None else None
+
+
+def base_files_at(path: str, commit: str) -> tuple[str, ...]:
+    """Return the paths of the files that an environment file extends at a commit, directly or indirectly."""
+    from meshkit_chaos.scenario.environment_inheritance import merge_with_bases  # noqa: PLC0415  # only with a ref
+
+    data = _read_at(commit, path)
+    return tuple(merge_with_bases(data, path=path, read_base=partial(_read_at, commit)).sources)[1:] if data else ()
+
+
+def _read_at(commit: str, path: str) -> bytes | None:
     if not path or not commit or Path(path).is_absolute():
         return None
-    data = read_committed_file(Path(), commit, f"./{path}")  # the checkout may lack the file's directory
-    return load_environment(data, path=path).value if data is not None else None
+    return read_committed_file(Path(), commit, f"./{path}")  # the checkout may lack the file's directory

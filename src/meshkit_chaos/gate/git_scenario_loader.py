@@ -15,7 +15,7 @@ from msgspec import structs
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.committed_scripts import required_script_digests
 from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
-from meshkit_chaos.gate.environment_versions import EnvironmentVersions
+from meshkit_chaos.gate.environment_versions import EnvironmentVersions, base_files_at
 from meshkit_chaos.gate.policy_data_model import Policy, ProjectEnvironments
 from meshkit_chaos.gate.project_environments import ProjectVersions
 from meshkit_chaos.gate.recorded_path_resolution import RecordedPathResolver
@@ -131,8 +131,14 @@ class GitScenarios:
 
     def environment_versions(self, path: str) -> Iterator[tuple[str, EnvironmentDescription]]:
         """Yield the versions of an environment file on the policy's branch and before the build, newest first."""
-        search = ("log", "--format=%H", f"--max-count={_MAX_VERSIONS}", self._ref, self._commit, "--", f":(literal){path}")
-        for commit in git_output(Path(), *search).split():
+        search = ("log", "--format=%H", f"--max-count={_MAX_VERSIONS}", self._ref, self._commit, "--")
+        files, bases_at = {path}, cache(base_files_at)
+        while True:  # an edit of a base file is a version too, and each version can have other base files
+            commits = git_output(Path(), *search, *(f":(literal){file}" for file in sorted(files))).split()
+            if not (added := {base for commit in commits for base in bases_at(path, commit)} - files):
+                break
+            files |= added
+        for commit in commits:
             if (version := self._environment(path, commit)) is not None:
                 yield commit, version
 

@@ -15,6 +15,7 @@ from msgspec import structs
 
 from meshkit_chaos.gate.committed_scripts import committed_script_digests, path_beside, required_script_digests
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling, runs_same_programs
+from meshkit_chaos.gate.environment_versions import base_files_at
 from meshkit_chaos.gate.git_access import follow_links
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
@@ -226,9 +227,8 @@ class RestorePlanner:
         if own_environment and self._is_additional(defined, own_environment, lacks=bool(lacks)):
             required, own = self._environment(defined.environment, defined.commit), self._environment(own_path, self._build)
             if required is not None and own is not None and not changed_settings(own, required):
-                needs = tuple(
-                    dict.fromkeys((defined.environment, *needs, *self._added_files(defined.environment, defined.commit)))
-                )
+                files = self._with_bases(defined.environment, defined.commit, same_settings=True)
+                needs = tuple(dict.fromkeys((*files, *needs, *self._added_files(defined.environment, defined.commit))))
                 own_environment, lacks = "", ()
             else:
                 defined, own_environment = structs.replace(defined, copy_of=own_environment), defined.environment
@@ -280,7 +280,7 @@ class RestorePlanner:
         if required is None:
             return scripts, "", ()
         if own is None:
-            return (path, *scripts, *self._added_files(path, commit)), "", ()
+            return (*self._with_bases(path, commit, same_settings=False), *scripts, *self._added_files(path, commit)), "", ()
         lacks = describe_missing_tooling(required, own, self._text(file, commit))
         if lacks:
             used = self._added_files(own_path, commit, text_at=self._build)  # an optional file would change the system
@@ -289,7 +289,7 @@ class RestorePlanner:
         if path == own_path and not lacks:
             return scripts, "", ()
         if lacks and Path(path).parent == Path(own_path).parent and not changed_settings(own, required):
-            return (path, *scripts), "", ()
+            return (*self._with_bases(path, commit, same_settings=True), *scripts), "", ()
         return scripts, own_path, lacks
 
     def _changed_exposition_file(
@@ -307,7 +307,17 @@ class RestorePlanner:
 
     def _added_files(self, file: str, commit: str, *, text_at: str = "") -> tuple[str, ...]:
         """Return the files that a YAML file names and the build lacks, such as the script of a probe or a custom action."""
-        return self._referenced_files(self._text(file, text_at or commit), file, commit, status="A")
+        bases = base_files_at(file, text_at or commit)
+        text = "\n".join(self._text(one, text_at or commit) for one in (file, *bases))
+        return tuple(one for one in self._referenced_files(text, file, commit, status="A") if one not in bases)
+
+    def _with_bases(self, path: str, commit: str, *, same_settings: bool) -> tuple[str, ...]:
+        """Return an environment file to restore, with its base files that the build lacks or has in another version.
+
+        The build's version of a base file is replaced only if that is known to leave the ``same_settings``.
+        """
+        statuses = ("A", "M") if same_settings else ("A",)
+        return (path, *(one for one in base_files_at(path, commit) if self._changes(commit).get(one) in statuses))
 
     def _referenced_files(self, text: str, file: str, commit: str, *, status: str) -> tuple[str, ...]:
         """Return the files mentioned in ``text`` that were added or modified between the build and ``commit``.

@@ -18,7 +18,7 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import select_scenarios, selects_by_filter
 from meshkit_chaos.git import git_output
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.input_files import read_document
+from meshkit_chaos.input_files import load_environment_if_valid, read_document
 from meshkit_chaos.pipelines.job_classification import (
     GATE_COMMANDS,
     as_warning,
@@ -42,7 +42,7 @@ from meshkit_chaos.pipelines.setup.repository_settings import nightly_environmen
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 from meshkit_chaos.text_formatting import format_count, format_list
 from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
@@ -250,7 +250,7 @@ def _unknown_names(
 def _find_class_mismatches(project: ProjectSettings, policy: Policy) -> Iterator[Problem]:
     """Find blocking requirements whose environment class no nightly job has."""
     paths = [project.folder / name for name in nightly_environments(project)]
-    loaded = [load_environment(path.read_bytes(), path=str(path)).value for path in paths if path.is_file()]
+    loaded = [load_environment_if_valid(path) for path in paths if path.is_file()]
     classes = [one.class_name for one in loaded if one is not None]
     for number, requirement in enumerate(policy.requirements if 0 < len(classes) == len(paths) else ()):
         if requirement.mode == "blocking" and not any(map(requirement.accepts_class, classes)):

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import ChaosError, Problem
+from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.pipelines.job_classification import (
     HISTORY_JOB_COMMANDS,
     USER_CODE_COMMANDS,
@@ -34,7 +35,6 @@ from meshkit_chaos.pipelines.setup.repository_settings import nightly_environmen
 from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets, load_route_secrets
 from meshkit_chaos.pipelines.setup.unmet_environment_requirements import describe_command_count
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 from meshkit_chaos.text_formatting import format_list
 
 _GENERATED_PREFIXES: Final = ("./.github/workflows/chaos-", "./.github/actions/chaos-")
@@ -109,7 +109,7 @@ def _find_rejected_commands(definitions: Sequence[PipelineDefinition], project: 
         return
     for name in nightly_environments(project):
         path = project.folder / name
-        environment = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        environment = load_environment_if_valid(path)
         if environment is not None and (count := describe_command_count(environment, project)):
             message = f"the nightly runs in {name} need {count}, which the pipelines do not allow"
             hint = f"run `meshkit-chaos pipelines init {definitions[0].platform} --force --allow-commands`"

@@ -55,6 +55,20 @@ def json_schema(document: DocumentKind) -> dict[str, Any]:
     return schema
 
 
+def editor_schema(document: DocumentKind) -> dict[str, Any]:
+    """Return the schema that files are validated with. With ``extends`` or ``abstract``, a top-level mapping may lack keys."""
+    schema = json_schema(document)
+    if document != "environment":
+        return schema
+    complete = schema["else"]["properties"] = {}
+    for key, value in schema["properties"].items():
+        definition = schema["definitions"][value["allOf"][0]["$ref"].rpartition("/")[2]] if "allOf" in value else {}
+        if definition.keys() & {"required", "oneOf"}:
+            complete[key] = {"allOf": value["allOf"]}
+            value["allOf"] = [{name: rule for name, rule in definition.items() if name not in ("required", "oneOf")}]
+    return schema
+
+
 def _alternative_keys(model: type[StrictModel]) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield each subclass of a YAML model that requires exactly one of several keys, for its ``oneOf`` in JSON Schema.
 
@@ -77,7 +91,9 @@ def _environment_schema(title: str) -> dict[str, Any]:
     return schemas[0] | {
         "description": "The whole file.",
         "properties": properties | {"kind": {"description": describe_kinds(), "enum": list(KINDS), "type": "string"}},
-        "required": [key for key in keys if all(key in schema["required"] for schema in schemas)],
+        "required": ["version"],
+        "if": {"anyOf": [{"required": ["extends"]}, {"required": ["abstract"]}]},
+        "else": {"required": [key for key in keys if all(key in schema["required"] for schema in schemas)]},
         "definitions": dict(sorted(ChainMap(*(schema["definitions"] for schema in schemas)).items())),
     }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, Literal, assert_never
 
 from msgspec import UNSET, Struct, UnsetType
@@ -232,6 +233,9 @@ class Scenario(Struct, frozen=True, kw_only=True):
     def indicator(self, name: str) -> Indicator:
         """Return the scenario's indicator with the given name."""
         return next(indicator for indicator in self.indicators if indicator.name == name)
+
+
+ScenarioFilter = Callable[[Scenario], bool]
 
 
 def contains_fault(step: Step) -> bool:

@@ -106,7 +106,7 @@ def _referenced_definitions(value: Any) -> Iterator[str]:
 
 def _render_table(schema: dict[str, Any], *, first: str) -> str:
     """Render an object schema as a Markdown table: the key ``first``, then required keys, then the rest."""
-    required = schema.get("required", [])
+    required = schema.get("else", schema).get("required", [])
     keys = sorted(schema["properties"], key=lambda name: (name != first, name not in required))
     rows = [_render_row(name, schema["properties"][name], required=name in required) for name in keys]
     return "\n".join(["| key | type | default | meaning |", "|---|---|---|---|", *rows]) + "\n"

@@ -7,6 +7,7 @@ once. The caller reads the file.
 from __future__ import annotations
 
 import hashlib
+from dataclasses import replace
 from typing import Any
 
 from msgspec import Struct, structs
@@ -14,12 +15,13 @@ from pydantic_core import ValidationError
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MetricsSettings
+from meshkit_chaos.scenario.environment_inheritance import BaseReader, MergedEnvironment, merge_with_bases
 from meshkit_chaos.scenario.environment_kinds.yaml_schema_selection import select_grammar
 from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
 from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
 from meshkit_chaos.scenario.lint.whole_scenario_rules import lint_plans, lint_scenarios, lint_unused_indicators
 from meshkit_chaos.scenario.lint.workloads import lint_workload_names
-from meshkit_chaos.scenario.model import ScenarioFile
+from meshkit_chaos.scenario.model import ScenarioFile, ScenarioFilter
 from meshkit_chaos.scenario.yaml_schema.scenarios import DefaultsText, ScenariosText
 from meshkit_chaos.scenario.yaml_to_model.environment import build_environment_description
 from meshkit_chaos.scenario.yaml_to_model.indicators import LintContext, build_indicators
@@ -38,7 +40,7 @@ from meshkit_chaos.yaml_loading.schema_validation import (
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode, parse_yaml
 from meshkit_chaos.yaml_loading.validation_errors import to_problems, validation_errors
 
-__all__ = ["LoadResult", "load_environment", "load_scenarios"]
+__all__ = ["LoadResult", "lint_environment", "load_environment", "load_scenarios"]
 
 
 def load_scenarios(
@@ -49,12 +51,13 @@ def load_scenarios(
     round_every: Duration | None = None,
     exported: ExportedSeries | None = None,
     find_rejections: RejectionFinder | None = None,
+    is_selected: ScenarioFilter | None = None,
 ) -> LoadResult[ScenarioFile]:
     """Parse, validate and lint a scenario file. Checks that need an environment run only if one is given.
 
     ``round_every`` is the scrape interval, by default the environment's or 200ms. Queries are checked against ``exported``, the
     series that a target exports. ``find_rejections`` finds reasons why a scenario cannot be planned, and is called only if
-    there are no other errors.
+    there are no other errors. With ``is_selected``, only the selected scenarios have to fit the environment.
     """
     parsed = parse_yaml(data, path=path)
     if parsed.root is None:
@@ -68,6 +71,8 @@ def load_scenarios(
         every = round_every or (metrics.every if metrics is not None else field_default(MetricsSettings.every))
         context = LintContext(environment=environment, round_every=every, exported=exported)
         drafts, indicators = _build_and_lint(validated, findings, context)
+        if is_selected is not None and not validated.problems and any(one.severity == "error" for one in findings.problems):
+            findings.problems[:] = _lint_selection(validated, findings, context, is_selected)
     is_valid = not any(found.severity == "error" for found in (*parsed.problems, *validated.problems, *findings.problems))
     if find_rejections is not None and environment is not None and is_valid:
         lint_plans(drafts, environment, find_rejections)
@@ -87,22 +92,50 @@ def load_scenarios(
     return make_load_result(value, problems)
 
 
-def load_environment(data: bytes, *, path: str) -> LoadResult[EnvironmentDescription]:
-    """Parse, validate and lint an environment file."""
-    parsed = parse_yaml(data, path=path)
-    if parsed.root is None:
-        return make_load_result(None, parsed.problems)
-    findings = ProblemCollector(path, parsed.root)
-    if (chosen := select_grammar(parsed.root.data, Location(findings, ()))) is None:
-        return make_load_result(None, findings.problems)
-    grammar, written = chosen
-    text, problems = validate_against_model(grammar, written, root=parsed.root, path=path)
-    value = None
-    if text is not None:
-        value = build_environment_description(
-            text, at=Location(findings, ()), path=path, digest=hashlib.sha256(data).hexdigest()
-        )
-    return make_load_result(value, merge_with_yaml_problems(parsed, (*problems, *findings.problems)))
+def load_environment(
+    data: bytes, *, path: str, read_base: BaseReader = lambda _path: None
+) -> LoadResult[EnvironmentDescription]:
+    """Parse, validate and lint an environment file. ``read_base`` reads the files that it extends."""
+    return _load_merged_environment(merge_with_bases(data, path=path, read_base=read_base), path)
+
+
+def lint_environment(data: bytes, *, path: str, read_base: BaseReader) -> tuple[Problem, ...]:
+    """Return the problems of an environment file. An abstract file may lack keys, and its templates are not checked."""
+    merged = merge_with_bases(data, path=path, read_base=read_base)
+    root = merged.parsed.root
+    if root is None or not _is_abstract(root):
+        return _load_merged_environment(merged, path).problems
+    findings = ProblemCollector(path, root)
+    if chosen := select_grammar(root.data, Location(findings, ())):
+        grammar, written = chosen
+        try:
+            grammar.model_validate(written)
+        except ValidationError as error:
+            # A file that extends this one can add top-level keys and their entries.
+            depths = {"missing": 2, "missing_one": 1}
+            errors = [one for one in validation_errors(error) if len(one["loc"]) > depths.get(one["type"], -1)]
+            findings.problems.extend(to_problems(errors, model=grammar, root=root, path=path))
+    return make_load_result(root, merged.locate(merge_with_yaml_problems(merged.parsed, findings.problems))).problems
+
+
+def _is_abstract(root: YamlNode) -> bool:
+    return isinstance(root.data, dict) and root.data.get("abstract") is True
+
+
+def _load_merged_environment(merged: MergedEnvironment, path: str) -> LoadResult[EnvironmentDescription]:
+    """Validate, build and lint an environment file that has been merged with its base files."""
+    if (root := merged.parsed.root) is None:
+        return make_load_result(None, merged.locate(merged.parsed.problems))
+    at, value = Location(ProblemCollector(path, root), ()), None
+    if _is_abstract(root):
+        message = "this file is abstract, so it cannot be used as an environment"
+        at.child("abstract").report("MC145", message, hint="use an environment file that extends it")
+    elif chosen := select_grammar(root.data, at):
+        text, problems = validate_against_model(*chosen, root=root, path=path)
+        at.findings.problems.extend(problems)
+        if text is not None:
+            value = build_environment_description(text, at=at, path=path, digest=merged.digest)
+    return make_load_result(value, merged.locate(merge_with_yaml_problems(merged.parsed, at.findings.problems)))
 
 
 class _ValidatedScenarios(Struct, frozen=True, kw_only=True):
@@ -164,6 +197,30 @@ def _validate_remainder(data: Any, error_paths: list[KeyPath], problems: tuple[P
         defaults_broken=defaults_broken,
         workloads_broken=workloads_broken,
     )
+
+
+def _lint_selection(
+    validated: _ValidatedScenarios, findings: ProblemCollector, context: LintContext, is_selected: ScenarioFilter
+) -> list[Problem]:
+    """Return the problems of the selected scenarios, and of the indicators and workloads that they use.
+
+    A file that is invalid in any environment keeps all its ``findings``, because the gate could not read it either.
+    """
+    text, whole, part = validated.text, replace(findings, problems=[]), replace(findings, problems=[])
+    assert text is not None
+    drafts, _ = _build_and_lint(validated, whole, structs.replace(context, environment=None))
+    if any(one.severity == "error" for one in whole.problems):
+        return findings.problems
+    chosen = {number: draft.scenario for number, draft in enumerate(drafts) if is_selected(draft.scenario)}
+    indicators = {one.name for scenario in chosen.values() for one in scenario.indicators}
+    workloads = {one.name for scenario in chosen.values() for one in scenario.workloads}
+    used = {
+        "scenarios": [text.scenarios[number] for number in chosen],
+        "indicators": {name: one for name, one in (text.indicators or {}).items() if name in indicators},
+        "workloads": {name: one for name, one in (text.workloads or {}).items() if name in workloads},
+    }
+    _build_and_lint(structs.replace(validated, text=text.model_copy(update=used), positions=tuple(chosen)), part, context)
+    return part.problems
 
 
 def _build_and_lint(

@@ -315,6 +315,12 @@ _TABLE: Final = (
         "its history could not show an anomaly.",
         bad='add: {tcp: {send: "SADD numbers 1\\r\\n", …}}', good='add: {tcp: {send: "SADD ${key} ${value}\\r\\n", …}}',
     ),
+    Rule(
+        id="MC145", name="extends",
+        reason="`extends` must name a readable environment file by a relative path, without a cycle. `remove` can list only "
+        "inherited keys. An abstract file can only be extended.",
+        bad="extends: /srv/chaos/base.yaml", good="extends: base.yaml",
+    ),
     *OTHER_FILE_RULES,
 )  # fmt: skip
 

@@ -8,12 +8,11 @@ from pathlib import Path
 from msgspec import Struct, structs
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import build_document_error, read_document
+from meshkit_chaos.input_files import build_document_error, load_environment_if_valid, read_document
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.project.settings import ProjectSettings
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SecretSource
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 
 def load_route_secrets(project: ProjectSettings, platform: str) -> tuple[str, ...]:
@@ -34,7 +33,7 @@ def load_environment_secrets(paths: tuple[Path, ...], platform: str) -> tuple[st
     """Return the secret variables that these environment files read, skipping missing and invalid files."""
     found: dict[str, None] = {}
     for path in paths:
-        environment = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        environment = load_environment_if_valid(path)
         if environment is not None:
             names = tuple(reference.env for reference in _find_secret_references(environment) if reference.env)
             _check_secret_names(names, path, platform)

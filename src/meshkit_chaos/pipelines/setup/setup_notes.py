@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from msgspec import structs
 
 from meshkit_chaos.git import git_output
+from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.pipelines.generator import render_pipeline_files
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, read_project_policy, unrequired_clusters
@@ -18,7 +19,6 @@ from meshkit_chaos.pipelines.setup.repository_settings import nightly_environmen
 from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets
 from meshkit_chaos.pipelines.setup.unmet_environment_requirements import describe_unmet_needs
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 
 def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]:
@@ -39,7 +39,7 @@ def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]
     for name in nightly_environments(project):
         path = folder / name
         # May be an environment id.
-        environment = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        environment = load_environment_if_valid(path)
         if environment is not None:
             yield from describe_unmet_needs(environment, name, _with_cluster_runners(prepared, name))
         elif path.is_file():

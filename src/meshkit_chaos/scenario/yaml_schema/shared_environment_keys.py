@@ -114,6 +114,17 @@ class EnvironmentText(StrictModel):
     """The keys that environment files of every kind have. Each kind adds its own in a subclass."""
 
     version: Version = required_key("The version of the file format: 1.")
+    extends: Line | None = optional_key(
+        "An environment file whose keys this file inherits, relative to this file. Top-level mappings, `clients` and "
+        "`dependencies` are merged entry by entry, and other values are replaced. `name` and `class` are not inherited.",
+        examples=["etcd-base.yaml"],
+    )
+    remove: list[Line] | None = optional_key(
+        "Inherited keys to leave out, each as `KEY` or `KEY.ENTRY`.", examples=[["metrics", "roles.leader"]]
+    )
+    abstract: bool | None = optional_key(
+        "Set to `true` in a file that is only a base for other files. Such a file may lack required keys.", default=False
+    )
     name: Identifier = required_key("The name of the environment.", examples=["etcd-lab"])
     kind: str = required_key("The kind of environment, which determines how members are run.")
     class_name: Identifier | None = optional_key(
@@ -122,7 +133,8 @@ class EnvironmentText(StrictModel):
         alias="class",
     )
     vars: dict[VariableName, Text] | None = optional_key(
-        "Variables and their default values. Refer to them as `${var.NAME}`, and set them with `--var NAME=VALUE`.",
+        "Variables and their default values. Refer to them as `${var.NAME}`, and set them with `--var NAME=VALUE`. A "
+        "value may contain `${secret.NAME}`, and the variable is then valid only where a secret is.",
         EnvironmentDescription.vars,
         examples=[{"etcd": "etcd"}],
     )
