@@ -21,7 +21,7 @@ class TemplateNames:
     """The names that ``${…}`` templates in a YAML value may use, in groups such as ports, variables and secrets.
 
     A group is None if its names are unknown, and then accepts any name. ``others`` holds the full names for clients and
-    dependencies, such as ``client.load.host``.
+    dependencies, such as ``client.load.host``. ``secret_vars`` are the variables whose values refer to a secret.
     """
 
     ports: frozenset[str] | None = None
@@ -32,6 +32,7 @@ class TemplateNames:
     member: tuple[str, ...] = MEMBER_TEMPLATES
     others: frozenset[str] | None = frozenset()
     certificates: frozenset[str] | None = frozenset()
+    secret_vars: frozenset[str] = frozenset()
 
     @property
     def _groups(self) -> dict[str, frozenset[str] | None]:
@@ -65,6 +66,11 @@ def template_references(text: str) -> tuple[str, ...]:
     return tuple(found[1] for found in _REFERENCE.finditer(text))
 
 
+def refers_to_secret(text: str) -> bool:
+    """Return whether a string contains a ``${secret.NAME}`` template."""
+    return any(name.startswith("secret.") for name in template_references(text))
+
+
 def template_problem(text: str, known: TemplateNames) -> tuple[str, str] | None:
     """Return a message and a hint for the first malformed or unknown template in a string, or None."""
     if "${" in _REFERENCE.sub("", text):
@@ -72,6 +78,8 @@ def template_problem(text: str, known: TemplateNames) -> tuple[str, str] | None:
     for name in template_references(text):
         if not known.accepts(name):
             return f"unknown template ${{{name}}}", _unknown_template_hint(name, known.names())
+        if not known.secrets and name.removeprefix("var.") in known.secret_vars:
+            return f"${{{name}}} contains a secret, which is not allowed here", "use a variable without a secret"
     return None
 
 

@@ -1,5 +1,6 @@
 # Three local MariaDB servers with Galera replication.
 version: 1
+extends: galera-base.yaml
 name: galera
 kind: process
 class: galera-3-loopback
@@ -9,8 +10,6 @@ vars: # Galera's defaults. To try another value, pass for example --var suspect=
   suspect: PT5S # evs.suspect_timeout
   inactive: PT15S # evs.inactive_timeout
   provider: /usr/lib/galera/libgalera_smm.so
-  # a MariaDB protocol message that logs in as root without a password
-  login: '\x3c\x00\x00\x01\x01\x82\x08\x00\x00\x00\x00\x01!\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00root\x00\x00mysql_native_password\x00'
 
 ports: [sql, group, ist, sst]
 members:
@@ -46,7 +45,6 @@ joined:
   group: {item: "${member.host}:${member.port.group}"}
   first-host: {item: "${member.host}", of: [maria-1]}
   first-port: {item: "${member.port.sql}", of: [maria-1]}
-  rows: {item: "('${member.name}', NOW(6))"}
 files:
   my.cnf: |
     [mariadbd]
@@ -70,28 +68,4 @@ files:
     wsrep_sst_receive_address = ${member.host}:${member.port.sst}
     !include ${member.dir}/others.cnf
 
-ready:
-  tcp: &synced
-    address: ${member.host}:${member.port.sql}
-    binary: true
-    send: '${var.login}\x2d\x00\x00\x00\x03SHOW STATUS LIKE "wsrep_local_state_comment"\x01\x00\x00\x00\x01'
-    expect: Synced
-  within: 3m
 stop_within: 60s
-roles:
-  synced: {tcp: *synced}
-
-clients:
-  - name: table # creates the table that the probes write to, with one row per server
-    once: true
-    command:
-      - mariadb
-      - --no-defaults
-      - --host=${joined.first-host}
-      - --port=${joined.first-port}
-      - --user=root
-      - --execute
-      - |
-        CREATE DATABASE chaos;
-        CREATE TABLE chaos.beats (server VARCHAR(64) PRIMARY KEY, at TIMESTAMP(6));
-        INSERT INTO chaos.beats VALUES ${joined.rows}

@@ -1,69 +1,8 @@
 # The same nodes as in meshkit.yaml, each in its own network namespace, for network faults.
 #   meshkit-chaos run --file chaos-scenarios-network.yaml --env meshkit-network.yaml --built native-build
 version: 1
+extends: meshkit.yaml
 name: meshkit-network
-kind: process
 class: meshkit-5-network
 network: isolated
-
-# Edit this part: the path of your host project, and the names of the environment variables that your host reads.
-binaries:
-  node:
-    folder: .. # the repository root, relative to this file
-    # Set PublishAot and TrimMode in the project file. On the command line, they would also apply to referenced projects.
-    build: [dotnet, publish, src/MeshKit.Host, -c, Release, -r, linux-x64, --self-contained, "true", -o, chaos/out]
-    path: out/MeshKit.Host
-    runtime: linux-x64
-    native: required
-    forbid_output: [": warning IL", "AOT analysis warning"]
-env:
-  MESH_NODE: ${member.name}
-  MESH_HOST: ${member.host}
-  MESH_GOSSIP_PORT: ${member.port.gossip}
-  MESH_CONTROL_PORT: ${member.port.control}
-  MESH_METRICS_PORT: ${member.port.metrics}
-  MESH_SEEDS: ${joined.seeds}
-  MESH_CERT: ${certificate.cert}
-  MESH_KEY: ${certificate.key}
-  MESH_AUTHORITY: ${certificate.authority}
-  MESH_LEASES: ${dependency.leases.host}:${dependency.leases.port.main}
-dependencies: # your shared lease store: MeshKit ships only an in-memory store, which nodes cannot share
-  - name: leases
-    ports: [main]
-    command: [redis-server, --bind, "${member.host}", --port, "${member.port.main}", --appendonly, "yes"]
-    ready:
-      tcp: {address: "${member.host}:${member.port.main}", send: "PING\r\n", expect: "+PONG"}
-      within: 10s
-
-members: {count: 5, name: "node-${index}"}
-ports: [gossip, control, metrics]
-certificates: {port: gossip} # each run issues certificates for mutual TLS
-command: ["${binary.node}"]
-joined:
-  seeds: {item: "${member.host}:${member.port.gossip}"}
-
-ready:
-  http: {url: "http://${member.host}:${member.port.control}/control/peers", path: localNodeId, equals: "${member.name}"}
-  within: 20s
-roles:
-  leader:
-    http:
-      url: http://${member.host}:${member.port.control}/control/leaders?scope=global-control
-      path: tokens.0.leaderId
-      equals: ${member.name}
-drain:
-  http:
-    method: POST
-    url: http://${member.host}:${member.port.control}/control/upgrade/drain
-    body: '{"reason": "upgrade"}'
-  until:
-    http: {url: "http://${member.host}:${member.port.control}/control/upgrade", path: state, equals: 2}
-  within: 10s
-metrics:
-  url: http://${member.host}:${member.port.metrics}/metrics
-  every: 500ms
-  timeout: 500ms
-  names:
-    - mesh_gossip_members_peers
-    - mesh_leadership_split_brain_total_events_total
-    - mesh_leadership_transitions_total_events_total
+remove: [clock]

@@ -2,6 +2,7 @@
 #   meshkit-chaos native build --env meshkit.yaml --out native-build --allow-commands
 #   meshkit-chaos run --env meshkit.yaml --built native-build
 version: 1
+extends: meshkit-base.yaml
 name: meshkit
 kind: process
 class: meshkit-5-loopback
@@ -42,29 +43,3 @@ certificates: {port: gossip} # each run issues certificates for mutual TLS
 command: ["${binary.node}"]
 joined:
   seeds: {item: "${member.host}:${member.port.gossip}"}
-
-ready:
-  http: {url: "http://${member.host}:${member.port.control}/control/peers", path: localNodeId, equals: "${member.name}"}
-  within: 20s
-roles:
-  leader:
-    http:
-      url: http://${member.host}:${member.port.control}/control/leaders?scope=global-control
-      path: tokens.0.leaderId
-      equals: ${member.name}
-drain:
-  http:
-    method: POST
-    url: http://${member.host}:${member.port.control}/control/upgrade/drain
-    body: '{"reason": "upgrade"}'
-  until:
-    http: {url: "http://${member.host}:${member.port.control}/control/upgrade", path: state, equals: 2}
-  within: 10s
-metrics:
-  url: http://${member.host}:${member.port.metrics}/metrics
-  every: 500ms
-  timeout: 500ms
-  names:
-    - mesh_gossip_members_peers
-    - mesh_leadership_split_brain_total_events_total
-    - mesh_leadership_transitions_total_events_total

@@ -1,71 +1,8 @@
 # The same stand-in nodes as in stand-in.yaml, each in its own network namespace, for network faults.
 #   meshkit-chaos run --file chaos-scenarios-network.yaml
 version: 1
+extends: stand-in.yaml
 name: meshkit-stand-in-network
-kind: process
 class: meshkit-stand-in-5-network
 network: isolated
-
-vars:
-  python: python3
-  faults: ""
-  names: otel                         # metric naming style: see the Metrics class in meshkit_stand_in.py
-  lease: "3.5"                        # lease duration, in seconds; with 4, a failover can be too close to 5 s to decide
-  renew_at: "3"                       # renew the lease when this many seconds are left
-
-members: {count: 5, name: "node-${index}"}
-ports: [gossip, control, metrics]
-command: ["${var.python}", "${environment.dir}/meshkit_stand_in.py"]
-env:
-  MESH_NODE: ${member.name}
-  MESH_HOST: ${member.host}
-  MESH_GOSSIP_PORT: ${member.port.gossip}
-  MESH_CONTROL_PORT: ${member.port.control}
-  MESH_METRICS_PORT: ${member.port.metrics}
-  MESH_SEEDS: ${joined.seeds}
-  MESH_LEASES: ${dependency.leases.host}:${dependency.leases.port.main}
-  MESH_LEASE: ${var.lease}
-  MESH_RENEW_AT: ${var.renew_at}
-  MESH_FAULTS: ${var.faults}
-  MESH_NAMES: ${var.names}
-joined:
-  seeds: {item: "${member.host}:${member.port.gossip}"}
-
-dependencies:
-  - name: leases
-    ports: [main]
-    command:
-      - ${var.python}
-      - ${environment.dir}/lease_store.py
-      - ${member.host}
-      - ${member.port.main}
-      - ${member.dir}/leases.json
-    ready:
-      http: {url: "http://${member.host}:${member.port.main}/"}
-      within: 5s
-
-ready:
-  http: {url: "http://${member.host}:${member.port.control}/control/peers", path: localNodeId, equals: "${member.name}"}
-  within: 20s
-roles:
-  leader:
-    http:
-      url: http://${member.host}:${member.port.control}/control/leaders?scope=global-control
-      path: tokens.0.leaderId
-      equals: ${member.name}
-drain:
-  http:
-    method: POST
-    url: http://${member.host}:${member.port.control}/control/upgrade/drain
-    body: '{"reason": "upgrade"}'
-  until:
-    http: {url: "http://${member.host}:${member.port.control}/control/upgrade", path: state, equals: 2}
-  within: 10s
-metrics:
-  url: http://${member.host}:${member.port.metrics}/metrics
-  every: 500ms
-  timeout: 500ms
-  names:
-    - mesh_gossip_members_peers
-    - mesh_leadership_split_brain_total_events_total
-    - mesh_leadership_transitions_total_events_total
+remove: [clock, certificates, env.MESH_CERT, env.MESH_KEY, env.MESH_AUTHORITY]

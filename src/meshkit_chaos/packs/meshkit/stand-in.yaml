@@ -3,6 +3,7 @@
 #   meshkit-chaos run --var faults=stale-last-seen     # enable a simulated bug: see the list in meshkit_stand_in.py
 #   meshkit-chaos run --var lease=8 --var renew_at=3   # MeshKit's defaults: replacing a crashed leader takes up to 9 s
 version: 1
+extends: meshkit-base.yaml
 name: meshkit-stand-in
 kind: process
 class: meshkit-stand-in-5-loopback
@@ -49,29 +50,3 @@ dependencies:
     ready:
       http: {url: "http://${member.host}:${member.port.main}/"}
       within: 5s
-
-ready:
-  http: {url: "http://${member.host}:${member.port.control}/control/peers", path: localNodeId, equals: "${member.name}"}
-  within: 20s
-roles:
-  leader:
-    http:
-      url: http://${member.host}:${member.port.control}/control/leaders?scope=global-control
-      path: tokens.0.leaderId
-      equals: ${member.name}
-drain:
-  http:
-    method: POST
-    url: http://${member.host}:${member.port.control}/control/upgrade/drain
-    body: '{"reason": "upgrade"}'
-  until:
-    http: {url: "http://${member.host}:${member.port.control}/control/upgrade", path: state, equals: 2}
-  within: 10s
-metrics:
-  url: http://${member.host}:${member.port.metrics}/metrics
-  every: 500ms
-  timeout: 500ms
-  names:
-    - mesh_gossip_members_peers
-    - mesh_leadership_split_brain_total_events_total
-    - mesh_leadership_transitions_total_events_total

@@ -20,9 +20,9 @@ indicators:
   one-leader:
     probe:
       http:
-        url: http://${member.host}:${member.port.monitor}/jsz
-        path: meta_cluster.leader
-        equals: ${member.name}
+        url: http://${member.host}:${member.port.monitor}/varz
+        path: jetstream.meta.leader
+        equals_path: server_name
       timeout: 500ms
     promql: sum(probe_success{probe="one-leader"})
     good: "== 1"
@@ -31,7 +31,7 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.client}
-        send: "CONNECT {\"verbose\":false}\r\nSUB _INBOX.${member.name} 1\r\nPUB chaos.probe _INBOX.${member.name} 4\r\nping\r\n"
+        send: "CONNECT {\"verbose\":false${var.login}}\r\nSUB _INBOX.${member.name} 1\r\nPUB chaos.probe _INBOX.${member.name} 4\r\nping\r\n"
         expect: '{"stream":'           # an error also has "stream" and "seq", but starts with "error"
       every: 250ms
       need: any
@@ -57,14 +57,14 @@ workloads:
       add:                            # with a shared reply subject, a late acknowledgement would count for the next message
         tcp:
           address: ${member.host}:${member.port.client}
-          send: "CONNECT {\"verbose\":false}\r\nSUB ack.${key}_${value} ${value}\r\nUNSUB ${value} 1\r\n\
+          send: "CONNECT {\"verbose\":false${var.login}}\r\nSUB ack.${key}_${value} ${value}\r\nUNSUB ${value} 1\r\n\
             PUB chaos.${key}_${value} ack.${key}_${value} 0\r\n\r\n"
           expect: '{"stream":'
           until: '"seq":'
       read:
         tcp:
           address: ${member.host}:${member.port.client}
-          send: "CONNECT {\"verbose\":false}\r\nSUB ${client} 1\r\n\
+          send: "CONNECT {\"verbose\":false${var.login}}\r\nSUB ${client} 1\r\n\
             PUB $JS.API.STREAM.INFO.CHAOS ${client} 29\r\n{\"subjects_filter\":\"chaos.*\"}\r\n"
           expect: '"subjects":{'
           until: '"cluster":{'
@@ -81,7 +81,7 @@ scenarios:
         check:
           tcp:
             address: ${member.host}:${member.port.client}
-            send: "CONNECT {\"verbose\":false}\r\nSUB _INBOX.make 1\r\nPUB $JS.API.STREAM.CREATE.CHAOS _INBOX.make 73\r\n\
+            send: "CONNECT {\"verbose\":false${var.login}}\r\nSUB _INBOX.make 1\r\nPUB $JS.API.STREAM.CREATE.CHAOS _INBOX.make 73\r\n\
               {\"name\":\"CHAOS\",\"subjects\":[\"chaos.*\"],\"num_replicas\":3,\"max_msgs\":90000}\r\n"
             expect: '"num_replicas":3'
         within: 20s

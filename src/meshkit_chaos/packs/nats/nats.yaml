@@ -1,6 +1,7 @@
 # Three local NATS servers with JetStream. NATS has no built-in Prometheus metrics, so checks read the JSON monitoring
 # endpoints and use the text-based client protocol.
 version: 1
+extends: nats-base.yaml
 name: nats
 kind: process
 class: nats-3-loopback
@@ -25,19 +26,3 @@ command:
 
 joined:
   routes: {item: "nats://${member.host}:${member.port.cluster}"}
-
-ready:
-  http: {url: "http://${member.host}:${member.port.monitor}/healthz", path: status, equals: ok}
-  within: 30s
-
-roles:
-  leader:                             # the cluster's metadata leader, which places streams on servers
-    http:
-      url: http://${member.host}:${member.port.monitor}/jsz
-      path: meta_cluster.leader
-      equals: ${member.name}
-  stream-leader:                      # the leader of the stream that the scenarios write to
-    http:
-      url: http://${member.host}:${member.port.monitor}/jsz?streams=true
-      path: account_details.0.stream_detail.0.cluster.leader
-      equals: ${member.name}

@@ -42,7 +42,7 @@ indicators:
   replicas:
     promql: sum(patroni_replica)
     good: "== 2"
-    description: two servers follow the primary
+    description: all other servers follow the primary
 
 scenarios:
   - id: primary-stopped

@@ -1,5 +1,6 @@
 # Three local PostgreSQL servers managed by Patroni, and the etcd that stores Patroni's leader lock.
 version: 1
+extends: patroni-base.yaml
 name: patroni
 kind: process
 class: patroni-3-loopback
@@ -61,22 +62,4 @@ files:
         - host all all 127.0.0.1/32 trust
         - host replication replicator 127.0.0.1/32 trust
       parameters: {unix_socket_directories: "", shared_buffers: 16MB, max_connections: 40}
-ready:
-  http: {url: "http://${member.host}:${member.port.rest}/health"}
-  within: 90s
 stop_within: 30s
-
-roles:
-  primary: {http: {url: "http://${member.host}:${member.port.rest}/primary"}}
-
-named_levers:
-  switchover: # https://patroni.readthedocs.io/en/latest/rest_api.html
-    do: [curl, -sSf, -XPOST, "http://${member.host}:${member.port.rest}/switchover", -d, '{"leader": "${member.name}"}']
-    check: {http: {url: "http://${member.host}:${member.port.rest}/replica"}}
-    within: 60s
-    simulated: new-leader
-
-metrics:
-  url: http://${member.host}:${member.port.rest}/metrics
-  every: 1s
-  names: [patroni_primary, patroni_replica, patroni_postgres_running, patroni_postgres_timeline]

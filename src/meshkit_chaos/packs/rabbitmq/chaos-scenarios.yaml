@@ -18,7 +18,7 @@ indicators:
       http:
         method: POST
         url: http://${member.host}:${member.port.api}/api/exchanges/%2F/amq.default/publish
-        headers: &guest {Authorization: Basic Z3Vlc3Q6Z3Vlc3Q=}
+        headers: &login {Authorization: "${var.authorization}"}
         body: '{"properties": {"delivery_mode": 2}, "routing_key": "orders", "payload": "${member.name}", "payload_encoding": "string"}'
         path: routed
         equals: true
@@ -27,7 +27,7 @@ indicators:
     description: over some node, the queue takes a message and confirms it
   one-leader:
     probe:
-      http: {url: "http://${member.host}:${member.port.api}/api/queues/%2F/orders", headers: *guest, path: leader, equals: "${member.name}@localhost"}
+      http: {url: "http://${member.host}:${member.port.api}/api/queues/%2F/orders", headers: *login, path: leader, equals: "${var.node_prefix}${member.name}${var.node_suffix}"}
       every: 500ms
       timeout: 2s
     promql: sum(probe_success{probe="one-leader"})
@@ -35,7 +35,7 @@ indicators:
     description: exactly one node says that it leads the queue
   three-replicas:
     probe:
-      http: {url: "http://${member.host}:${member.port.api}/api/queues/%2F/orders", headers: *guest, path: online.2}
+      http: {url: "http://${member.host}:${member.port.api}/api/queues/%2F/orders", headers: *login, path: online.2}
       every: 1s
       timeout: 2s
       need: all

@@ -1,5 +1,6 @@
 # Three local RabbitMQ nodes, the Erlang port mapper (epmd), and the quorum queue "orders" with a replica on each node.
 version: 1
+extends: rabbitmq-base.yaml
 name: rabbitmq
 kind: process
 class: rabbitmq-3-loopback
@@ -35,7 +36,6 @@ env:
   RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: -kernel inet_dist_use_interface {127,0,0,1} net_ticktime ${var.net_ticktime} +S 1:1
 joined:
   nodes: {item: "cluster_formation.classic_config.nodes.${member.index} = ${member.name}@localhost", separator: "\n"}
-  first: {item: "http://${member.host}:${member.port.api}", of: [rabbit-1]}
 files:
   .erlang.cookie: chaos-on-loopback
   plugins: "[rabbitmq_management,rabbitmq_prometheus]."
@@ -48,27 +48,4 @@ files:
     cluster_partition_handling = ${var.partitions}
     cluster_formation.peer_discovery_backend = classic_config
     ${joined.nodes}
-ready:
-  http: {url: "http://${member.host}:${member.port.api}/api/health/checks/local-alarms", headers: &guest {Authorization: Basic Z3Vlc3Q6Z3Vlc3Q=}}
-  within: 3m
 stop_within: 60s
-
-clients:
-  - name: queue
-    once: true
-    command:
-      - sh
-      - -c
-      - |
-        until curl -sfu guest:guest "$0/api/nodes" | grep -o '"running":true' | wc -l | grep -qx 3; do sleep 0.5; done
-        exec curl -sSfu guest:guest -XPUT "$0/api/queues/%2F/orders" -d "$1"
-      - ${joined.first}
-      - '{"durable": true, "arguments": {"x-queue-type": "quorum", "x-max-length": 100}}'
-
-roles:
-  leader:
-    http: {url: "http://${member.host}:${member.port.api}/api/queues/%2F/orders", headers: *guest, path: leader, equals: "${member.name}@localhost"}
-
-metrics:
-  url: http://${member.host}:${member.port.metrics}/metrics
-  every: 1s

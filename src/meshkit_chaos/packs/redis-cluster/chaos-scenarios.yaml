@@ -18,20 +18,32 @@ defaults:
 indicators:
   write-a:
     probe:
-      tcp: {address: "${member.host}:${member.port.client}", send: "SET a 1\r\nPING\r\n", expect: +OK, until: +PONG}
+      tcp:
+        address: ${member.host}:${member.port.client}
+        send: "${var.login}SET a 1\r\nPING\r\n"
+        expect: "+OK\r\n+PONG"
+        until: +PONG
       timeout: 500ms
     promql: sum(probe_success{probe="write-a"})
     good: "== 1"
   write-b:
     probe:
-      tcp: {address: "${member.host}:${member.port.client}", send: "SET b 1\r\nPING\r\n", expect: +OK, until: +PONG}
+      tcp:
+        address: ${member.host}:${member.port.client}
+        send: "${var.login}SET b 1\r\nPING\r\n"
+        expect: "+OK\r\n+PONG"
+        until: +PONG
       timeout: 500ms
     promql: sum(probe_success{probe="write-b"})
     good: "== 1"
     description: exactly one node takes writes for b
   write-c:
     probe:
-      tcp: {address: "${member.host}:${member.port.client}", send: "SET c 1\r\nPING\r\n", expect: +OK, until: +PONG}
+      tcp:
+        address: ${member.host}:${member.port.client}
+        send: "${var.login}SET c 1\r\nPING\r\n"
+        expect: "+OK\r\n+PONG"
+        until: +PONG
       timeout: 500ms
     promql: sum(probe_success{probe="write-c"})
     good: "== 1"
@@ -47,13 +59,13 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.client}
-        send: "INFO replication\r\nPING\r\n"
+        send: "${var.login}INFO replication\r\nPING\r\n"
         expect: "master_link_status:up\r\n"
         until: +PONG
       timeout: 500ms
     promql: sum(probe_success{probe="replicated"})
     good: "== 3"
-    description: three replicas follow their masters
+    description: all replicas follow their masters
   whole:
     promql: sum(probe_success{probe=~"write-.*|replicated"})
     good: "== 6"

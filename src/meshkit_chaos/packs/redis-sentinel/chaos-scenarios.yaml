@@ -20,8 +20,8 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.main}
-        send: "SET chaos 1\r\nPING\r\n"
-        expect: +OK
+        send: "${var.login}SET chaos 1\r\nPING\r\n"
+        expect: "+OK\r\n+PONG"
         until: +PONG
       timeout: 500ms
     promql: sum(probe_success{probe="one-writer"})
@@ -35,7 +35,7 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.main}
-        send: "EXISTS kept\r\nPING\r\n"
+        send: "${var.login}EXISTS kept\r\nPING\r\n"
         expect: ":1\r\n"
         until: +PONG
       timeout: 500ms
@@ -44,24 +44,24 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.main}
-        send: "INFO replication\r\nPING\r\n"
+        send: "${var.login}INFO replication\r\nPING\r\n"
         expect: "master_link_status:up\r\n"
         until: +PONG
       timeout: 500ms
     promql: sum(probe_success{probe="replicated"})
     good: "== 2"
-    description: two replicas have all that the primary has
+    description: the replicas have all that the primary has
   watched:
     probe:
       tcp:
         address: ${member.host}:${member.port.main}
-        send: "INFO sentinel\r\nPING\r\n"
+        send: "${var.login}INFO sentinel\r\nPING\r\n"
         expect: "slaves=2,sentinels=3\r\n"
         until: +PONG
       timeout: 500ms
     promql: sum(probe_success{probe="watched"})
     good: ">= 3"
-    description: all three Sentinels know of each other, and of both replicas
+    description: all Sentinels know of each other, and of all replicas
   one-at-most:
     promql: sum(probe_success{probe="one-writer"})
     good: "<= 1"
@@ -77,14 +77,14 @@ workloads:
       add:
         tcp:
           address: ${member.host}:${member.port.main}
-          send: "SADD ${key} ${value}\r\n"
+          send: "${var.login}SADD ${key} ${value}\r\nPING\r\n"
           expect: ":1\r\n"
-          until: "\r\n"
-        fail: ^-(READONLY|NOREPLICAS|LOADING|ERR unknown command)
+          until: "+PONG\r\n"
+        fail: (?m)^-(READONLY|NOREPLICAS|LOADING|ERR unknown command)
       read:
         tcp:
           address: ${member.host}:${member.port.main}
-          send: "INFO replication\r\nSMEMBERS ${key}\r\nPING\r\n"
+          send: "${var.login}INFO replication\r\nSMEMBERS ${key}\r\nPING\r\n"
           expect: "role:master\r\n"
           until: "+PONG\r\n"
         value: {pattern: '(?m)^([0-9]+)\r$'}

@@ -1,6 +1,7 @@
 # Three local Redis servers and three Sentinels. Redis has no built-in Prometheus metrics, so checks use the
 # text-based Redis protocol.
 version: 1
+extends: redis-sentinel-base.yaml
 name: redis-sentinel
 kind: process
 class: redis-3-sentinel-3-loopback
@@ -8,9 +9,9 @@ class: redis-3-sentinel-3-loopback
 vars:
   redis: redis-server                 # override with --var redis=/path/to/redis-server
   sentinel: redis-sentinel
-  cli: redis-cli
   appendonly: "yes"                   # Redis default: no
   min_replicas: "0"                   # min-replicas-to-write (Redis default: 0)
+  protected_mode: "yes"
 
 ports: [main]
 members:
@@ -21,6 +22,7 @@ members:
         bind ${member.host}
         port ${member.port.main}
         dir ${member.dir}
+        protected-mode ${var.protected_mode}
         appendonly ${var.appendonly}
         save ""
         repl-diskless-sync-delay 0
@@ -36,44 +38,13 @@ members:
         bind ${member.host}
         port ${member.port.main}
         dir ${member.dir}
+        protected-mode ${var.protected_mode}
         sentinel monitor mesh ${joined.first-host} ${joined.first-port} 2
         sentinel down-after-milliseconds mesh 1000
         sentinel failover-timeout mesh 10000
   - {name: sentinel-2, command: *sentinel, files: *files}
   - {name: sentinel-3, command: *sentinel, files: *files}
 
-clients:
-  - name: first-write                 # writes a key that must survive every fault
-    once: true
-    command:                          # retries until the write succeeds, because the primary may wait for its replicas
-      - sh
-      - -c
-      - until ${var.cli} -h ${joined.first-host} -p ${joined.first-port} SET kept 1 | grep OK; do sleep 0.2; done
-
 joined:
   first-host: {item: "${member.host}", of: [redis-1]}
   first-port: {item: "${member.port.main}", of: [redis-1]}
-
-ready:
-  tcp: {address: "${member.host}:${member.port.main}", send: "PING\r\n", expect: +PONG}
-  within: 15s
-
-roles:
-  primary:
-    tcp:
-      address: ${member.host}:${member.port.main}
-      send: "INFO replication\r\nPING\r\n"
-      expect: "role:master\r\n"
-      until: +PONG
-  replica:
-    tcp:
-      address: ${member.host}:${member.port.main}
-      send: "INFO replication\r\nPING\r\n"
-      expect: "role:slave\r\n"
-      until: +PONG
-  sentinel:
-    tcp:
-      address: ${member.host}:${member.port.main}
-      send: "ROLE\r\nPING\r\n"
-      expect: "$8\r\nsentinel\r\n"
-      until: +PONG

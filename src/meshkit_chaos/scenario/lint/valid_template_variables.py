@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from meshkit_chaos.scenario.environment_file_model import ClientDescription, DependencyDescription, EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
-from meshkit_chaos.scenario.placeholder_validation import TemplateNames
+from meshkit_chaos.scenario.placeholder_validation import TemplateNames, refers_to_secret
 
 
 def template_names_of(environment: EnvironmentDescription) -> TemplateNames:
@@ -17,6 +17,7 @@ def template_names_of(environment: EnvironmentDescription) -> TemplateNames:
         vars=frozenset(environment.vars),
         joined=frozenset(environment.joined),
         secrets=frozenset(environment.secrets),
+        secret_vars=frozenset(name for name, text in environment.vars.items() if refers_to_secret(text)),
         member=kind_of(environment).member_templates(environment),
         certificates=frozenset(environment.certificates.files if environment.certificates is not None else ()),
         others=frozenset(

@@ -13,7 +13,7 @@ from meshkit_chaos.scenario.environment_file_model import (
 from meshkit_chaos.scenario.environment_kinds.registry import file_format_of
 from meshkit_chaos.scenario.health_check_lint import lint_check, lint_template
 from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
-from meshkit_chaos.scenario.placeholder_validation import TemplateNames, template_references
+from meshkit_chaos.scenario.placeholder_validation import TemplateNames, refers_to_secret
 from meshkit_chaos.scenario.yaml_schema.custom_actions import NamedLeverText
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import EnvironmentText
 from meshkit_chaos.scenario.yaml_to_model.binaries import lint_binaries
@@ -131,11 +131,13 @@ def _lint_secrets(text: EnvironmentText, at: Location) -> None:
                 "MC129", f"{name} is defined under both `secrets` and `vars`", hint="rename one of them", of_key=True
             )
     for name, default in (text.vars or {}).items():
-        if any(reference.startswith("secret.") for reference in template_references(default)):
-            message = "the values of variables are recorded in the results, so a variable cannot contain a secret"
-            at.child("vars", name).report("MC129", message, hint="use ${secret.…} directly where the value is needed")
+        if refers_to_secret(default):  # results record only the reference
+            known = TemplateNames(
+                member=(), ports=frozenset(), vars=frozenset(), joined=frozenset(), secrets=frozenset(secrets)
+            )
+            lint_template(default, at=at.child("vars", name), known=known)
     url = (text.metrics.url if text.metrics is not None else None) or ""
-    if any(reference.startswith("secret.") for reference in template_references(url)):
+    if refers_to_secret(url):
         hint = "serve the metrics on a separate address that needs no secret"
         at.child("metrics", "url").report(
             "MC129", "the metrics URL is recorded in the results, so it cannot contain a secret", hint=hint

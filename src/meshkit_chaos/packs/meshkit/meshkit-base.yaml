@@ -1,0 +1,33 @@
+# What the scenarios need to know about MeshKit, wherever it runs.
+# An environment that extends this file defines the members and their ports `control` and `metrics`.
+version: 1
+abstract: true
+
+ready:
+  http: {url: "http://${member.host}:${member.port.control}/control/peers", path: localNodeId, equals: "${member.name}"}
+  within: 20s
+
+roles:
+  leader:
+    http:
+      url: http://${member.host}:${member.port.control}/control/leaders?scope=global-control
+      path: tokens.0.leaderId
+      equals: ${member.name}
+
+drain:
+  http:
+    method: POST
+    url: http://${member.host}:${member.port.control}/control/upgrade/drain
+    body: '{"reason": "upgrade"}'
+  until:
+    http: {url: "http://${member.host}:${member.port.control}/control/upgrade", path: state, equals: 2}
+  within: 10s
+
+metrics:
+  url: http://${member.host}:${member.port.metrics}/metrics
+  every: 500ms
+  timeout: 500ms
+  names:
+    - mesh_gossip_members_peers
+    - mesh_leadership_split_brain_total_events_total
+    - mesh_leadership_transitions_total_events_total

@@ -1,0 +1,3 @@
+version: 1
+extends: /srv/chaos/base.yaml
+name: mesh
