@@ -25,7 +25,11 @@ _ACCEPT_SIMULATED: Final = "simulated: accepted # Remove this line before you ga
 _STARTER_FILES: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
 
 
-@click.command("init", epilog="Example: meshkit-chaos init chaos && cd chaos && meshkit-chaos test")
+@click.command(
+    "init",
+    epilog="Example: meshkit-chaos init chaos && cd chaos && meshkit-chaos test\n\n"
+    "Example: meshkit-chaos init chaos --from compose.yaml --mesh etcd",
+)
 @click.argument("folder", metavar="[DIR]", required=False, type=click.Path(path_type=Path), default=Path())
 @click.option(
     "--simulated", is_flag=True, help="Create an environment file for a simulated cluster, even if etcd is installed."
@@ -38,22 +42,48 @@ _STARTER_FILES: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
     help="Create ready-made scenario and environment files for the named system, such as etcd. Without a name, list the "
     "supported systems.",
 )
+@click.option(
+    "--from",
+    "compose_files",
+    metavar="FILE",
+    multiple=True,
+    type=click.Path(path_type=Path),
+    help="Create the environment from this Docker Compose file. Can be repeated; later files override earlier ones.",
+)
+@click.option(
+    "--member",
+    "members",
+    metavar="SERVICE",
+    multiple=True,
+    help="With --from, use this service as a member instead of guessing the members. Can be repeated.",
+)
 @FORMAT
-def init_command(folder: Path, simulated: bool, mesh: str | None, form: str) -> int:
+def init_command(
+    *, folder: Path, simulated: bool, mesh: str | None, compose_files: tuple[Path, ...], members: tuple[str, ...], form: str
+) -> int:
     """Create an example scenario file, its tests, an environment, a gate policy and a project file in DIR (default: the
     current directory).
 
     The environment is a three-member etcd cluster if the `lab` extra is installed, and a simulated cluster otherwise. With
     --mesh, the command writes a pack for a known system instead: its environment, scenarios, tests, a gate policy and a README.
 
+    With --from, the environment describes the containers of your Compose file, and the command reports what it guessed. The
+    scenarios are starter scenarios, or those of the pack that --mesh names.
+
     No file is overwritten. If one already exists, the command names it and exits with code 4. An existing README or project
     file is kept, and so is a policy, unless the pack has its own.
     """
     if mesh == "":
         return _print_packs(form)
+    if simulated and (mesh or compose_files):
+        raise UsageError(
+            f"--simulated and {'--mesh' if mesh else '--from'} cannot be used together", hint="use only one of them"
+        )
+    if compose_files:
+        return _create_from_compose(compose_files, members, find_pack(mesh) if mesh else None, folder, form)
+    if members:
+        raise UsageError("--member needs a Compose file", hint="add --from compose.yaml")
     if mesh is not None:
-        if simulated:
-            raise UsageError("--simulated and --mesh cannot be used together", hint="use only one of them")
         return _install_pack(find_pack(mesh), folder, form)
     lab = lab_folder() is not None and not simulated
     environment = _LAB_ENVIRONMENT if lab else _SIMULATED_ENVIRONMENT
@@ -85,8 +115,38 @@ def _install_pack(pack: Pack, folder: Path, output_format: str) -> int:
     return _create_project_files(folder, pack.read_files(), output_format, "meshkit-chaos run --tag smoke")
 
 
+def _create_from_compose(
+    compose_files: tuple[Path, ...], members: tuple[str, ...], pack: Pack | None, folder: Path, output_format: str
+) -> int:
+    """Write an environment and scenarios for a Compose project, print their paths and what was guessed, and return 0."""
+    from meshkit_chaos.authoring.from_compose import generator  # noqa: PLC0415  # start-up time
+
+    draft = generator.generate_files(compose_files, folder, pack=pack, members=members)
+    written = _write_project(folder, draft.files)
+    if output_format == "json":
+        click.echo(format_json({"files": written, **generator.guesses_as_json(draft)}))
+    else:
+        click.echo("\n".join(written))
+        for line in generator.describe_guesses(draft):
+            logger.info(line)
+    _suggest_command(folder, "meshkit-chaos run --tag smoke")
+    return 0
+
+
+def _suggest_command(folder: Path, command: str) -> None:
+    logger.info(f"next: {f'cd {folder} && ' if folder != Path() else ''}{command}")
+
+
 def _create_project_files(folder: Path, files: dict[str, str], output_format: str, next_command: str) -> int:
-    """Write the files into ``folder``, print their paths and the command to run next, and return 0.
+    """Write the files into ``folder``, print their paths and the command to run next, and return 0."""
+    written = _write_project(folder, files)
+    click.echo(format_json(written) if output_format == "json" else "\n".join(written))
+    _suggest_command(folder, next_command)
+    return 0
+
+
+def _write_project(folder: Path, files: dict[str, str]) -> list[str]:
+    """Write the files into ``folder``, and return their paths.
 
     A policy and a project file are added. If these or the README exist, they are kept. Raises UsageError if any other
     file exists.
@@ -98,10 +158,7 @@ def _create_project_files(folder: Path, files: dict[str, str], output_format: st
     files = {name: text for name, text in files.items() if name not in kept}
     _check_no_overwrite(folder, tuple(files))
     _write_new_files(folder, files)
-    written = [str(folder / name) for name in files]
-    click.echo(format_json(written) if output_format == "json" else "\n".join(written))
-    logger.info(f"next: {f'cd {folder} && ' if folder != Path() else ''}{next_command}")
-    return 0
+    return [str(folder / name) for name in files]
 
 
 def _format_project_file(files: dict[str, str]) -> str:
@@ -109,6 +166,7 @@ def _format_project_file(files: dict[str, str]) -> str:
     names = sorted((name for name in files if name.startswith("chaos-scenarios")), key=len)
     tests = [name for name in names if name.endswith(".test.yaml")]
     keys = {"scenarios": [name for name in names if name not in tests], "tests": tests, "policy": POLICY}
+    keys = {key: value for key, value in keys.items() if value}
     return set_keys(EMPTY_PROJECT, {**keys, "history": DEFAULT_REMOTE, "schedule": ProjectSettings().schedule})
 
 

@@ -1,0 +1,62 @@
+"""Generate the files of ``init --from``, and summarise the guesses behind them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, format_environment
+from meshkit_chaos.authoring.from_compose.known_servers import server_of
+from meshkit_chaos.authoring.from_compose.pack_adaptation import ADAPTERS, add_pack
+from meshkit_chaos.authoring.from_compose.project_reader import read_project
+from meshkit_chaos.authoring.from_compose.service_layout import guess_layout
+from meshkit_chaos.authoring.from_compose.starter_scenarios import add_starter_scenarios
+from meshkit_chaos.authoring.scenario_pack_lookup import Pack
+from meshkit_chaos.errors import UsageError
+
+
+def generate_files(compose_files: Sequence[Path], folder: Path, *, pack: Pack | None, members: Sequence[str]) -> Draft:
+    """Return the files for ``folder`` without writing them. ``members`` names services, and replaces the guess."""
+    if pack is not None and pack.name not in ADAPTERS:
+        raise UsageError(
+            f"--from cannot adapt the pack {pack.name}; expected one of {', '.join(ADAPTERS)}",
+            hint="omit --mesh to get an environment with starter scenarios",
+        )
+    project = read_project(compose_files)
+    layout = guess_layout(project.services, servers=ADAPTERS[pack.name].servers if pack else (), chosen=members)
+    draft = Draft(layout, list(project.notes))
+    if pack is not None:
+        add_pack(draft, pack)
+    else:
+        add_starter_scenarios(draft)
+        servers = set(map(server_of, layout.members))
+        fitting = (name for name, adapter in ADAPTERS.items() if servers == set(adapter.servers))
+        draft.notes += (f"for ready-made scenarios, run `init` in another directory with --mesh {name}" for name in fitting)
+    draft.files = {ENVIRONMENT_FILE: format_environment(draft, project, folder), **draft.files}
+    return draft
+
+
+def guesses_as_json(draft: Draft) -> dict[str, object]:
+    """Return the guesses as plain data."""
+    layout = draft.layout
+    return {
+        "members": [{"name": name, "ports": draft.ports[one.name]} for one in layout.members for name in one.member_names],
+        "dependencies": [one.name for one in layout.dependencies],
+        "jobs": [one.name for one in layout.jobs],
+        "other_services": [one.name for one in layout.others],
+        "secrets": list(draft.keys.get("secrets", ())),
+        "notes": draft.notes,
+    }
+
+
+def describe_guesses(draft: Draft) -> Iterator[str]:
+    """Yield the guesses as lines of text."""
+    layout = draft.layout
+    by_ports: dict[str, list[str]] = {}
+    for member in layout.members:
+        ports = ", ".join(f"{name} port {number}" for name, number in draft.ports[member.name].items())
+        by_ports.setdefault(ports, []).extend(member.member_names)
+    yield from (f"members: {', '.join(names)} ({ports})" for ports, names in by_ports.items())
+    parts = {"dependencies": layout.dependencies, "one-off jobs": layout.jobs, "other services": layout.others}
+    yield from (f"{part}: {', '.join(one.name for one in services)}" for part, services in parts.items() if services)
+    yield from (f"note: {note}" for note in draft.notes)

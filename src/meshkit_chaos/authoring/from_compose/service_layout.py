@@ -1,0 +1,89 @@
+"""The guess of which Compose services are members, dependencies and one-off jobs."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from meshkit_chaos.authoring.from_compose.known_servers import is_tool, runs_client, server_of, started_server
+from meshkit_chaos.authoring.from_compose.services import Service
+from meshkit_chaos.environments.kinds.compose.containers import to_member_name
+from meshkit_chaos.errors import UsageError
+
+_JOB_NAME: Final = re.compile(r"\b(init\w*|setup|creat(e|or)|migrat\w+|configure)\b")
+_ENDLESS: Final = re.compile(r"tail -[fF]|sleep (inf|\d{3})|while (true|:|sleep)")
+CREATES_REDIS_CLUSTER: Final = re.compile(
+    r"--cluster\s+create|trib\S* create|cluster meet|_CLUSTER_CREATOR=(yes|true)", re.IGNORECASE
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Layout:
+    """The services of a project by their part in a run. The ``others`` run too, but the environment does not list them."""
+
+    members: list[Service]
+    dependencies: list[Service]
+    jobs: list[Service]
+    others: list[Service]
+
+
+def container_names(services: Sequence[Service]) -> list[str]:
+    """Return the names that the containers of these services have in an environment."""
+    return [name for service in services for name in service.member_names]
+
+
+def guess_layout(services: Sequence[Service], *, servers: Collection[str], chosen: Sequence[str]) -> Layout:
+    """Sort the services. The members are the ``chosen`` ones, or else those that run one of ``servers``, or else a guess.
+
+    Raises UsageError if there are no members.
+    """
+    services = [one for one in services if one.replicas]
+    names = [one.name for one in services]
+    if unknown := [name for name in chosen if to_member_name(name) not in names]:
+        raise UsageError(f"--member {unknown[0]}: there is no such service", hint=f"available: {', '.join(names)}")
+    if repeated := [name for name, count in Counter(container_names(services)).items() if count > 1]:
+        raise UsageError(f"two services would both be named {repeated[0]} in the environment", hint="rename one of them")
+    lasting = [one for one in services if not _is_job(one)]
+    if chosen:
+        members = [one for one in services if one.name in map(to_member_name, chosen)]
+    elif servers:
+        members = [one for one in lasting if server_of(one) in servers and not _is_helper(one)]
+    else:
+        members = _guess_members([one for one in lasting if not is_tool(one) and not _is_helper(one)])
+    if not members:
+        message = f"no service seems to run {' or '.join(servers) or 'a server'}; the services are {', '.join(names)}"
+        raise UsageError(message, hint="name each member with --member SERVICE")
+    rest = [one for one in lasting if one not in members]
+    dependencies = [one for one in rest if one.replicas == 1 and any(member.uses(one) for member in members)]
+    return Layout(
+        members=members,
+        dependencies=dependencies,
+        jobs=[one for one in services if one not in lasting and one not in members],
+        others=[one for one in rest if one not in dependencies],
+    )
+
+
+def _is_helper(service: Service) -> bool:
+    """Return whether a service only sets the system up or idles, although it may use the image of a server."""
+    creates = CREATES_REDIS_CLUSTER.search(service.command) and runs_client(service)
+    return not started_server(service) and bool(_JOB_NAME.search(service.name) or creates or _ENDLESS.match(service.command))
+
+
+def _is_job(service: Service) -> bool:
+    return service.is_awaited or (_is_helper(service) and not service.restarts and not _ENDLESS.search(service.settings))
+
+
+def _guess_members(services: Sequence[Service]) -> list[Service]:
+    """Return the services whose program runs in several containers, without the well-known stores that those use."""
+    programs = {one.name: server_of(one).replace("sentinel", "redis") or one.image for one in services}
+    sizes = Counter(programs[one.name] for one in services for _ in one.member_names)
+    found = [one for one in services if sizes[programs[one.name]] > 1] or list(services)
+    stores = {
+        programs[store.name]
+        for store in filter(server_of, found)
+        if any(programs[user.name] != programs[store.name] and user.uses(store) for user in found)
+    }
+    return [one for one in found if programs[one.name] not in stores] or found
