@@ -226,7 +226,8 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC129", name="secrets",
-        reason="Variables and the metrics URL are recorded in the results, so they cannot contain secrets.",
+        reason="The metrics URL is recorded in the results, so it cannot contain a secret. A secret and a variable cannot "
+        "have the same name.",
         bad='metrics: {url: "http://${secret.USER}@host/metrics"}', good='headers: {Authorization: "Bearer ${secret.TOKEN}"}',
     ),
     Rule(

@@ -67,7 +67,7 @@ def _first_setting(services: Sequence[Service], names: str) -> str:
 def _add_secret(draft: Draft, variable: str, value: str) -> str:
     """Declare a secret that is read from an environment variable, and return its template. The value is never written."""
     draft.keys.setdefault("secrets", {})[variable] = {"env": variable}
-    draft.notes.append(f"the members require a password, which was not copied; export it as {variable} before a run")
+    draft.notes.append(f"export {variable} before a run; members require this password, and it was not copied")
     if len(value) < MIN_SECRET_LENGTH and not value.startswith("$"):
         draft.notes.append(
             f"{variable} is too short to be redacted; use at least {MIN_SECRET_LENGTH} characters, or remove `secrets` from "

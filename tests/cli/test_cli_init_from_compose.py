@@ -1,0 +1,140 @@
+"""Tests for the guesses and errors of ``init --from``. They run the real Compose, and need no Engine."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+from in_process_cli import command
+
+from meshkit_chaos.input_files import load_environment_file, load_scenarios_alone
+
+pytestmark = pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose 2 or later")
+WORD = "correct-horse"
+
+
+def several(stem: str, count: int, image: str, **keys: object) -> dict[str, object]:
+    return {f"{stem}{index + 1}": {"image": image, **keys} for index in range(count)}
+
+
+SENTINEL = {
+    "redis": {"image": "bitnami/redis:7", "environment": {"REDIS_PASSWORD": WORD}},
+    "copy": {"image": "bitnami/redis:7", "environment": {"REDIS_MASTER_PORT_NUMBER": 1}},
+    "guard": {"image": "bitnami/redis-sentinel", "scale": 2, "environment": {"REDIS_SENTINEL_DOWN_AFTER_MILLISECONDS": 5000}},
+    "metrics": {"image": "oliver006/redis_exporter"},
+    "look": {"image": "redis/redisinsight"},
+}
+CLUSTER = several("r", 3, "redis:7", command=f"--port 7001 --cluster-port 9 --requirepass '{WORD}'")
+PATRONI = several("etcd", 1, "patroni", command="etcd --name a") | several("pg", 2, "patroni", depends_on=["etcd1"])
+CASES = {
+    "bitnami-sentinel": ("redis-sentinel", SENTINEL, "copy:6379 guard-1:26379 guard-2:26379 redis:6379", ""),
+    "unformed-cluster": ("redis-cluster", CLUSTER, "r1:7001 r2:7001 r3:7001", ""),
+    "job-with-the-servers-image": (
+        "redis-cluster",
+        CLUSTER | {"redis-cluster-init": {"image": "bitnami/redis-cluster", "environment": {"REDIS_CLUSTER_CREATOR": "yes"}}},
+        "r1:7001 r2:7001 r3:7001",
+        "redis-cluster-init",
+    ),
+    "creator-that-never-exits": (
+        "redis-cluster",
+        CLUSTER | {"form": {"image": "redis", "command": "sh -c 'redis-cli --cluster create r1:7001; tail -f /dev/null'"}},
+        "r1:7001 r2:7001 r3:7001",
+        "",
+    ),
+    "one-image": ("patroni", PATRONI | {"lb": {"image": "patroni", "command": "haproxy"}}, "pg1:8008 pg2:8008", ""),
+    "store-is-no-member": ("", PATRONI | several("etcd", 3, "bitnami/etcd"), "pg1:8008 pg2:8008", ""),
+    "etcd-and-its-users": (
+        "etcd",
+        several("E_", 3, "quay.io/coreos/etcd:v3")
+        | {"a": {"image": "x/etcdkeeper"}, "b": {"image": "x", "command": "x -s etcd"}},
+        "e-1:2379 e-2:2379 e-3:2379",
+        "",
+    ),
+    "nats-token": (
+        "nats",
+        several("n", 3, "nats", command=f"-js -p 4300 --auth {WORD}") | {"shell": {"image": "natsio/nats-box"}},
+        "n1:4300 n2:4300 n3:4300",
+        "",
+    ),
+    "zookeeper": ("zookeeper", several("z", 3, "confluentinc/cp-zookeeper"), "z1:2181 z2:2181 z3:2181", ""),
+    "listeners": (
+        "",
+        several("c", 1, "kafka", environment={"KAFKA_LISTENERS": "CONTROLLER://:9093"})
+        | several("b", 1, "kafka", ports=["1:9092"]),
+        "b1:9092 c1:9093",
+        "",
+    ),
+    "token-in-health-check": (
+        "",
+        several("web", 1, "shop", healthcheck={"test": f"curl -f http://localhost:81/up?token={WORD}"})
+        | {"migrate": {"image": "shop"}},
+        "web1:81",
+        "migrate",
+    ),
+}
+
+
+@pytest.fixture(autouse=True)
+def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def init(services: dict[str, object], *words: str):
+    Path("compose.yaml").write_text(json.dumps({"services": services}))
+    return command("init", "chaos", "--from=compose.yaml", *words)
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_members_ports_and_jobs_are_found(case: str) -> None:
+    """The generated files pass lint, and no password is written or printed."""
+    mesh, services, members, jobs = CASES[case]
+    made = init(services, "--format=json", *(["--mesh", mesh] if mesh else []))
+    assert [f"{one['name']}:{next(iter(one['ports'].values()))}" for one in made.data["members"]] == members.split()
+    assert made.data["jobs"] == jobs.split()
+    assert WORD not in made.out + made.err + "".join(Path(file).read_text() for file in made.data["files"])
+    assert bool(made.data["secrets"]) == bool(mesh and WORD in str(services))
+    linted = command("lint", *made.data["files"])
+    assert "0 errors, 0 warnings" in linted.err, linted.out
+
+
+def test_pack_is_adapted_to_the_size_and_timeout() -> None:
+    """The fault still outlasts the longer limit, so that the restart cannot cause a pass."""
+    init(SENTINEL, "--mesh=redis-sentinel")
+    smoke = load_scenarios_alone(Path("chaos/chaos-scenarios.yaml")).scenarios[0]
+    assert (str(smoke.objectives[0].within), str(smoke.steps[0].hold)) == ("10s", "12s")
+    assert smoke.indicator("watched").probe.check.expect == "slaves=1,sentinels=2\r\n"
+    assert [str(smoke.indicator(name).good) for name in ("replicated", "watched")] == ["== 1", ">= 2"]
+
+
+def test_profiles_and_chosen_members_are_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Later runs need neither the variable nor the option, and a second ``init`` overwrites nothing."""
+    monkeypatch.setenv("COMPOSE_PROFILES", "ha")
+    services = CLUSTER | {"Odd.UI": {"image": "x", "expose": ["80"], "profiles": ["ha", "all"]}}
+    assert init(services, "--member=Odd.UI").code == 0
+    assert init(services).code == 4
+    environment = load_environment_file(Path("chaos/chaos-environment.yaml"))
+    assert ([one.name for one in environment.members], list(environment.settings["profiles"])) == (["odd-ui"], ["ha"])
+
+
+@pytest.mark.parametrize(
+    ("services", "words", "hint"),
+    [
+        ({"a": {"image": "${NOT_SET}"}}, "", "set NOT_SET"),
+        ({"a": {"image": "x", "profiles": ["ha"]}}, "", "COMPOSE_PROFILES"),
+        ({"a": {"image": "x"}}, "", "expose"),
+        ({"a_1": {"image": "x"}, "a": {"image": "x", "scale": 2}}, "", "rename"),
+        (CLUSTER, "--mesh=etcd", "--member"),
+        (CLUSTER, "--mesh=redis-sentinel", "omit --mesh"),
+        (CLUSTER, "--mesh=galera", "omit --mesh"),
+        (CLUSTER, "--member=r9", "r1, r2, r3"),
+        (CLUSTER, "--from=gone.yaml", "path"),
+        (CLUSTER, "--simulated", "only one"),
+    ],
+)
+def test_unusable_input_writes_nothing(services: dict[str, object], words: str, hint: str) -> None:
+    """The error has a hint that leads on."""
+    ended = init(services, *words.split())
+    assert (ended.code, Path("chaos").exists()) == (4, False)
+    assert hint in ended.err.partition("hint")[2]

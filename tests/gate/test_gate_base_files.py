@@ -1,0 +1,50 @@
+"""Tests that the gate treats an edit of a base file as an edit of the environments that extend it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from life_model import FAST, MESH, SLOW
+from real_repository import blocking_codes, commit_and_push, imported_run, start_repository
+from test_gate_run_settings import follow_advice
+
+from meshkit_chaos.gate.environment_versions import EnvironmentVersions
+
+
+def write_chain(*bases: str, text: str) -> None:
+    """Make mesh.yaml extend each of the files in turn. The last one has the text."""
+    for file, base in zip(("mesh.yaml", *bases), bases, strict=False):
+        Path(file).write_text(f"version: 1\nname: mesh\nextends: {base}\n")
+    Path(bases[-1]).parent.mkdir(exist_ok=True)
+    Path(bases[-1]).write_text(text)
+
+
+@pytest.mark.parametrize("bases", [("base.yaml",), ("shared/base.yaml",), ("middle.yaml", "base.yaml")])
+def test_pass_with_a_later_base_file_does_not_count(tmp_path, monkeypatch, bases):
+    """A slow build that passed with main's base file is blocked, and the suggested run shows its failure."""
+    start_repository(tmp_path, monkeypatch)
+    write_chain(*bases, text=MESH % SLOW)
+    build = commit_and_push()
+    write_chain(*bases, text=MESH % FAST)
+    later = commit_and_push()
+    assert "mesh.yaml" in [change.own.path for change in EnvironmentVersions().changes(build, later)]
+    imported_run(commit=build)
+    assert blocking_codes(build) == {"a": "other-subject"}
+    follow_advice(build)
+    assert blocking_codes(build) == {"a": "failed"}
+
+
+@pytest.mark.parametrize("later_bases", [("base.yaml",), ("new.yaml",), ("new.yaml", "base.yaml")])
+def test_advice_restores_the_base_files(tmp_path, monkeypatch, later_bases):
+    """If main's base file has more members, an earlier pass no longer counts, and the suggested command opens the gate."""
+    start_repository(tmp_path, monkeypatch)
+    write_chain("base.yaml", text=MESH % FAST)
+    build = commit_and_push()
+    imported_run()
+    assert blocking_codes(build) == {}
+    write_chain(*later_bases, text=(MESH % FAST).replace("count: 3", "count: 5"))
+    commit_and_push()
+    assert list(blocking_codes(build)) == ["a"]
+    follow_advice(build)
+    assert blocking_codes(build) == {}
