@@ -54,7 +54,8 @@ CASES = {
     ),
     "nats-token": (
         "nats",
-        several("n", 3, "nats", command=f"-js -p 4300 --auth {WORD}") | {"shell": {"image": "natsio/nats-box"}},
+        several("n", 3, "nats", command=f"-js -p 4300 --auth {WORD}")
+        | {"app": {"image": "x/nats-publisher"}, "shell": {"image": "natsio/nats-box"}},
         "n1:4300 n2:4300 n3:4300",
         "",
     ),
@@ -105,7 +106,14 @@ def test_pack_is_adapted_to_the_size_and_timeout() -> None:
     smoke = load_scenarios_alone(Path("chaos/chaos-scenarios.yaml")).scenarios[0]
     assert (str(smoke.objectives[0].within), str(smoke.steps[0].hold)) == ("10s", "12s")
     assert smoke.indicator("watched").probe.check.expect == "slaves=1,sentinels=2\r\n"
-    assert [str(smoke.indicator(name).good) for name in ("replicated", "watched")] == ["== 1", ">= 2"]
+    assert [str(smoke.indicator(name).band) for name in ("replicated", "watched")] == ["== 1", ">= 2"]
+
+
+def test_job_is_recognised_by_its_script() -> None:
+    """Neither the name nor the command shows that the service is not another server."""
+    Path("go.sh").write_text("redis-cli --cluster create r1:7001 r2:7001 r3:7001\n")
+    job = {"image": "redis:7", "command": "sh /go.sh", "volumes": ["./go.sh:/go.sh"]}
+    assert init(CLUSTER | {"cluster": job}, "--mesh=redis-cluster", "--format=json").data["jobs"] == ["cluster"]
 
 
 def test_profiles_and_chosen_members_are_recorded(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,14 @@ import pytest
 from private_docker_engine import PrivateEngine, run_checked
 
 PROGRAMS = {"nats-server": ("nats-server",), "redis": ("redis-server", "redis-cli"), "patroni": ("patroni", "etcd")}
-PATRONI_FILES = ("bin/python3", "lib/python3*", "lib/postgresql/*/bin", "lib/postgresql/*/lib/*.so", "share/postgresql")
+PATRONI_FILES = (
+    "bin/python3",
+    "lib/python3*",
+    "lib/postgresql/*/bin",
+    "lib/postgresql/*/lib/*.so",
+    "share/postgresql",
+    "lib/*/ossl-modules",
+)
 """Patterns below /usr."""
 
 

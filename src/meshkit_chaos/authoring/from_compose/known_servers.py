@@ -12,6 +12,8 @@ _TOOL: Final = re.compile(
     r"(?<![a-z])(ui|gui|cli|client|box|admin|console|dashboard|manager|browser|viewer|backup|benchmark|workbench)(?![a-z])"
     r"|exporter|insight|commander|surveyor|etcdkeeper|navigator|proxy|bouncer|pgadmin|prometheus|grafana"
 )
+_SUFFIX: Final = r"([-_](cluster|server|stack|node|master|primary|slave|replica|postgres\w*|pg|alpine))*[-.\d]*"
+"""What may follow a server's name in the name of its image or service. Anything else is more likely a client."""
 _CLIENT_COMMAND: Final = re.compile(r"(?<![\w-])(redis-cli|valkey-cli|redis-benchmark|etcdctl|patronictl|psql|haproxy)(?!\S)")
 
 
@@ -75,8 +77,8 @@ def server_of(service: Service) -> str:
         return started
     if service.setting("PATRONI_NAME"):
         return "patroni"
-    by_name = (name for name, one in SERVERS.items() if re.fullmatch(rf"(redis-)?({one.image})(-node)?[-\d]*", service.name))
-    by_image = (name for name, one in SERVERS.items() if re.search(rf"\b({one.image})\b", service.image_name))
+    by_name = (name for name, one in SERVERS.items() if re.fullmatch(rf"(redis-)?({one.image}){_SUFFIX}", service.name))
+    by_image = (name for name, one in SERVERS.items() if re.search(rf"\b({one.image}){_SUFFIX}$", service.image_name))
     # The image of a built service is only the name of a directory, which may be that of the whole project.
     is_built = service.image.startswith("/")
     found = next(by_name, "") or (next(by_image, "") if not is_built or service.image_name in service.name else "")

@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from meshkit_chaos.authoring.from_compose.known_servers import is_tool, runs_client, server_of, started_server
+from meshkit_chaos.authoring.from_compose.known_servers import is_tool, server_of, started_server
 from meshkit_chaos.authoring.from_compose.services import Service
 from meshkit_chaos.environments.kinds.compose.containers import to_member_name
 from meshkit_chaos.errors import UsageError
@@ -68,7 +68,8 @@ def guess_layout(services: Sequence[Service], *, servers: Collection[str], chose
 
 def _is_helper(service: Service) -> bool:
     """Return whether a service only sets the system up or idles, although it may use the image of a server."""
-    creates = CREATES_REDIS_CLUSTER.search(service.command) and runs_client(service)
+    # A server can form the cluster too, from its start script or because of a variable.
+    creates = re.search(r"--cluster\s+create", service.settings) and not re.search("(redis|valkey)-server ", service.settings)
     return not started_server(service) and bool(_JOB_NAME.search(service.name) or creates or _ENDLESS.match(service.command))
 
 

@@ -17,13 +17,18 @@ def template_names_of(environment: EnvironmentDescription) -> TemplateNames:
         vars=frozenset(environment.vars),
         joined=frozenset(environment.joined),
         secrets=frozenset(environment.secrets),
-        secret_vars=frozenset(name for name, text in environment.vars.items() if refers_to_secret(text)),
+        secret_vars=secret_vars_of(environment),
         member=kind_of(environment).member_templates(environment),
         certificates=frozenset(environment.certificates.files if environment.certificates is not None else ()),
         others=frozenset(
             name for other in environment.others for name in address_templates(other, "", dict.fromkeys(other.ports, ""))
         ),
     )
+
+
+def secret_vars_of(environment: EnvironmentDescription) -> frozenset[str]:
+    """Return the names of the variables whose values refer to a secret."""
+    return frozenset(name for name, text in environment.vars.items() if refers_to_secret(text))
 
 
 def address_templates(

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from meshkit_chaos.scenario.environment_file_model import BINARY_TEMPLATE, BinaryDescription, EnvironmentDescription
 from meshkit_chaos.scenario.health_check_lint import lint_template
+from meshkit_chaos.scenario.lint.valid_template_variables import secret_vars_of
 from meshkit_chaos.scenario.placeholder_validation import TemplateNames
 from meshkit_chaos.scenario.yaml_schema.binaries import BinaryText
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
@@ -48,6 +49,7 @@ def lint_binaries(description: EnvironmentDescription, at: Location) -> None:
         joined=frozenset(),
         secrets=frozenset(),
         vars=frozenset(description.vars),
+        secret_vars=secret_vars_of(description),
         member=(),
     )
     for name, binary in description.binaries.items():

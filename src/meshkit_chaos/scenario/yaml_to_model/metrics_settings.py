@@ -134,7 +134,7 @@ def _lint_external_server(text: MetricsText, external: ExternalMetrics, *, at: L
     lint_template(
         url,
         at=at.child("url"),
-        known=TemplateNames(ports=frozenset(), vars=known.vars, joined=frozenset(), member=()),
+        known=TemplateNames(ports=frozenset(), vars=known.vars, secret_vars=known.secret_vars, joined=frozenset(), member=()),
     )
     if _URL_WITH_CREDENTIALS.match(url):
         at.child("url").report(

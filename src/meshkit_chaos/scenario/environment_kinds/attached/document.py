@@ -32,7 +32,7 @@ from meshkit_chaos.scenario.environment_kinds.attached.yaml_schema import (
 )
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS
 from meshkit_chaos.scenario.health_check_lint import lint_check, lint_template
-from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
+from meshkit_chaos.scenario.lint.valid_template_variables import secret_vars_of, template_names_of
 from meshkit_chaos.scenario.placeholder_validation import TemplateNames
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat
 from meshkit_chaos.scenario.yaml_to_model.environment_members import (
@@ -149,7 +149,7 @@ def _lint_undo(text: AttachedText, at: Location) -> None:
 
 def _lint_hosts(text: AttachedText, description: EnvironmentDescription, at: Location) -> None:
     """Report invalid ``${…}`` templates in the ``host`` keys of an environment file, common or per member."""
-    known = replace(_HOST_TEMPLATE_NAMES, vars=frozenset(description.vars))
+    known = replace(_HOST_TEMPLATE_NAMES, vars=frozenset(description.vars), secret_vars=secret_vars_of(description))
     if text.host is not None:
         lint_template(text.host, at=at.child("host"), known=known)
     for place, member, _ in members_with_overrides(text, description, at):

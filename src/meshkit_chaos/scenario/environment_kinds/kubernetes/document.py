@@ -24,6 +24,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.yaml_schema import (
     KubernetesText,
 )
 from meshkit_chaos.scenario.health_check_lint import lint_template
+from meshkit_chaos.scenario.lint.valid_template_variables import secret_vars_of
 from meshkit_chaos.scenario.placeholder_validation import TemplateNames, template_references
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat
 from meshkit_chaos.scenario.yaml_to_model.environment_members import lint_ports
@@ -93,7 +94,14 @@ def _lint_description(text: KubernetesText, description: EnvironmentDescription,
 def _lint_settings(text: KubernetesText, description: EnvironmentDescription, at: Location) -> None:
     """Report invalid namespace names, and invalid templates in the Kubernetes settings."""
     empty = frozenset[str]()
-    known = TemplateNames(vars=frozenset(description.vars), ports=empty, joined=empty, secrets=empty, member=())
+    known = TemplateNames(
+        vars=frozenset(description.vars),
+        secret_vars=secret_vars_of(description),
+        ports=empty,
+        joined=empty,
+        secrets=empty,
+        member=(),
+    )
     lint_template(text.host or "", at=at.child("host"), known=replace(known, member=_PER_MEMBER_TEMPLATES))
     lint_template(text.context or "", at=at.child("context"), known=known)
     for number, path in enumerate(text.deploy.manifests if text.deploy else ()):

@@ -22,7 +22,7 @@ from meshkit_chaos.scenario.environment_kinds.process.loopback_address_lint impo
 from meshkit_chaos.scenario.environment_kinds.process.member_file_lint import UNSAFE_PATH, lint_files
 from meshkit_chaos.scenario.environment_kinds.process.yaml_schema import ProcessText
 from meshkit_chaos.scenario.health_check_lint import lint_template
-from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
+from meshkit_chaos.scenario.lint.valid_template_variables import secret_vars_of, template_names_of
 from meshkit_chaos.scenario.placeholder_validation import TemplateNames
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat, MemberText
 from meshkit_chaos.scenario.yaml_to_model.binaries import build_binary_descriptions, lint_command
@@ -44,7 +44,14 @@ def lint_users(text: ProcessText, at: Location, description: EnvironmentDescript
     Whether the OS user exists is not checked here.
     """
     empty = frozenset[str]()
-    known = TemplateNames(ports=empty, vars=frozenset(description.vars), joined=empty, secrets=empty, member=())
+    known = TemplateNames(
+        ports=empty,
+        vars=frozenset(description.vars),
+        secret_vars=secret_vars_of(description),
+        joined=empty,
+        secrets=empty,
+        member=(),
+    )
     members = text.members if isinstance(text.members, list) else []
     places = [(at.child("user"), text.user)]
     places += [(at.child("members", n, "user"), entry.user) for n, entry in enumerate(members) if isinstance(entry, MemberText)]
