@@ -88,9 +88,7 @@ class Team:
             (self.forge.repository / "chaos" / name).read_text("utf-8") for name in ("meshkit.yaml", "stand-in.yaml")
         )
         old = ours[ours.index("dependencies:") : ours.index("members:")]
-        new = theirs[
-            theirs.index("dependencies:") : theirs.index('ready:\n  http: {url: "http://${member.host}:${member.port.control}')
-        ]
+        new = theirs[theirs.index("dependencies:") :]
         self.edit("chaos/meshkit.yaml", old, new.replace("${var.python}", "python3"))
 
     def begin_with_one_promise(self) -> None:
