@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
@@ -59,3 +60,19 @@ def test_one_scenario_gives_the_first_verdict(laid_down: Path) -> None:
     tagged = [file.name for file in scenario_files(laid_down) for _ in SMOKE_TAG.findall(file.read_text("utf-8"))]
     assert tagged == ["chaos-scenarios.yaml"]
     assert f"\n{FIRST_COMMAND} " in (laid_down / "README.md").read_text("utf-8")
+
+
+@pytest.mark.parametrize("kind", ["attached", "compose"])
+def test_base_file_fits_other_kinds_and_member_names(laid_down: Path, kind: str) -> None:
+    """An environment only has to add its members and the keys of its kind, and to remove what the kind lacks."""
+    (base,) = laid_down.glob("*-base.yaml")
+    text = base.read_text("utf-8")
+    keys = {"host": "${member.name}", "remove": re.findall(r"(?m)^(clients|drain):", text)}
+    keys["levers"] = {"kill": {"do": ["true"], "undo_with": "start"}, "start": {"do": ["true"]}}
+    keys["observe"] = {"up": {"command": ["true"]}}
+    keys = keys if kind == "attached" else {"compose": {"files": ["compose.yaml"]}}
+    ports = {name: number for number, name in enumerate(re.findall(r"member\.port\.(\w+)", text), start=7000)}
+    own = {"version": 1, "extends": base.name, "name": "own", "kind": kind, "members": ["a", "b", "c"], "ports": ports}
+    (laid_down / "own.yaml").write_text(json.dumps(own | keys))
+    linted = command("lint", "own.yaml")
+    assert linted.code == 0, linted.out

@@ -22,7 +22,6 @@ roles:
 metrics:
   url: http://${member.host}:${member.port.client}/metrics
   every: 500ms
-  timeout: 500ms
   names:
     - etcd_server_has_leader
     - etcd_server_is_leader

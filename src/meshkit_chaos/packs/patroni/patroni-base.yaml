@@ -20,5 +20,4 @@ named_levers:
 metrics:
   url: http://${member.host}:${member.port.rest}/metrics
   every: 1s
-  timeout: 1s
   names: [patroni_primary, patroni_replica, patroni_postgres_running, patroni_postgres_timeline]

@@ -33,7 +33,8 @@ def select_grammar(data: Any, at: Location) -> tuple[type[EnvironmentText], Any]
     for key in misplaced:
         owners = " or ".join(other for other, keys in others.items() if key in keys)
         message = f"the key {key!r} is not supported by kind: {name}, only by kind: {owners}"
-        at.child(key).report("MC122", message, hint="remove it", of_key=True)
+        hint = f"remove it, or add `remove: [{key}]` to {at.findings.path} if it is inherited"
+        at.child(key).report("MC122", message, hint=hint if "extends" in written else "remove it", of_key=True)
     return file_format_of(name).grammar, {key: value for key, value in written.items() if key not in misplaced}
 
 
