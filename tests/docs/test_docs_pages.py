@@ -8,6 +8,7 @@ import sys
 import tomllib
 import xml.etree.ElementTree as ET
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, get_args, get_type_hints
 
@@ -184,6 +185,8 @@ def test_complete_yaml_examples_lint_clean() -> None:
             read_definition(block.text.encode(), path=name)
             continue
         load = load_project if block.file == "chaos-project.yaml" else choose_loader(block.text)
+        if load is load_environment:
+            load = partial(load, read_base={f"docs/{one.file}": one.text.encode() for page, one in saved if page == name}.get)
         assert load(block.text.encode(), path=f"{name}:{block.line}").problems == ()
 
 

@@ -320,7 +320,7 @@ _TABLE: Final = (
         id="MC145", name="extends",
         reason="`extends` must name a readable environment file by a relative path, without a cycle. `remove` can list only "
         "inherited keys. An abstract file can only be extended.",
-        bad="extends: /srv/chaos/base.yaml", good="extends: base.yaml",
+        bad="extends: [base.yaml, network.yaml]", good="extends: base.yaml",
     ),
     *OTHER_FILE_RULES,
 )  # fmt: skip
