@@ -178,6 +178,8 @@ def _adapt_redis_sentinel(draft: Draft) -> None:
     # Each member accepts its own password, and a rejected AUTH does not end a login.
     if login := "".join(f"AUTH '{_add_secret(draft, name, value)}'\r\n" for value, name in variables.items() if value):
         draft.keys["vars"] = {"login": login}
+    if len(variables) > 1:
+        draft.notes.append("servers and Sentinels differ in their password, so reports can quote a harmless AUTH error")
     replicas, watchers = len(container_names(servers)) - 1, len(container_names(sentinels))
     _rewrite(draft, "slaves=2,sentinels=3", f"slaves={replicas},sentinels={watchers}")
     _set_threshold(draft, "replicated", f"== {replicas}")
