@@ -65,6 +65,7 @@ def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: PrivateEngine, m
             async with deployed(tmp_path, SINGLE_MEMBER_MESH, SINGLE_SERVICE_COMPOSE) as mesh:
                 inspect = f"{(await mesh.containers.require('node-1')).path}/json".encode()
                 passed.clear()
+                mesh.containers.forget_listing()
                 assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("30s"))).ok
                 assert inspect not in b"".join(passed)
                 assert passed[0].startswith(b"GET /v1.4")
@@ -83,6 +84,7 @@ def test_a_slow_engine_does_not_use_up_a_probes_timeout(
             monkeypatch.setenv("DOCKER_HOST", host)
             async with deployed(tmp_path, SINGLE_MEMBER_MESH, SINGLE_SERVICE_COMPOSE) as mesh:
                 delay[0] = 0.3
+                mesh.containers.forget_listing()
                 async with (timeout := MemberTimeout(Duration.parse("500ms"))):
                     assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("500ms"))).ok
                 delay[0] = 0

@@ -40,6 +40,8 @@ from meshkit_chaos.network.tcp_connection_opener import connect_to_first
 ENGINE: Final = "the Docker Engine"
 _LOOPBACK: Final = "127.0.0.1"
 _ADDRESS_SEARCH_S: Final = 1.0
+_LISTING_AGES_S: Final = (0.25, 0.02)
+"""How old a listing may be that shows a container as running, and one that does not. A start takes longer than either."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,8 +146,14 @@ class ContainerRoutes(HostLocation):
         """
         with _attribute_to_engine():
             location = await self.location()
-            listed = (self._remembered and self._containers.last_running) or await self._containers.listed()
-            container, port = _find_addressee(listed, host, port, location)
+            for max_age_s in _LISTING_AGES_S:
+                listed = (self._remembered and self._containers.last_running) or await self._containers.recently_listed(
+                    max_age_s
+                )
+                container, target = _find_addressee(listed, host, port, location)
+                if container is not None and container.up:
+                    break
+            port = target
             if container is None and host not in self._containers.members:
                 return host, port
             if container is not None and container.up and container.shared_network.startswith("container:"):

@@ -100,6 +100,7 @@ class ContainerLifecycle:
                     await asyncio.sleep(_POLL_INTERVAL_S)
         except TimeoutError:
             return False
+        self._containers.forget_listing()
         return True
 
     async def pause(self, member: str) -> None:

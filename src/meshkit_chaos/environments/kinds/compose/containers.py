@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import hashlib
 import json
 import re
@@ -169,6 +170,7 @@ class ProjectContainers:
 
     def __init__(self, engine: DockerEngine, project: str, members: Collection[str], renamed: Mapping[str, str]) -> None:
         self._renamed = renamed
+        self._shared: tuple[float, asyncio.Task[dict[str, Container]]] | None = None
         self.last_running: dict[str, Container] = {}
         """Each container as it was last listed while it ran, unless another container has taken its address."""
         self.engine, self.project, self.members = engine, project, members
@@ -197,6 +199,18 @@ class ProjectContainers:
         self.last_running = {name: one for name, one in self.last_running.items() if taken.isdisjoint(one.addresses)}
         self.last_running |= {name: one for name, one in found.items() if one.up}
         return found
+
+    async def recently_listed(self, max_age_s: float) -> dict[str, Container]:
+        """Return a listing that was requested at most ``max_age_s`` ago. One for each probe would overload the Engine."""
+        now = asyncio.get_running_loop().time()
+        if self._shared is None or now - self._shared[0] > max_age_s:
+            listing = asyncio.create_task(self.listed(), context=contextvars.Context())  # it belongs to no probe's timeout
+            listing.add_done_callback(lambda done: done.cancelled() or done.exception())  # every caller may have given up
+            self._shared = (now, listing)
+        return await asyncio.shield(self._shared[1])
+
+    def forget_listing(self) -> None:
+        self._shared = None
 
     async def all(self) -> dict[str, Container]:
         """Return all the project's containers by name, with the full details of ``docker inspect``."""
