@@ -64,6 +64,24 @@ def test_an_ignored_stop_signal_leaves_the_restart_policy_working(
         wait_for(lambda: engine.inspect("staging-a-1")["RestartCount"] == 1, within=60, what="Docker restarts the member")
 
 
+def test_sidecars_work_after_docker_has_restarted_their_member(corner: Sandbox, engine: PrivateEngine) -> None:
+    """One sidecar was left in the member's old network, and the other died with the member's processes."""
+    compose = f"""
+services:
+  a: {shell_service(CRASHES_ON_REQUEST, "restart: always")}
+  b: {IDLE}
+  exporter: {shell_service("httpd -p 81 -h /etc", "network_mode: 'service:a'")}
+  debugger: {shell_service("true", "pid: 'service:a'")}
+"""
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), compose):
+        write_scenario(corner.folder, "{fault: pause, target: {names: [b]}, hold: 5s, may_exit: [a]}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.FaultInjected)
+        engine.docker("exec", "--detach", "staging-a-1", "busybox", "touch", "/crash")
+        assert run.ended(within=180) == 0, run.said()
+        assert engine.shell("staging-debugger-1", "wget -qO- a:81/hostname")
+
+
 def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:
     """That holds in any order of starts, in several networks, and although a finished job has freed a lower address."""
     both = "networks: [default, six]"

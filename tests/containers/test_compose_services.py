@@ -106,6 +106,17 @@ def test_a_fault_on_one_process_spares_the_others(tmp_path: Path, engine: Privat
     asyncio.run(work())
 
 
+@pytest.mark.nightly
+@pytest.mark.parametrize(("port", "code"), [(81, 0), (82, 2)])
+def test_a_process_that_only_the_revert_restarts_gives_no_pass(corner: Sandbox, port: int, code: int) -> None:
+    """Only the server on port 81 has a supervisor."""
+    write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {SUPERVISOR}}}")
+    step = f"{{fault: kill, target: {{names: [a]}}, with: {{arguments: '^busybox httpd -f -p {port}'}}, hold: 2s}}"
+    write_scenario(corner.folder, step, "{recover: answers, within: 10s, settle: 1s, disturbance: optional}")
+    run = corner.run("trial")
+    assert (run.ended(within=180), ev.NOT_SUPERVISED in run.said()) == (code, code == 2), run.said()
+
+
 def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: PrivateEngine) -> None:
     """Every report names the incidents of unlisted services, but not the exit that the fault caused."""
     wait = "until rm /go 2>/dev/null; do sleep 0.2; done"

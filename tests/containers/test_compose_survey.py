@@ -9,7 +9,7 @@ import pytest
 
 from meshkit_chaos.environments.command_allowlist import CommandUse
 from meshkit_chaos.environments.kinds.compose.host_port_references import find_used_host_ports
-from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import find_command_conflicts
+from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import find_command_conflicts, find_saved_addresses
 from meshkit_chaos.environments.kinds.compose.shared_data import find_shared_places
 
 GATEWAY = {"extra_hosts": ["outside=host-gateway"]}
@@ -39,6 +39,27 @@ def test_a_reference_in_a_mounted_file(tmp_path: Path) -> None:
     (tmp_path / "README.md").write_text("Connect to host.docker.internal:7001.\n")
     service = {"volumes": [{"type": "bind", "source": str(tmp_path)}]}
     assert find_used_host_ports({"services": {"a": service, "b": PUBLISHER}}, []).keys() == {7002}
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "rejected"),
+    [
+        ("sentinel.conf", "sentinel monitor shop 192.0.2.7 6379 2", True),
+        ("nodes.conf", "07c3 192.0.2.12:6379@16379 master", True),
+        ("raft/peers.json", '["http://192.0.2.3/"]', True),
+        ("pg_hba.conf", "host all all 192.0.2.128/25 trust", False),
+        ("log/server", "connection from 192.0.2.7", False),
+        ("settings", "gateway 192.0.2.1, time server 198.51.100.7", False),
+    ],
+)
+def test_copied_data_must_not_hold_the_teams_addresses(tmp_path: Path, file: str, text: str, rejected: bool) -> None:
+    """Ranges, logs, the gateway and other networks do not count."""
+    path = tmp_path / "data" / file
+    path.parent.mkdir(parents=True)
+    path.write_text(text)
+    pool = {"Subnet": "192.0.2.0/24", "Gateway": "192.0.2.1"}
+    network = {"Name": "shop_default", "Labels": {"com.docker.compose.project": "shop"}, "IPAM": {"Config": [pool]}}
+    assert bool(list(find_saved_addresses({}, [str(tmp_path / "data")], [network]))) == rejected
 
 
 def test_only_ordinary_data_of_moderate_size_is_copied(tmp_path: Path) -> None:

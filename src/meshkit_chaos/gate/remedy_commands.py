@@ -230,6 +230,8 @@ def _manual_steps(defined: DefinedScenario) -> Iterator[str]:
         yield f"copy {defined.copy_of} to {defined.own_environment}, adjusting any relative paths in it"
     if defined.lacks:
         yield f"copy only {', '.join(defined.lacks)} from {defined.environment} of {commit} into {defined.own_environment}"
+    if defined.lacks and defined.base_files:
+        yield f"take whatever that file inherits of these keys from {format_list(defined.base_files)} of the same commit"
     if CLASS_KEY in defined.lacks and defined.environment_class:  # the file may have no such key, and use its name
         yield f"check that it now has `class: {defined.environment_class}`"
     if defined.changed_scripts:

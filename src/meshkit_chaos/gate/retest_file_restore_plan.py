@@ -235,7 +235,10 @@ class RestorePlanner:
         changed = self._scripts(
             defined.file, defined.commit, defined.environment if lacks or defined.environment in needs else ""
         )
-        return structs.replace(defined, needs=needs, own_environment=own_environment, lacks=lacks, changed_scripts=changed)
+        bases = base_files_at(defined.environment, defined.commit) if lacks else ()
+        return structs.replace(
+            defined, needs=needs, own_environment=own_environment, lacks=lacks, changed_scripts=changed, base_files=bases
+        )
 
     def _find_broken_environment(self, defined: DefinedScenario) -> str:
         """Return the path of the build's environment file for a scenario if it does not load, or else an empty string."""

@@ -51,6 +51,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     """Restored files and their destinations, if ``own_environment`` is in another directory than ``environment``."""
     looser: bool = False
     """Whether the build's own version could fail where this one passes. That failure would block the build for good."""
+    base_files: tuple[str, ...] = ()
+    """The files that ``environment`` extends, which may hold the keys in ``lacks``."""
     is_real: bool = False
     """Whether ``environment`` is known not to be simulated."""
     runs_commands: bool = False

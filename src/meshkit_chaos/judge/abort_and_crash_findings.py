@@ -132,6 +132,7 @@ def judge_deaths(record: Record) -> Iterator[Finding]:
     for entry, event in record.of(ev.MemberDied):
         deployed = event.detail.startswith(ev.REDEPLOYED)
         what = "was redeployed during the run" if deployed else "exited by itself, without an active fault"
+        what = "did not recover by itself" if event.detail == ev.NOT_SUPERVISED else what
         yield Finding(
             about="outcome",
             id=f"member-died-{event.member}",

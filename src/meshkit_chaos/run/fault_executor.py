@@ -403,7 +403,7 @@ class FaultExecutor:
         node = command.injection
         states = {} if command.at_once else await self._record_final_evidence(node)
         self._in_effect.discard(node)
-        identities = {} if command.at_once else await self._identities_before_revert(node)
+        identities = {} if command.at_once else await self._identities_before_revert(node, states)
         injection = self._injections[node]
         members = injection.intent.members
         self._active.proofs.pop(node, None)
@@ -440,7 +440,7 @@ class FaultExecutor:
                 ev.RevertFailed(node=node, reason=problem, running=first_start.since if first_start else None), sync=True
             )
             return
-        await self._record_replaced_members(identities)
+        await self._record_replaced_members(identities, one_process="hit-process" in injection.proof.fault.pulls)
         started = first_start or running  # further tries only waited for a slow member, which is part of its recovery
         self._emit(ev.RevertDone(node=node, running=started.since, starting=started.not_before), sync=True)
 
@@ -458,13 +458,18 @@ class FaultExecutor:
             return await self._describe_still_down(injection)
         return problem
 
-    async def _identities_before_revert(self, node: str) -> dict[str, str]:
+    async def _identities_before_revert(self, node: str, states: Mapping[str, MemberState]) -> dict[str, str]:
         """Return the process identity of each target of a momentary fault, just before that fault is reverted.
 
         Such a fault has no lasting effect, so the revert should find the same process running. If that has died, the revert
-        would hide the death by starting it again.
+        would hide the death by starting it again. The same holds for the supervisor of a single process that a fault hit.
         """
         injection = self._injections[node]
+        if "hit-process" in injection.proof.fault.pulls and not kind_of(self._plan.environment).virtual:
+            known = {**injection.before, **states}
+            return {
+                name: known[name].identity for name in injection.intent.members if known[name].up and name not in self.may_exit
+            }
         if not injection.proof.fault.momentary or not injection.intent.undo or node in self._unconfirmed or self._is_remote:
             return {}
         if find_lasting_call(injection.intent.calls) is not None:  # a plug-in may leave the restart to its revert
@@ -473,17 +478,18 @@ class FaultExecutor:
         states = await self._try_observe()
         return {name: states[name].identity for name in alone if name in states}
 
-    async def _record_replaced_members(self, identities: Mapping[str, str]) -> None:
+    async def _record_replaced_members(self, identities: Mapping[str, str], *, one_process: bool) -> None:
         """Record a death for each member whose process identity differs from the one in ``identities``."""
-        states = await self._try_observe() if identities else {}
+        states = await self._try_observe(_FINAL_OBSERVE_TIMEOUT_S) if identities else {}
+        detail = ev.NOT_SUPERVISED if one_process else "its process exited after the fault, and the revert restarted it"
         for name, identity in identities.items():
             if name in states and states[name].identity != identity:
-                self._emit(ev.MemberDied(member=name, detail="its process exited after the fault, and the revert restarted it"))
+                self._emit(ev.MemberDied(member=name, detail=detail))
 
-    async def _try_observe(self) -> Mapping[str, MemberState]:
+    async def _try_observe(self, within_s: float = _OBSERVE_TIMEOUT_S) -> Mapping[str, MemberState]:
         """Observe the members with a short timeout. Return an empty mapping if that fails."""
         with contextlib.suppress(TimeoutError, EnvironmentProblem):
-            async with asyncio.timeout(_OBSERVE_TIMEOUT_S):
+            async with asyncio.timeout(within_s):
                 return await self._observe()
         return {}
 

@@ -126,7 +126,8 @@ class MemberRestorer:
         changed_members = await self._find_changed_members() if self._before is not None else None
         for name, state in (changed_members or {}).items():
             call = Resume(name) if state.paused else Start(name)
-            if name not in targeted and (state.paused or not state.up) and lever_name(call) in levers:
+            needed = state.paused or not state.up or state.settings  # starting a running container restores its sidecars
+            if name not in targeted and needed and lever_name(call) in levers:
                 await self._revert(f"{name} (no active fault)", (name,), (call,))
 
     async def _restart_unready_members(self) -> None:

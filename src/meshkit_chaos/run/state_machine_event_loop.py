@@ -22,7 +22,12 @@ from meshkit_chaos.plan import STEADY_STATE_TIMEOUT, Plan, UntilNode
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, startup_indicators
 from meshkit_chaos.run.fault_executor import FaultExecutor
-from meshkit_chaos.run.fault_rollback_verification import compare_with_fingerprint, ignore_digests, run_undo_calls
+from meshkit_chaos.run.fault_rollback_verification import (
+    compare_with_fingerprint,
+    find_changed_members,
+    ignore_digests,
+    run_undo_calls,
+)
 from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
 from meshkit_chaos.run.required_observation_time import revert_outage_waits, stay_outage_waits
 from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
@@ -390,11 +395,14 @@ class Engine:
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
 
     async def _start_exited_members(self) -> None:
-        """Start the members that exited after the last revert, as the scenario allows. The verification reports any failure."""
-        if members := self._executor.may_exit:
+        """Start the members that exited as the scenario allows. The verification reports any failure.
+
+        A member that its supervisor has restarted is included, because starting it also restores its sidecars.
+        """
+        if (members := self._executor.may_exit) and self._before is not None:
             await self._check_members()
             states = (await compare_with_fingerprint(self._environment, self._before))[0] or {}
-            calls = tuple(Start(name) for name, state in states.items() if name in members and not state.up)
+            calls = tuple(map(Start, sorted(find_changed_members(self._before, states, among=members))))
             await run_undo_calls(self._environment, calls, self._plan.scenario.rollback.within.ns)
 
     async def _observe_final_state(self) -> None:

@@ -279,6 +279,8 @@ class AbortDecided(Event, frozen=True, kw_only=True, tag="abort.decided"):
     reason: str
 
 
+NOT_SUPERVISED: Final = "its supervisor did not restart the process, so the revert restarted the whole member"
+"""The ``detail`` of a ``member.died`` event after a fault on a single process."""
 REDEPLOYED: Final = "somebody deployed it anew"
 """The prefix of the ``detail`` of a ``member.died`` event if the member was redeployed from outside the run."""
 

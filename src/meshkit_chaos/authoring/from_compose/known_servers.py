@@ -14,7 +14,10 @@ _TOOL: Final = re.compile(
 )
 _SUFFIX: Final = r"([-_](cluster|server|stack|node|master|primary|slave|replica|postgres\w*|pg|alpine))*[-.\d]*"
 """What may follow a server's name in the name of its image or service. Anything else is more likely a client."""
-_CLIENT_COMMAND: Final = re.compile(r"(?<![\w-])(redis-cli|valkey-cli|redis-benchmark|etcdctl|patronictl|psql|haproxy)(?!\S)")
+_PROXY_MODE: Final = "(?:gateway|grpc-proxy) start"
+_CLIENT_COMMAND: Final = re.compile(
+    rf"(?<![\w-])({_PROXY_MODE}|redis-cli|valkey-cli|redis-benchmark|etcdctl|patronictl|psql|haproxy)(?!\S)"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +58,10 @@ SERVERS: Final = {
 def started_server(service: Service) -> str:
     """Return the server that a service's command starts, or "". A host or directory of the same name does not count."""
     start = r"""(?:(?:^|[;&\n]|-[a-z]*c |exec |\.sh |python3? |-- )\s*(?:\S*/)?|\s(?=--))"""
-    return next((name for name, one in SERVERS.items() if re.search(rf"{start}({one.program})(?!\S)", service.command)), "")
+    return next(
+        (name for name, one in SERVERS.items() if re.search(rf"{start}({one.program})(?!\S| {_PROXY_MODE})", service.command)),
+        "",
+    )
 
 
 def runs_client(service: Service) -> bool:

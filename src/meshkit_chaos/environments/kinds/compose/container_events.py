@@ -29,6 +29,7 @@ class _Incidents:
     early_restarts: int = 0
     oom_kills: int = 0
     signalled: bool = False
+    is_sidecar: bool = False
 
     def describe(self) -> str:
         codes = ", ".join(dict.fromkeys(self.exit_codes))
@@ -36,7 +37,10 @@ class _Incidents:
             ("was restarted {} during the deployment", self.early_restarts),
             ("ran out of memory (OOM kill) {}", self.oom_kills),
             (f"exited {{}} with code {codes}", len(self.exit_codes)),
-            ("was restarted {}", self.restarts),
+            (
+                "was restarted {}" + (", because it shares a restarted member's namespace" if self.is_sidecar else ""),
+                self.restarts,
+            ),
         )
         return " and ".join(
             text.format("once" if count == 1 else format_count(count, "time")) for text, count in counts if count
@@ -56,6 +60,9 @@ class IncidentWatcher:
     def expect_exit(self, member: str) -> None:
         """Note that a fault causes a member's next exit."""
         self._expected.add(member)
+
+    def note_sidecar_restart(self, name: str) -> None:
+        self._incidents[name].is_sidecar = True
 
     async def note_deployment(self) -> None:
         """Count the restarts so far. Later events are counted even if they occur before ``watch`` is called."""

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers, find_detached_sidecars
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE_OR_BUSY
 from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
@@ -115,17 +115,18 @@ class ContainerLifecycle:
         if not (container := await self._containers.require(member)).up:
             await self._engine.request("POST", f"{container.path}/start")
 
-    async def reattach_sidecars(self, member: str) -> None:
-        """Restart the containers that share the network of a member that was restarted.
-
-        Until they restart, they stay in the member's old network namespace and can reach nothing.
-        """
-        owner = await self._containers.require(member)
-        for listed in (await self._containers.listed()).values():
-            if listed.up and not listed.paused and listed.shared_network in owner.network_references:
-                sidecar = await self._containers.find_by_id(listed.id)
-                if sidecar is not None and sidecar.started_at < owner.started_at:
-                    await self._engine.request("POST", f"{sidecar.path}/restart", t=1)
+    async def reattach_sidecars(self, member: str, *, on_restart: Callable[[str], None]) -> None:
+        """Restart the containers that lost their network or were killed because they share a namespace with this member."""
+        found = await self._containers.all()
+        for name in find_detached_sidecars(found[member], found) if member in found else ():
+            if found[name].paused or (
+                name in self._containers.members and not found[name].up
+            ):  # it may have a fault of its own
+                continue
+            on_restart(name)
+            grace_s = found[name].facts["Config"].get("StopTimeout") or 1
+            async with self._engine.stream("POST", f"{found[name].path}/restart", t=grace_s):
+                pass
 
     async def wait_until_ready(self, name: str, check: Check | None, within: Duration, *, may_exit: bool = False) -> None:
         """Wait until the check passes or, without a check, until the container is healthy.

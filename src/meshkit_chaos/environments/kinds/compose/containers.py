@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
@@ -21,6 +21,7 @@ PROJECT_LABEL: Final = "com.docker.compose.project"
 _SERVICE_LABEL: Final = "com.docker.compose.service"
 _NUMBER_LABEL: Final = "com.docker.compose.container-number"
 _ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
+_SAME_EXIT: Final = timedelta(seconds=5)
 HOST_PORTS_LABEL: Final = "meshkit-chaos.host-ports"
 """The TCP ports that the Compose file publishes for a container, as a JSON object from host port to container port."""
 NAMES_LABEL: Final = "meshkit-chaos.names"
@@ -161,11 +162,23 @@ class Container:
         return hashlib.sha256(serialised.encode()).hexdigest()
 
 
+def find_detached_sidecars(owner: Container, containers: Mapping[str, Container]) -> list[str]:
+    """Return the containers that are still in a restarted container's old network, or that died with its old processes."""
+
+    def is_detached(sidecar: Container) -> bool:
+        if sidecar.up:
+            return sidecar.shared_network in owner.network_references
+        ended = [datetime.fromisoformat(one.facts["State"]["FinishedAt"]) for one in (owner, sidecar)]
+        return sidecar.facts["HostConfig"]["PidMode"] in owner.network_references and abs(ended[0] - ended[1]) < _SAME_EXIT
+
+    return [name for name, one in containers.items() if owner.up and one.started_at < owner.started_at and is_detached(one)]
+
+
 class ProjectContainers:
     """Finds a project's containers by their Compose labels, so that a recreated container is still the same member.
 
     A container is named after its service. Its name is ``SERVICE-N`` if it is an additional replica, or if ``members`` contains
-    that name. ``renamed`` holds the services that the environment file calls by another name.
+    that name. ``renamed`` holds the environment file's name for each service or replica that it lists.
     """
 
     def __init__(self, engine: DockerEngine, project: str, members: Collection[str], renamed: Mapping[str, str]) -> None:
@@ -244,6 +257,6 @@ class ProjectContainers:
         """Derive a container's member name from its Compose labels: ``SERVICE``, or ``SERVICE-N`` for a replica."""
         service, number = to_member_name(labels[_SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
         numbered = f"{service}-{to_member_name(number)}"
-        is_replica = number != "1" or (numbered in {*self.members, *self._renamed} and numbered not in services)
+        is_replica = number != "1" or (numbered in self._renamed and numbered not in services)
         name = numbered if is_replica else service
         return self._renamed.get(name, name)

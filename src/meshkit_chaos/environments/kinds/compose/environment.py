@@ -245,7 +245,7 @@ class ComposeEnvironment:
                 else:
                     await self._lifecycle.start(spec.name)
                 self._running_since[spec.name] = SystemClock().monotonic_ns()
-        await self._lifecycle.reattach_sidecars(spec.name)
+        await self._lifecycle.reattach_sidecars(spec.name, on_restart=self._incidents.note_sidecar_restart)
         await self._wait_until_ready(spec.name)
 
     def started_after(self, member: str) -> int | None:
@@ -313,7 +313,7 @@ class ComposeEnvironment:
                 counts=counts,
                 membership=listed.get(name, ""),
                 conditions=limits | await self._actions.seen(spec, frozen=name in found and found[name].paused),
-                settings=describe_settings(name, found[name], stopping=self._lifecycle.is_stopping(name, found[name]))
+                settings=describe_settings(name, found, stopping=self._lifecycle.is_stopping(name, found[name]))
                 if name in found and self._plan is None  # a run's own project is about to be removed
                 else UNSET,
             )

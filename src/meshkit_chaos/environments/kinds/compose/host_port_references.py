@@ -6,21 +6,16 @@ usually the team's own stack.
 
 from __future__ import annotations
 
-import contextlib
-import itertools
 import re
 from collections.abc import Collection, Iterator
-from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
+from meshkit_chaos.environments.kinds.compose.mounted_text_files import read_text_files
 from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeModel
 from meshkit_chaos.environments.kinds.compose.shared_data import is_system_path, outside_source
 
 _DOCKER_NAMES: Final = frozenset({"host.docker.internal", "gateway.docker.internal", "host.containers.internal"})
-_NOT_SETTINGS: Final = re.compile(r"compose.*\.ya?ml$|\.(md|log|jsonl)$")
-_MAX_FILES: Final = 200
-_MAX_FILE_BYTES: Final = 256 * 1024
 
 
 def published_ports(model: ComposeModel) -> set[int]:
@@ -73,9 +68,6 @@ def _mounted_texts(model: ComposeModel, service: ComposeModel) -> Iterator[str]:
     sources = [outside_source(model, mount) for mount in service.get("volumes") or ()] + [
         one.get("file", "") for one in configs
     ]
-    for root in (Path(source) for source in sources if source.startswith("/") and not is_system_path(source)):
-        with contextlib.suppress(OSError):
-            for path in (root, *itertools.islice(root.rglob("*"), _MAX_FILES)):
-                with contextlib.suppress(OSError, UnicodeDecodeError):
-                    if path.is_file() and path.stat().st_size <= _MAX_FILE_BYTES and not _NOT_SETTINGS.search(path.name):
-                        yield path.read_text(encoding="utf-8")
+    for source in sources:
+        if source.startswith("/") and not is_system_path(source):
+            yield from (text for _, text in read_text_files(source))

@@ -63,8 +63,8 @@ def specs_by_service(state: EnvironmentState) -> dict[str, MemberSpec]:
 
 
 def renamed_services(state: EnvironmentState) -> dict[str, str]:
-    """Return the environment file's name for each service that it calls by another name."""
-    return {service: spec.name for service, spec in specs_by_service(state).items() if service != spec.name}
+    """Return the environment file's name for each service or replica that it lists."""
+    return {service: spec.name for service, spec in specs_by_service(state).items()}
 
 
 def open_containers(engine: DockerEngine, state: EnvironmentState) -> ProjectContainers:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.address_retention import addresses_by_network
-from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.containers import Container, find_detached_sidecars
 from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.faults import MemberState
@@ -49,8 +49,9 @@ def describe_member(environment: EnvironmentState, spec: MemberSpec, container: 
     )
 
 
-def describe_settings(name: str, container: Container, *, stopping: bool) -> dict[str, str]:
+def describe_settings(name: str, containers: Mapping[str, Container], *, stopping: bool) -> dict[str, str]:
     """Return what a fault or a custom action can change about a running container in the Engine."""
+    container = containers[name]
     config, policy = container.facts["HostConfig"], container.facts["HostConfig"]["RestartPolicy"]
     restart = f"{policy['Name'] or 'no'}:{policy['MaximumRetryCount']}".removesuffix(":0")
     settings = {
@@ -64,6 +65,10 @@ def describe_settings(name: str, container: Container, *, stopping: bool) -> dic
         aliases = {container.name, *(container.networks[network].get("Aliases") or ())} - automatic
         settings[f"the address of {name} in {network}"] = " and ".join(addresses)
         settings[f"the list of host names of {name} in {network}"] = ", ".join(sorted(aliases))
+    for sidecar in containers.keys() - find_detached_sidecars(container, containers):
+        modes = {containers[sidecar].shared_network, containers[sidecar].facts["HostConfig"]["PidMode"]}
+        if modes.intersection(container.network_references):
+            settings[f"the sidecar {sidecar}"] = f"attached to {name}"
     return settings if container.up else {}
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import ipaddress
+import itertools
 import re
 import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -16,9 +17,13 @@ from typing import Any, Final
 from meshkit_chaos.environments.command_allowlist import CommandUse
 from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, Container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.mounted_text_files import read_text_files
 from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeModel, external_names, replica_count
 from meshkit_chaos.errors import EnvironmentProblem
 
+_IPV4_ADDRESS: Final = re.compile(r"(?<![\w.])(?:\d{1,3}\.){3}[1-9]\d{0,2}(?![\w.]|/\d)")
+_RUN_PROJECT: Final = re.compile(r"(chaos-[0-9a-z]{26})?")
+"""Matches the project name of another run, and the empty name of a network that belongs to no project."""
 _BRIDGE_NAME: Final = "com.docker.network.bridge.name"
 
 
@@ -108,6 +113,33 @@ def find_network_conflicts(model: ComposeModel, existing: Sequence[Mapping[str, 
                     f"value for runs through `compose.variables` or a further compose file"
                     f"{_test_in_place(other['Labels'] or {})}",
                 )
+
+
+def find_saved_addresses(
+    model: ComposeModel, sources: Iterable[str], existing: Sequence[Mapping[str, Any]]
+) -> Iterator[EnvironmentProblem]:
+    """Yield a problem if the data that a run would copy holds an address in another Compose project's network.
+
+    Redis Sentinel, for example, saves its peers' addresses. The copies would contact the team's containers instead of each
+    other, and Docker's firewall does not reliably prevent that.
+    """
+    joined = external_names(model, "networks").values()
+    pools = [
+        (network, pool)
+        for network in existing
+        if network["Name"] not in joined and not _RUN_PROJECT.fullmatch((network["Labels"] or {}).get(PROJECT_LABEL, ""))
+        for pool in network["IPAM"]["Config"] or ()
+    ]
+    for path, text in (file for source in sources if pools for file in read_text_files(source)):
+        for address, (network, pool) in itertools.product(dict.fromkeys(_IPV4_ADDRESS.findall(text)), pools):
+            if address != pool.get("Gateway") and _overlap(address, pool["Subnet"]):
+                yield EnvironmentProblem(
+                    f"{path} holds the address {address} in the Docker network {network['Name']}, so the run's copy would "
+                    "contact that stack instead of the run's containers",
+                    hint="run from a fresh checkout, or add a compose file that mounts the original files or an empty volume "
+                    f"there{_test_in_place(network['Labels'])}",
+                )
+                return
 
 
 def _overlap(first: str, second: str) -> bool:

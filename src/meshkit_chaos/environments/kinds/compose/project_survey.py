@@ -23,6 +23,7 @@ from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     find_host_name_conflicts,
     find_network_conflicts,
     find_port_conflicts,
+    find_saved_addresses,
     list_running_containers,
 )
 from meshkit_chaos.environments.kinds.compose.network_faults import describe_shared_network
@@ -69,7 +70,7 @@ async def survey_project(
     services = {name: model["services"][service] for name, service in map_members_to_services(model, specs).items()}
     overrides = {name: ServiceOverrides(alias=spec.name, argv=spec.argv, env=spec.env) for name, spec in specs.items()}
     isolated = isolate_project(model, project_name_of(state), overrides, original=original, kept_ports=published_ports(model))
-    running = await list_running_containers(engine)
+    running, networks = await list_running_containers(engine), await engine.get("/networks")
 
     used, published = find_used_host_ports(isolated, await find_host_addresses(engine)), published_ports(model)
     needed = {port: reason for port, reason in used.items() if port in published}
@@ -81,6 +82,7 @@ async def survey_project(
     paths = {name: volume["Mountpoint"] for name, volume in volumes.items() if volume and local}
     shared = _resolve_shared(state, model)
     places = find_shared_places(model, shared=shared, volume_paths=paths)
+    copied = [paths.get(place.source, place.source) for place in places if not place.why_not_copied]
 
     scenarios = [plan.scenario for plan in plans]
     commands = (*environment_commands(state.description, used_by=scenarios or None), *scenario_commands(scenarios))
@@ -92,7 +94,8 @@ async def survey_project(
         ),
         *find_host_name_conflicts(isolated, running),
         *find_port_conflicts(needed, running, local=local),
-        *find_network_conflicts(isolated, await engine.get("/networks")),
+        *find_network_conflicts(isolated, networks),
+        *find_saved_addresses(isolated, (path for path in copied if path.startswith("/")), networks),
         *find_command_conflicts(original, commands, renumbered=published - needed.keys()),
         *_find_shared_namespaces({name: one for name, one in services.items() if not specs[name].once}, plans),
     ]
