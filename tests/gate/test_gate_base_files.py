@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from life_model import FAST, MESH, SLOW
-from real_repository import blocking_codes, commit_and_push, imported_run, start_repository
+from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository
 from test_gate_run_settings import follow_advice
 
 from meshkit_chaos.gate.environment_versions import EnvironmentVersions
@@ -48,3 +48,31 @@ def test_advice_restores_the_base_files(tmp_path, monkeypatch, later_bases):
     assert list(blocking_codes(build)) == ["a"]
     follow_advice(build)
     assert blocking_codes(build) == {}
+
+
+@pytest.mark.parametrize("bases", [("base.yaml",), ("shared/base.yaml",), ("middle.yaml", "base.yaml")])
+def test_advice_does_not_restore_a_fix_that_another_environment_inherits(tmp_path, monkeypatch, bases):
+    """mesh.yaml overrides the setting that main has fixed, so only other.yaml would get the fix."""
+    start_repository(tmp_path, monkeypatch)
+    write_chain(*bases, text=MESH % SLOW)
+    Path("other.yaml").write_text(Path("mesh.yaml").read_text())
+    Path("mesh.yaml").write_text(Path("mesh.yaml").read_text() + f"simulated: {{election: {FAST}}}\n")
+    build = commit_and_push()
+    Path(bases[-1]).write_text((MESH % FAST).replace("count: 3", "count: 5"))
+    commit_and_push()
+    (item,) = gate_decision(build)["items"]
+    assert (bases[-1] in item["commands"][0], bases[-1] in item["remedy"]) == (False, True), item
+
+
+def test_pass_with_only_the_base_file_of_a_later_commit_does_not_count(tmp_path, monkeypatch):
+    """No commit has this combination of files."""
+    start_repository(tmp_path, monkeypatch)
+    write_chain("base.yaml", text=MESH % SLOW)
+    own = Path("mesh.yaml").read_text()
+    build = commit_and_push()
+    Path("base.yaml").write_text(MESH % FAST)
+    Path("mesh.yaml").write_text(own + "simulated: {rejoin: 300ms}\n")
+    commit_and_push()
+    Path("mesh.yaml").write_text(own)
+    imported_run(commit=build)
+    assert blocking_codes(build) == {"a": "other-subject"}

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from functools import cache, partial
 from pathlib import Path
 
-from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
+from meshkit_chaos.gate.environment_file_diff import EnvironmentChange, changed_settings
 from meshkit_chaos.git import git_output, read_committed_file
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
@@ -40,14 +40,12 @@ class EnvironmentVersions:
                 old, new = (os.path.relpath(Path(top, name)) for name in (old, new))
                 changes.append(EnvironmentChange(self.load(old, commit), self.load(new, other)))
                 edited.add(new)
-        changes += self._inherited_changes(Path(top), commit, other, edited) if edited else ()
+        changes += self._inherited_changes(commit, other, edited) if edited else ()
         return _pair_by_name([one for one in changes if any(one)])
 
-    def _inherited_changes(self, top: Path, commit: str, other: str, edited: set[str]) -> Iterator[EnvironmentChange]:
+    def _inherited_changes(self, commit: str, other: str, edited: set[str]) -> Iterator[EnvironmentChange]:
         """Yield the environments whose own file is not among the ``edited`` ones, but whose base files differ."""
-        matches = git_output(top, "grep", "-lzw", "-e", "extends", other, "--", "*.yaml", "*.yml", "*.json").split("\0")
-        paths = {os.path.relpath(top / match.removeprefix(f"{other}:")) for match in matches if match}
-        for path in sorted(paths - edited):
+        for path in sorted(_extending_files(other) - edited):
             if (old := self.load(path, commit)) != (new := self.load(path, other)):
                 yield EnvironmentChange(old, new)
 
@@ -67,10 +65,42 @@ def _pair_by_name(changes: list[EnvironmentChange]) -> tuple[EnvironmentChange, 
 
 def _load_environment_at(path: str, commit: str) -> EnvironmentDescription | None:
     """Load an environment file at a commit, or return None if it is missing or invalid."""
+    return _load_after_restore(path, commit, (), commit)
+
+
+def _load_after_restore(path: str, build: str, restored: Collection[str], source: str) -> EnvironmentDescription | None:
+    """Load an environment file as a checkout of ``build`` has it, after some files were ``restored`` from another commit."""
     from meshkit_chaos.scenario.yaml_file_loaders import load_environment  # noqa: PLC0415  # only with a ref
 
-    data = _read_at(commit, path)
-    return load_environment(data, path=path, read_base=partial(_read_at, commit)).value if data is not None else None
+    def read(file: str) -> bytes | None:
+        return _read_at(source if file in restored else build, file)
+
+    return load_environment(data, path=path, read_base=read).value if (data := read(path)) is not None else None
+
+
+def restore_keeps_settings(build: str, restored: Collection[str], source: str) -> bool:
+    """Return whether all environments of a build keep their settings if files that they may extend are restored."""
+    for path in sorted(_extending_files(build) - set(restored)):
+        if (own := _load_environment_at(path, build)) is not None:
+            mixed = _load_after_restore(path, build, restored, source)
+            if mixed is None or changed_settings(own, mixed):
+                return False
+    return True
+
+
+def mixed_versions(path: str, build: str, other: str) -> Iterator[EnvironmentDescription]:
+    """Yield a build's environment with only some of its files from another commit: each single file, and all base files."""
+    if other != build and (bases := base_files_at(path, build)):
+        for restored in dict.fromkeys((bases, *((file,) for file in (path, *bases)))):
+            if (version := _load_after_restore(path, build, restored, other)) is not None:
+                yield version
+
+
+def _extending_files(commit: str) -> set[str]:
+    """Return the paths of the files that may extend another one at a commit."""
+    top = Path(git_output(Path(), "rev-parse", "--show-toplevel"))
+    matches = git_output(top, "grep", "-lzw", "-e", "extends", commit, "--", "*.yaml", "*.yml", "*.json").split("\0")
+    return {os.path.relpath(top / match.removeprefix(f"{commit}:")) for match in matches if match}
 
 
 def base_files_at(path: str, commit: str) -> tuple[str, ...]:

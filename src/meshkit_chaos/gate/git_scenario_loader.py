@@ -15,7 +15,7 @@ from msgspec import structs
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.committed_scripts import required_script_digests
 from meshkit_chaos.gate.environment_file_diff import EnvironmentChange
-from meshkit_chaos.gate.environment_versions import EnvironmentVersions, base_files_at
+from meshkit_chaos.gate.environment_versions import EnvironmentVersions, base_files_at, mixed_versions
 from meshkit_chaos.gate.policy_data_model import Policy, ProjectEnvironments
 from meshkit_chaos.gate.project_environments import ProjectVersions
 from meshkit_chaos.gate.recorded_path_resolution import RecordedPathResolver
@@ -141,6 +141,8 @@ class GitScenarios:
         for commit in commits:
             if (version := self._environment(path, commit)) is not None:
                 yield commit, version
+        for commit in commits if len(files) > 1 else ():
+            yield from ((commit, version) for version in mixed_versions(path, self._commit, commit))
 
     def environment_changes(self) -> tuple[EnvironmentChange, ...]:
         """Return the environment files that the policy's branch has edited, renamed, added or deleted since the build."""

@@ -15,7 +15,7 @@ from msgspec import structs
 
 from meshkit_chaos.gate.committed_scripts import committed_script_digests, path_beside, required_script_digests
 from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling, runs_same_programs
-from meshkit_chaos.gate.environment_versions import base_files_at
+from meshkit_chaos.gate.environment_versions import base_files_at, restore_keeps_settings
 from meshkit_chaos.gate.git_access import follow_links
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
@@ -226,7 +226,7 @@ class RestorePlanner:
         needs, own_environment, lacks = self._needs(defined.file, defined.commit, defined.environment, own_path)
         if own_environment and self._is_additional(defined, own_environment, lacks=bool(lacks)):
             required, own = self._environment(defined.environment, defined.commit), self._environment(own_path, self._build)
-            if required is not None and own is not None and not changed_settings(own, required):
+            if required is not None and own is not None and self._can_replace(own, required, defined.commit):
                 files = self._with_bases(defined.environment, defined.commit, same_settings=True)
                 needs = tuple(dict.fromkeys((*files, *needs, *self._added_files(defined.environment, defined.commit))))
                 own_environment, lacks = "", ()
@@ -291,7 +291,7 @@ class RestorePlanner:
         scripts += self._changed_exposition_file(required, commit, exclude=scripts) if path == own_path else ()
         if path == own_path and not lacks:
             return scripts, "", ()
-        if lacks and Path(path).parent == Path(own_path).parent and not changed_settings(own, required):
+        if lacks and Path(path).parent == Path(own_path).parent and self._can_replace(own, required, commit):
             return (*self._with_bases(path, commit, same_settings=True), *scripts), "", ()
         return scripts, own_path, lacks
 
@@ -313,6 +313,12 @@ class RestorePlanner:
         bases = base_files_at(file, text_at or commit)
         text = "\n".join(self._text(one, text_at or commit) for one in (file, *bases))
         return tuple(one for one in self._referenced_files(text, file, commit, status="A") if one not in bases)
+
+    def _can_replace(self, own: EnvironmentDescription, required: EnvironmentDescription, commit: str) -> bool:
+        """Return whether restoring a commit's environment changes no settings, even in others that share its base files."""
+        if changed_settings(own, required):
+            return False
+        return restore_keeps_settings(self._build, self._with_bases(required.path, commit, same_settings=True), commit)
 
     def _with_bases(self, path: str, commit: str, *, same_settings: bool) -> tuple[str, ...]:
         """Return an environment file to restore, with its base files that the build lacks or has in another version.
