@@ -48,6 +48,7 @@ CASES = {
     "etcd-and-its-users": (
         "etcd",
         several("E_", 3, "quay.io/coreos/etcd:v3")
+        | {"gate": {"image": "etcd", "command": "etcd gateway start"}, "c": {"image": "etcd", "command": "grpc-proxy start"}}
         | {"a": {"image": "x/etcdkeeper"}, "b": {"image": "x", "command": "x -s etcd"}},
         "e-1:2379 e-2:2379 e-3:2379",
         "",

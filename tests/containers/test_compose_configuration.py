@@ -71,6 +71,16 @@ def test_lint_rejects_what_containers_do_not_support(
     assert said in "".join(capsys.readouterr())
 
 
+@pytest.mark.parametrize(
+    ("base", "own"), [(MESH, "project: shop"), (STAGING, "files: [compose.yaml]")], ids=["project", "files"]
+)
+def test_project_and_files_replace_each_other(tmp_path: Path, base: str, own: str) -> None:
+    """One file can describe the system for both a run's own project and the running one."""
+    write_project(tmp_path, base)
+    (tmp_path / "other.yaml").write_text(f"version: 1\nname: other\nextends: mesh.yaml\ncompose: {{{own}}}\n")
+    assert run(["lint", str(tmp_path / "other.yaml")]) == 0
+
+
 def test_replicas_become_services_that_others_wait_for() -> None:
     """Each replica responds to its own name and the service's name, whatever scale the file sets."""
     healthy = {"condition": "service_healthy"}

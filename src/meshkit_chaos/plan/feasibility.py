@@ -160,7 +160,10 @@ def _check_target(step: FaultStep, environment: EnvironmentDescription, capabili
         )
     names = {member.name for member in environment.members}
     for name in sorted(set(step.target.names) - names):
-        yield PlanRejection(step=step.id, key="target", reason=f"there is no member {name!r}" + _did_you_mean(name, names))
+        hint = f"write target: {{dependency: {name}}}" if name in environment.dependency_names else ""
+        yield PlanRejection(
+            step=step.id, key="target", reason=f"there is no member {name!r}" + _did_you_mean(name, names), hint=hint
+        )
 
 
 def _check_metrics_source(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRejection]:

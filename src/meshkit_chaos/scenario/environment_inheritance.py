@@ -27,6 +27,12 @@ _NOT_INHERITED: Final = ("version", "name", "class", "abstract", "extends", "rem
 """With an inherited name or class, the results of two different systems would count for each other."""
 _NAMED_LISTS: Final = ("clients", "dependencies")
 _CHECK_TYPES: Final = frozenset({"http", "tcp", "command"})
+_EXCLUDED_BY: Final[dict[tuple[str, str], Iterable[str]]] = {
+    **{(section, check): _CHECK_TYPES for section in ("ready", "drain") for check in _CHECK_TYPES},
+    ("compose", "project"): ("files", "profiles", "env_files", "variables", "shared"),
+    ("compose", "files"): ("project",),
+}
+"""For a section and one of its keys, the inherited keys that cannot be combined with that key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,10 +134,10 @@ def _merge(base: YamlNode, own: YamlNode) -> YamlNode:
     sections = _entries(own)
     for key, section in _entries(own).items():
         inherited = base.child(key)
-        # The forms of `members` exclude each other, and so do the types of a check.
+        # The forms of `members` exclude each other.
         if key != "members" and inherited is not None and inherited.keys is not None and section.keys is not None:
-            replaces_check = key in ("ready", "drain") and not _CHECK_TYPES.isdisjoint(section.keys)
-            sections[key] = _overlay(_without(inherited, _CHECK_TYPES if replaces_check else ()), section)
+            replaced = [name for own_key in section.keys for name in _EXCLUDED_BY.get((key, own_key), ())]
+            sections[key] = _overlay(_without(inherited, replaced), section)
         elif key in _NAMED_LISTS and isinstance(section.children, list):
             items = _items(section)
             names = set(map(_name_of, items))
