@@ -65,7 +65,7 @@ def test_an_ignored_stop_signal_leaves_the_restart_policy_working(
 
 
 def test_sidecars_work_after_docker_has_restarted_their_member(corner: Sandbox, engine: PrivateEngine) -> None:
-    """One sidecar was left in the member's old network, and the other died with the member's processes."""
+    """One sidecar lost its network and the other died. The run fails, because only its rollback repairs them."""
     compose = f"""
 services:
   a: {shell_service(CRASHES_ON_REQUEST, "restart: always")}
@@ -74,11 +74,13 @@ services:
   debugger: {shell_service("true", "pid: 'service:a'")}
 """
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), compose):
-        write_scenario(corner.folder, "{fault: pause, target: {names: [b]}, hold: 5s, may_exit: [a]}", RECOVERS)
+        exported = '  exported: {probe: {http: {url: "http://a:81/hostname"}, every: 500ms, timeout: 2s}}'
+        step = "{fault: pause, target: {names: [b]}, hold: 5s, may_exit: [a]}"
+        write_scenario(corner.folder, step, "{recover: exported, within: 2s, settle: 3s}", more=exported)
         run = corner.run("trial")
         wait_for_event(run, ev.FaultInjected)
         engine.docker("exec", "--detach", "staging-a-1", "busybox", "touch", "/crash")
-        assert run.ended(within=180) == 0, run.said()
+        assert run.ended(within=180) == 1, run.said()
         assert engine.shell("staging-debugger-1", "wget -qO- a:81/hostname")
 
 

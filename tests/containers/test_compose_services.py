@@ -20,7 +20,7 @@ from test_compose_crashes import wait_for_event
 
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import Impose, Kill, Lift, ProcessHit
+from meshkit_chaos.faults import Impose, Kill, Lift, ProcessHit, Start
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Duration
 
@@ -102,6 +102,33 @@ def test_a_fault_on_one_process_spares_the_others(tmp_path: Path, engine: Privat
                 await mesh.pull(Lift(member="a", condition="hit-process", layer=action))
                 assert (servers()["81"] == before["81"], servers()["82"]) == (action == "pause", before["82"])
                 assert (await mesh.observe(), engine.things()) == (fingerprint, things)
+
+    asyncio.run(work())
+
+
+def test_an_interrupted_stop_of_one_process_is_undone(
+    tmp_path: Path, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The worker finishes its shutdown. Nothing restarts it, so the container is restarted, gracefully too."""
+    monkeypatch.setattr("meshkit_chaos.environments.actions.child_process_signals._RESTART_TIMEOUT", Duration(0))
+    worker = 'trap "echo stopping; sleep 3; echo stopped; exit" TERM; echo started; while :; do sleep 0.1; done'
+    a = shell_service(f"trap 'echo flushed; exit' TERM; busybox sh -c '{worker}' worker & true")
+    stop = Impose(member="a", condition=ProcessHit(act="stop", arguments=" worker$"), layer="it", lasting=Duration(0))
+
+    async def until_logged(*words: str) -> None:
+        def logged() -> bool:
+            return tuple(engine.docker("logs", engine.container("a")).split()[: len(words)]) == words
+
+        await asyncio.to_thread(wait_for, logged, within=60, what=f"the log has {words}")
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh_of("[a]"), f"services: {{a: {a}}}") as mesh:
+            stopping = asyncio.create_task(mesh.pull(stop))
+            await until_logged("started", "stopping")
+            stopping.cancel()
+            for call in (Lift(member="a", condition="hit-process", layer="it"), Start("a")):
+                await mesh.pull(call)
+            await until_logged("started", "stopping", "stopped", "flushed", "started")
 
     asyncio.run(work())
 

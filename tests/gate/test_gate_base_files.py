@@ -56,8 +56,9 @@ def test_advice_does_not_restore_a_fix_that_another_environment_inherits(tmp_pat
     start_repository(tmp_path, monkeypatch)
     write_chain(*bases, text=MESH % SLOW)
     Path("other.yaml").write_text(Path("mesh.yaml").read_text())
-    Path("mesh.yaml").write_text(Path("mesh.yaml").read_text() + f"simulated: {{election: {FAST}}}\n")
+    Path("mesh.yaml").write_text(Path("mesh.yaml").read_text() + f"simulated: {{election: {FAST}s}}\n")
     build = commit_and_push()
+    imported_run()
     Path(bases[-1]).write_text((MESH % FAST).replace("count: 3", "count: 5"))
     commit_and_push()
     (item,) = gate_decision(build)["items"]

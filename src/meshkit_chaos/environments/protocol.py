@@ -227,6 +227,15 @@ class ReportsIncidents(Protocol):
 
 
 @runtime_checkable
+class HasSidecars(Protocol):
+    """An environment in which other services can share a member's namespaces, and lose them when the member restarts."""
+
+    async def reattach_sidecars(self, member: str) -> bool:
+        """Restart the sidecars that have lost their member, and return whether there were any."""
+        ...
+
+
+@runtime_checkable
 class LocatesMembers(Protocol):
     """An environment whose members' host names do not work on this machine."""
 

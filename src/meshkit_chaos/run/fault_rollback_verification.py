@@ -6,12 +6,13 @@ Problems, including lever errors, are returned as messages and not raised.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Final
 
 from msgspec import UNSET, structs
 
-from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.environments.protocol import Environment, HasSidecars
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
@@ -161,6 +162,17 @@ async def compare_with_fingerprint(
     except TimeoutError:
         return None, (f"it could not be observed within {_OBSERVE_TIMEOUT_S:g} s",)
     return after, differences
+
+
+async def restore_sidecars(environment: Environment, before: dict[str, MemberState] | None) -> None:
+    """Reattach the sidecars of members that restarted by themselves. The verification reports any failure.
+
+    A revert leaves them broken, because otherwise the objectives would measure a recovery that the system cannot achieve.
+    """
+    if isinstance(environment, HasSidecars) and before is not None:
+        with contextlib.suppress(EnvironmentProblem):
+            for member in sorted(find_changed_members(before, await environment.observe(), among=before)):
+                await environment.reattach_sidecars(member)
 
 
 async def describe_not_ready(environment: Environment, ready: ReadyOf, names: Iterable[str]) -> dict[str, str]:

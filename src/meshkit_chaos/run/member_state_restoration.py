@@ -20,6 +20,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
     describe_not_running,
     diff_fingerprints,
     ignore_digests,
+    restore_sidecars,
     run_undo_calls,
 )
 from meshkit_chaos.run_journal import events as ev
@@ -83,6 +84,7 @@ class MemberRestorer:
             if window.node in self._problems and self._overlaps_older(window):
                 await self._revert(window.node, window.members, window.undo)
         await self._start_untargeted_members()
+        await restore_sidecars(self._environment, self._before)
         await self._restart_unready_members()
         await self._undo_late_effects(unconfirmed)
         self._record_event(ev.RollbackFinished(left=tuple(self._problems)))
@@ -126,8 +128,7 @@ class MemberRestorer:
         changed_members = await self._find_changed_members() if self._before is not None else None
         for name, state in (changed_members or {}).items():
             call = Resume(name) if state.paused else Start(name)
-            needed = state.paused or not state.up or state.settings  # starting a running container restores its sidecars
-            if name not in targeted and needed and lever_name(call) in levers:
+            if name not in targeted and (state.paused or not state.up) and lever_name(call) in levers:
                 await self._revert(f"{name} (no active fault)", (name,), (call,))
 
     async def _restart_unready_members(self) -> None:
@@ -224,6 +225,6 @@ def ready_timeout_ns(description: EnvironmentDescription) -> int:
 def undo_timeout_ns(description: EnvironmentDescription) -> int:
     """Return the time limit for one revert. Each command gets its full timeout, and members are reverted in parallel."""
     if not kind_of(description).remote:
-        restart = description.stop_within + kind_of(description).extra_start_time(description)
+        restart = description.stop_within * 2 + kind_of(description).extra_start_time(description)
         return UNDO_TIMEOUT_NS + description.longest_named_lever_timeout.ns + restart.ns
     return UNDO_TIMEOUT_NS + description.lever_timeout.ns * 3 + description.max_action_duration.ns

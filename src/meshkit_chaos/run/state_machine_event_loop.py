@@ -24,8 +24,8 @@ from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, st
 from meshkit_chaos.run.fault_executor import FaultExecutor
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
-    find_changed_members,
     ignore_digests,
+    restore_sidecars,
     run_undo_calls,
 )
 from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
@@ -395,15 +395,13 @@ class Engine:
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
 
     async def _start_exited_members(self) -> None:
-        """Start the members that exited as the scenario allows. The verification reports any failure.
-
-        A member that its supervisor has restarted is included, because starting it also restores its sidecars.
-        """
-        if (members := self._executor.may_exit) and self._before is not None:
+        """Start the members that exited as the scenario allows, and restore sidecars. The verification reports any failure."""
+        if members := self._executor.may_exit:
             await self._check_members()
             states = (await compare_with_fingerprint(self._environment, self._before))[0] or {}
-            calls = tuple(map(Start, sorted(find_changed_members(self._before, states, among=members))))
+            calls = tuple(Start(name) for name, state in states.items() if name in members and not state.up)
             await run_undo_calls(self._environment, calls, self._plan.scenario.rollback.within.ns)
+        await restore_sidecars(self._environment, self._before)
 
     async def _observe_final_state(self) -> None:
         """End a run without faults: wait for late samples and ongoing outages, then observe the members once more."""

@@ -1,7 +1,7 @@
 """Kill, stop or pause one child process of a member with its descendants, leaving the main process running.
 
 The targeted processes are recorded first, by pid and start time, so that any process can undo the action. The member's
-supervisor is expected to restart what died. If it does not, the whole member is killed so that it can be started afresh.
+supervisor is expected to restart what died. If it does not, the whole member is ended so that it can be started afresh.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import signal
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.actions.one_off_handler_interface import ActionContext
 from meshkit_chaos.environments.actions.process_table import ListedProcess
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, signal_took_effect
@@ -64,11 +65,13 @@ class ProcessHitHandler:
     async def undo(self, context: ActionContext, condition: ProcessHit) -> None:
         """Resume the targeted processes, and after a kill or stop, wait for the supervisor to restart them.
 
-        If the supervisor does not do so in time, the whole member is killed.
+        If the supervisor does not do so in time, the whole member is ended.
         """
         await _signal_and_wait(context, _load_targets(context), signal.SIGCONT)
         if condition.act == "pause" or not _load_targets(context):
             return
+        if condition.act == "stop":
+            await _finish_terminating(context)
 
         async def is_restarted() -> bool:
             running = await context.processes.running()
@@ -78,7 +81,7 @@ class ProcessHitHandler:
             return not await context.processes.running()
 
         if not await _wait_until(is_restarted, _RESTART_TIMEOUT, every_s=_SCAN_INTERVAL_S):
-            await context.processes.kill_member()
+            await context.processes.end_member()
             await _wait_until(is_down, _SIGNAL_TIMEOUT, every_s=_SCAN_INTERVAL_S)
 
     async def measure(self, context: ActionContext, condition: ProcessHit, *, undone: bool) -> Mapping[Figure, float] | None:
@@ -187,15 +190,26 @@ async def _signal_and_wait(context: ActionContext, targets: Sequence[MarkedProce
 
 async def _terminate(context: ActionContext, targets: Sequence[MarkedProcess]) -> None:
     """Send SIGTERM to the first target, as its supervisor would, and wait for all targets to exit."""
+    await context.processes.send(await context.processes.still_alive(targets[:1]), signal.SIGTERM)
+    within = context.description.stop_within
+    if not await _wait_for_exit(context, targets, within):
+        hint = "raise `stop_within`, or use the fault kill"
+        raise EnvironmentProblem(f"a process of {context.spec.name} did not exit within {within} of SIGTERM", hint=hint)
 
+
+async def _finish_terminating(context: ActionContext) -> None:
+    """Give processes that got SIGTERM the rest of their time, and then kill them. Otherwise they could exit after the run."""
+    targets, signalled_at = _load_targets(context), (context.notes / _TARGETS_DIR).stat().st_mtime_ns
+    left = Duration(max(0, signalled_at + context.description.stop_within.ns - SystemClock().wall_ns()))
+    if not await _wait_for_exit(context, targets, left):
+        await _signal_and_wait(context, targets, signal.SIGKILL)
+
+
+async def _wait_for_exit(context: ActionContext, targets: Sequence[MarkedProcess], within: Duration) -> bool:
     async def have_exited() -> bool:
         return not await context.processes.still_alive(targets)
 
-    await context.processes.send(await context.processes.still_alive(targets[:1]), signal.SIGTERM)
-    within = context.description.stop_within
-    if not await _wait_until(have_exited, within):
-        hint = "raise `stop_within`, or use the fault kill"
-        raise EnvironmentProblem(f"a process of {context.spec.name} did not exit within {within} of SIGTERM", hint=hint)
+    return await _wait_until(have_exited, within)
 
 
 async def _wait_until(done: Callable[[], Awaitable[bool]], within: Duration, *, every_s: float = _POLL_INTERVAL_S) -> bool:

@@ -43,8 +43,8 @@ class ProcessTable(Protocol):
         """Send a signal to those of the given processes that still exist."""
         ...
 
-    async def kill_member(self) -> None:
-        """Kill all processes of the member."""
+    async def end_member(self) -> None:
+        """End all processes of the member, so that it can be started again."""
         ...
 
 
@@ -67,7 +67,7 @@ class LocalProcessTable:
         for process in targets:
             signal_process(process, signum)
 
-    async def kill_member(self) -> None:
+    async def end_member(self) -> None:
         await self.send(self._find(), signal.SIGKILL)
 
 

@@ -115,18 +115,19 @@ class ContainerLifecycle:
         if not (container := await self._containers.require(member)).up:
             await self._engine.request("POST", f"{container.path}/start")
 
-    async def reattach_sidecars(self, member: str, *, on_restart: Callable[[str], None]) -> None:
-        """Restart the containers that lost their network or were killed because they share a namespace with this member."""
+    async def find_detached_sidecars(self, member: str) -> dict[str, Container]:
+        """Return the containers that lost a namespace of this member, except those that may have a fault of their own."""
         found = await self._containers.all()
-        for name in find_detached_sidecars(found[member], found) if member in found else ():
-            if found[name].paused or (
-                name in self._containers.members and not found[name].up
-            ):  # it may have a fault of its own
-                continue
-            on_restart(name)
-            grace_s = found[name].facts["Config"].get("StopTimeout") or 1
-            async with self._engine.stream("POST", f"{found[name].path}/restart", t=grace_s):
-                pass
+        detached = {name: found[name] for name in (find_detached_sidecars(found[member], found) if member in found else ())}
+        return {
+            name: one for name, one in detached.items() if not one.paused and (one.up or name not in self._containers.members)
+        }
+
+    async def restart(self, container: Container, *, gracefully: bool) -> None:
+        """Restart a container. The Engine completes this even if the caller dies."""
+        grace_s = round(container.stop_timeout.seconds) if gracefully or container.facts["Config"].get("StopTimeout") else 1
+        async with self._engine.stream("POST", f"{container.path}/restart", t=grace_s):
+            pass
 
     async def wait_until_ready(self, name: str, check: Check | None, within: Duration, *, may_exit: bool = False) -> None:
         """Wait until the check passes or, without a check, until the container is healthy.

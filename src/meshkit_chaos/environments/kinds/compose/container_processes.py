@@ -53,8 +53,11 @@ class ContainerProcessTable:
         if commands := [f"send {signum.name.removeprefix('SIG')} {one.pid} {one.started}" for one in targets]:
             await self._run(" && ".join(commands))
 
-    async def kill_member(self) -> None:
-        await self._lifecycle.kill(self._member)
+    async def end_member(self) -> None:
+        """Stop the container as ``docker stop`` would, because its other processes were no target."""
+        with contextlib.suppress(EnvironmentProblem):  # a container that does not exit is killed below
+            await self._lifecycle.stop(self._member, None)
+        await self._lifecycle.finish_stopping(self._member)
 
     async def remove_helper(self) -> None:
         async with self._turn:

@@ -235,7 +235,7 @@ class ComposeEnvironment:
         require_unchanged_binary(spec, self.state)
         await self._lifecycle.finish_stopping(spec.name)
         async with self._addresses.in_address_order(spec.name), contextlib.AsyncExitStack() as stack:
-            if joining or not (await self.containers.require(spec.name)).up:
+            if was_down := joining or (await self.containers.require(spec.name)).exit_status is not None:
                 await stack.enter_async_context(self._addresses.reserved_for(spec.name))
             async with self._links.enforced_while_starting(spec.name):
                 self._started_after[spec.name] = SystemClock().monotonic_ns()
@@ -245,8 +245,16 @@ class ComposeEnvironment:
                 else:
                     await self._lifecycle.start(spec.name)
                 self._running_since[spec.name] = SystemClock().monotonic_ns()
-        await self._lifecycle.reattach_sidecars(spec.name, on_restart=self._incidents.note_sidecar_restart)
+        if was_down and await self.reattach_sidecars(spec.name):
+            self._running_since[spec.name] = SystemClock().monotonic_ns()  # the member may serve only through its sidecar
         await self._wait_until_ready(spec.name)
+
+    async def reattach_sidecars(self, member: str) -> bool:
+        sidecars = await self._lifecycle.find_detached_sidecars(member)
+        for name in sidecars:
+            self._incidents.note_sidecar_restart(name)
+        await _gather_fail_fast(self._lifecycle.restart(one, gracefully=self._plan is None) for one in sidecars.values())
+        return bool(sidecars)
 
     def started_after(self, member: str) -> int | None:
         return self._started_after.get(member)

@@ -172,9 +172,16 @@ def _lint_running_project(text: ComposeText, description: EnvironmentDescription
     places: list[tuple[Location, object, tuple[str, ...]]] = [
         (at, text, ("command", "env", "binaries", "membership")),
         (at.child("compose"), text.compose, ("profiles", "env_files", "variables", "shared")),
-        *((at.child("clients", number), client, ("command",)) for number, client in enumerate(text.clients or ())),
         *((place, own, ("command", "env")) for place, own, _ in members_with_overrides(text, description, at)),
     ]
+    for number, client in enumerate(text.clients or ()):
+        if client.command:
+            at.child("clients", number).report(
+                "MC122",
+                f"the setup command {client.name!r} is not supported for a project that is already running",
+                hint="if the scenarios need its effect, run the command once yourself with `docker exec`; then "
+                f"delete the client, or write `remove: [clients.{client.name}]` if it is inherited",
+            )
     for place, written, keys in places:
         for name in keys:
             if getattr(written, name) is not None:
