@@ -12,6 +12,7 @@ from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 FILES = ("conf/lease.conf", "conf/node-1.toml", "docs/lease.conf", "chaos/own.conf", "docs/own.conf", "etcd/README.md")
+FILES += ("app/main.py", "app/raft/log.py", "chaos/probe.py")
 LAUNCHER = '#!/bin/sh\nexec etcd "$dir/../conf/lease.conf" "$dir/own.conf"\n'
 
 
@@ -36,6 +37,10 @@ def test_only_a_change_to_a_named_file_changes_the_digest(tmp_path, monkeypatch)
         "meshd DIR/../conf/${member.name}.toml": {"conf/node-1.toml"},
         "meshd DIR/../conf/ DIR/../../outside": {"conf/lease.conf", "conf/node-1.toml"},
         "DIR/ctl.sh": {"chaos/ctl.sh", "conf/lease.conf", "chaos/own.conf"},
+        "sh DIR/ctl.sh": {"chaos/ctl.sh", "conf/lease.conf", "chaos/own.conf"},
+        "env A=1 bash -eu DIR/ctl.sh": {"chaos/ctl.sh", "conf/lease.conf", "chaos/own.conf"},
+        "timeout 60 DIR/ctl.sh": {"chaos/ctl.sh", "conf/lease.conf", "chaos/own.conf"},
+        "python3 -u DIR/../app/main.py": {"app/main.py", "app/raft/log.py"},
     }
     start_repository(tmp_path, monkeypatch)
     Path("chaos/links").mkdir(parents=True)
@@ -74,6 +79,21 @@ def test_the_files_of_a_launcher_need_no_suffix(tmp_path, monkeypatch):
         Path(name).write_text(f"{text}\n# edited")
         before, digest = digest, named_files_digest(environment, commit_and_push())
         assert (digest != before) == (name in named), name
+
+
+@pytest.mark.parametrize("before", [".", "tests/chaos"])
+def test_moving_the_files_does_not_change_the_digest(tmp_path, monkeypatch, before):
+    """The gate knows an earlier run's environment file by its current path."""
+    start_repository(tmp_path, monkeypatch)
+    for folder in (before, "chaos"):
+        Path(folder).mkdir(parents=True, exist_ok=True)
+    files = {"lab.yaml": "", "ctl.sh": LAUNCHER, "own.conf": "ttl 5"}
+    for name, text in files.items():
+        Path(before, name).write_text(text)
+    old = commit_and_push()
+    git("mv", *(f"{before}/{name}" for name in files), "chaos")
+    environment = environment_with("DIR/ctl.sh")
+    assert named_files_digest(environment, old) == named_files_digest(environment, commit_and_push())
 
 
 def test_a_run_records_the_digest(tmp_path, monkeypatch):

@@ -105,7 +105,7 @@ def named_files_digest(environment: EnvironmentDescription, revision: str) -> st
 
 def _find_named_paths(environment: EnvironmentDescription, tracked: Mapping[str, str], top: Path, tree: str) -> Iterator[str]:
     """Yield the paths, from the repository's root ``top``, of the files and directories that members may read."""
-    folder = os.path.relpath(Path(environment.path).parent.resolve(), top)
+    folder = _find_folder(environment, tracked, top)
     for word in _words_in_settings(environment):
         if word.startswith(_DIRECTORY):
             pattern = posixpath.normpath(folder + _PLACEHOLDER.sub("*", word.removeprefix(_DIRECTORY)))
@@ -114,11 +114,43 @@ def _find_named_paths(environment: EnvironmentDescription, tracked: Mapping[str,
             yield from match_by_ending(_PLACEHOLDER.sub("*", word), tracked)
     files = [path for path, entry in tracked.items() if not entry.startswith("040000")]
     pending = [(path, False) for path in _launcher_paths(environment, folder)]
+    for path, is_shell_script in _script_arguments(environment, folder):
+        if is_shell_script:
+            pending.append((path, True))
+        elif suffix := posixpath.splitext(path)[1]:  # interpreted code may import any module beside or below it
+            yield from (
+                one for one in files if one.endswith(suffix) and f"/{one}".startswith(f"/{path}".rpartition("/")[0] + "/")
+            )
     for path, is_sourced in pending:  # the list grows, because a script may start or source another one
         yield path
         script = read_committed_file(top, tree, path) or b""
-        if is_sourced or script.startswith(b"#!"):
+        if (is_sourced and b"\0" not in script) or script.startswith(b"#!"):
             pending += sorted(set(_find_script_inputs(path, script.decode(errors="replace"), files)).difference(pending))
+
+
+def _find_folder(environment: EnvironmentDescription, tracked: Collection[str], top: Path) -> str:
+    """Return the environment file's directory in a commit. The gate may know the file by the path that it was moved to."""
+    file = Path(environment.path)
+    path = os.path.relpath(file.parent.resolve() / file.name, top)
+    moved = [one for one in tracked if one.endswith(f"/{path}") or path.endswith(f"/{one}")]
+    return posixpath.dirname(moved[0] if moved and path not in tracked and not path.startswith("..") else path) or "."
+
+
+def _script_arguments(environment: EnvironmentDescription, folder: str) -> Iterator[tuple[str, bool]]:
+    """Yield the path of each file that a shell, a wrapper or an interpreter gets to run, and whether it is a shell script."""
+    for program in _programs(environment):
+        words = [word for text in program.command for word in _SEPARATORS.split(_expand_variables(environment, text))]
+        runner = ""
+        for word in words:
+            name = posixpath.basename(word)
+            if _SHELLS.fullmatch(name) or _is_interpreter(word, words) or name in (*_PARENT_WRAPPERS, *_REPLACED_WRAPPERS):
+                runner = name
+            elif runner and word.startswith(_DIRECTORY):
+                yield (
+                    posixpath.normpath(folder + word.removeprefix(_DIRECTORY).rstrip(";")),
+                    not _INTERPRETERS.fullmatch(runner),
+                )
+                runner = ""
 
 
 def _find_script_inputs(path: str, script: str, files: Collection[str]) -> Iterator[tuple[str, bool]]:
