@@ -71,7 +71,7 @@ CASES = {
     "token-in-health-check": (
         "",
         several("web", 1, "shop", healthcheck={"test": f"curl -f http://localhost:81/up?token={WORD}"})
-        | {"migrate": {"image": "shop"}},
+        | {"migrate": {"image": "shop"}, "agent": {"image": "shop", "network_mode": "service:web1"}},
         "web1:81",
         "migrate",
     ),

@@ -14,6 +14,7 @@ import pytest
 from lab_runs import Sandbox
 from private_docker_engine import PrivateEngine
 from small_compose_project import ROOT, deployed, running_project, write_project
+from test_lab_start_during_fault import STEPS, assert_passes
 
 from meshkit_chaos.faults import Join, Leave
 from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
@@ -62,6 +63,13 @@ def assert_documented_verdict(corner: Sandbox, scenario: str, environment: Path)
 def test_pack_gets_its_documented_verdicts(corner: Sandbox, scenario: str) -> None:
     """The scenarios get the verdicts in the pack's README, even in an image without a shell."""
     assert_documented_verdict(corner, scenario, EXAMPLE / "etcd-compose.yaml")
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("steps", STEPS)
+def test_a_container_starts_during_another_fault(corner: Sandbox, steps: tuple[str, str]) -> None:
+    """A wait for the member's readiness would time out and abort the run."""
+    assert_passes(corner, EXAMPLE / "etcd-compose.yaml", steps)
 
 
 def test_metrics_come_from_the_projects_own_prometheus(corner: Sandbox, engine: PrivateEngine) -> None:

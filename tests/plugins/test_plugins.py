@@ -427,7 +427,7 @@ def test_a_revert_frees_a_member_before_it_waits_for_it(waits, frees):
 def test_an_injection_is_a_restart_if_it_leaves_nothing_to_revert(actions, only_restarts):
     """This determines whether its recovery time counts from the new process or from the revert."""
     calls = tuple(action("a") for action in actions)
-    intent = SimpleNamespace(node="n", fault="own", members=("a",), undo=(), deadline=9, calls=calls)
+    intent = SimpleNamespace(node="n", fault="own", members=("a",), undo=(), deadline=9, calls=calls, may_exit=())
     assert _open_window(intent, 0).restarts == only_restarts
 
 

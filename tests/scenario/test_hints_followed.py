@@ -49,6 +49,7 @@ DECISIONS: Final = (
         r"use the channel's keys "
         "for credentials instead"
     ),
+    r"check the path, .*",
     # placeholders that the user must fill in
     r".*….*|add observe\.paused|use `basic:`|serve the metrics on a separate address that needs no secret",
     # explanations of a key or parameter

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import LeverCall, MemberState, Shape
+from meshkit_chaos.faults import LeverCall, MemberState, Shape, Start
 from meshkit_chaos.plan import Capabilities, Plan
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.slo import Check, CheckResult, Duration
@@ -157,6 +157,23 @@ class SeesStarts(Protocol):
         The member need not have been ready.
         """
         ...
+
+
+@runtime_checkable
+class StartsWithoutWaiting(Protocol):
+    """An environment that can start a member which another fault may keep from becoming ready."""
+
+    async def start_without_waiting(self, member: str) -> None:
+        """Start a member unless it is running, and return as soon as it runs."""
+        ...
+
+
+async def pull_without_waiting(environment: Environment, call: LeverCall) -> None:
+    """Run an action. If it starts a member, do not wait for its readiness, provided that the environment supports that."""
+    if isinstance(call, Start) and isinstance(environment, StartsWithoutWaiting):
+        await environment.start_without_waiting(call.member)
+    else:
+        await environment.pull(call)
 
 
 @runtime_checkable

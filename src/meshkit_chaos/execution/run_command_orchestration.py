@@ -354,7 +354,7 @@ def _validate_offset(scenarios: Sequence[Scenario], moment: Duration | None) -> 
                 f"--moment delays the first fault, but the scenario {scenario.id} has no fault", hint="remove --moment"
             )
         if scenario.spread.ns and moment > scenario.spread:
-            hint = f"choose an earlier offset, or widen the window with --spread {moment}"
+            hint = f"choose an earlier offset, or set `spread: {moment}` in the scenario"
             raise UsageError(
                 f"{scenario.id} injects within {scenario.spread} after the baseline, and {moment} is outside that window",
                 hint=hint,

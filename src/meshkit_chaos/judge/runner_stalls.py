@@ -33,7 +33,7 @@ def describe_lateness(record: Record) -> str:
 
 
 def revert_delay(record: Record, since: int, until: int) -> int:
-    """Return how much longer than planned runner stalls and a slow gateway kept faults active between two times, in ns."""
+    """Return how much longer than planned the runner or a slow gateway kept faults active between two times, in ns."""
     undos = [
         (window.intended, window.acted) if window.restarts else (window.revert_intended, window.undone)
         for window in fault_windows(record)
@@ -53,7 +53,16 @@ def revert_delay(record: Record, since: int, until: int) -> int:
         for begun, done in (*injections, *undos)
         if begun and done
     )
-    return min(until - since, stalled + covered_time(waiting, since, until))
+    return min(until - since, stalled + covered_time((*waiting, *_find_blocked_periods(record)), since, until))
+
+
+def _find_blocked_periods(record: Record) -> Iterable[tuple[int, int]]:
+    """Yield the periods in which a fault stayed active because a step waited in vain for a member to become ready."""
+    for waiting in (one for one in fault_windows(record) if one.failed or one.revert_failed):
+        since = waiting.started_unready or waiting.revert_intended or waiting.intended
+        for other in fault_windows(record):
+            if other is not waiting and other.intended < since and not other.restarts:
+                yield since, other.revert_intended or record.entries[-1].t
 
 
 def covered_time(periods: Iterable[tuple[int, int]], since: int, until: int) -> int:

@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.environments.protocol import Environment, StartsWithoutWaiting, pull_without_waiting
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import Fault, Join, LeverCall, Lift, Start, States
+from meshkit_chaos.faults import Fault, Join, LeverCall, Lift, Shape, Start, States
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 
 _LIFT_TIMEOUT_S: Final = 2.0
@@ -30,6 +30,9 @@ class ActiveInjections:
         self.proofs: dict[str, InjectionProof] = {}
         self.revision = 0
         """Grows whenever levers finish acting. Read it before an observation, and pass it to ``observe``."""
+        self.only_reverts_remain = False
+        self.not_awaited: set[str] = set()
+        """The members that were started without a wait for their readiness, which the final verification must check."""
         self._changing: Counter[str] = Counter()
         self._changed_at: dict[str, int] = {}
         self._deferred: dict[LeverCall, None] = {}
@@ -79,7 +82,11 @@ class ActiveInjections:
         For example, a member may be unable to start on a full disk, and a paused member cannot undo anything.
         """
         if not self._may_be_blocked(call):
-            await self._environment.pull(call)
+            if isinstance(call, Start) and self._may_stay_unready(call.member):
+                self.not_awaited.add(call.member)
+                await pull_without_waiting(self._environment, call)
+            else:
+                await self._environment.pull(call)
             return
         blind = isinstance(call, Lift) and self.is_stopped(call.member)
         if blind:  # a stopped member cannot show that the lift worked
@@ -91,6 +98,23 @@ class ActiveInjections:
             if not self._may_be_blocked(call):  # the other fault was reverted meanwhile, so nothing would repeat the call
                 raise
             self._deferred[call] = None
+
+    def _may_stay_unready(self, member: str) -> bool:
+        """Return whether a wait for this member could last until another fault is reverted, and so prolong that fault.
+
+        Before a further injection, the wait protects the system, so it is skipped only for a member that is itself cut off.
+        """
+        if not isinstance(self._environment, StartsWithoutWaiting):
+            return False
+        for proof in (one for one in self.proofs.values() if not one.fault.momentary):
+            cuts = [call for call in proof.fault.inject(proof.aim) if isinstance(call, Shape) and call.policy.cut]
+            unreachable = {
+                name for call in cuts if call.member == member and call.policy.only == "all" for name in call.towards
+            }
+            is_cut_off = member in proof.members and unreachable and unreachable >= set(proof.aim.members) - set(proof.members)
+            if is_cut_off or (self.only_reverts_remain and (cuts or proof.fault.silences)):
+                return True
+        return False
 
     def _may_be_blocked(self, call: LeverCall) -> bool:
         """Return whether this call starts or rejoins a member, or lifts a fault, and another active fault may block it."""

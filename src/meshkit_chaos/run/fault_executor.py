@@ -93,6 +93,11 @@ class FaultExecutor:
         return frozenset(member for one in self._injections.values() for member in one.intent.members)
 
     @property
+    def not_awaited(self) -> frozenset[str]:
+        """The members that were started without a wait for their readiness."""
+        return frozenset(self._active.not_awaited)
+
+    @property
     def may_exit(self) -> frozenset[str]:
         """The members that the injections so far allow to exit by themselves."""
         return frozenset(member for one in self._injections.values() for member in one.intent.may_exit)
@@ -317,6 +322,9 @@ class FaultExecutor:
         )
         injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
         self._unconfirmed.add(node.id)
+        self._active.only_reverts_remain = all(
+            one.id in self._injections for one in self._plan.nodes if isinstance(one, InjectNode)
+        )
         self._emit(intent, sync=True)
         return injection
 
@@ -401,6 +409,7 @@ class FaultExecutor:
     async def revert(self, command: do.Revert) -> None:
         """Revert an injection, and retry until the rollback's time limit expires. Never raises."""
         node = command.injection
+        self._active.only_reverts_remain |= command.at_once
         states = {} if command.at_once else await self._record_final_evidence(node)
         self._in_effect.discard(node)
         identities = {} if command.at_once else await self._identities_before_revert(node, states)

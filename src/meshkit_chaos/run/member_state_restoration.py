@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import partial
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.protocol import Environment, RemembersDoubt
+from meshkit_chaos.environments.protocol import Environment, RemembersDoubt, StartsWithoutWaiting, pull_without_waiting
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.run.fault_rollback_verification import (
@@ -79,9 +80,13 @@ class MemberRestorer:
                 or changed_members is None
                 or changed_members.keys() & set(window.members)
             ):
-                await self._revert(window.node, window.members, window.undo)
+                older = self._windows[self._windows.index(window) + 1 :]  # these may keep a member from becoming ready
+                await self._revert(window.node, window.members, window.undo, waits=not any(one.outstanding for one in older))
         for window in self._windows[:-1]:  # an older fault on the same member may have kept a newer one from being undone
-            if window.node in self._problems and self._overlaps_older(window):
+            starts = any(isinstance(call, Start) for call in window.undo) and isinstance(
+                self._environment, StartsWithoutWaiting
+            )
+            if (window.node in self._problems and self._overlaps_older(window)) or (starts and window.outstanding):
                 await self._revert(window.node, window.members, window.undo)
         await self._start_untargeted_members()
         await restore_sidecars(self._environment, self._before)
@@ -107,12 +112,13 @@ class MemberRestorer:
             return bool(describe_not_running({member: after[member]}))
         return member in self._before and bool(diff_fingerprints({member: self._before[member]}, {member: after[member]}))
 
-    async def _revert(self, node: str, members: tuple[str, ...], calls: tuple[LeverCall, ...]) -> None:
+    async def _revert(self, node: str, members: tuple[str, ...], calls: tuple[LeverCall, ...], *, waits: bool = True) -> None:
         """Run the undo calls of one injection, record the intent and the outcome, and remember any error."""
         within = undo_timeout_ns(self._description)
         deadline = self._clock.monotonic_ns() + within
         self._record_event(ev.RevertIntended(node=node, members=members, calls=calls, deadline=deadline))
-        problem = await run_undo_calls(self._environment, calls, within)
+        pull = None if waits else partial(pull_without_waiting, self._environment)
+        problem = await run_undo_calls(self._environment, calls, within, pull=pull)
         self._problems.pop(node, None)
         if problem:
             self._problems[node] = problem

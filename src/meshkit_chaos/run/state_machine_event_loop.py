@@ -414,12 +414,12 @@ class Engine:
     async def _compare_with_fingerprint(self) -> tuple[dict[str, MemberState] | None, tuple[str, ...]]:
         """Return the current member states, and how they differ from the snapshot (fingerprint) taken before the faults.
 
-        In a persistent environment, targeted members must also be ready. In one that is torn down, the objectives cover that.
+        In a persistent environment, targeted members must also be ready. In one that is torn down, the objectives cover that,
+        unless nothing waited for a member after its start.
         """
-        ready = None if self._state.deploys else self._plan.environment.readiness_check_of
-        return await compare_with_fingerprint(
-            self._environment, self._before, ready=ready, touched=self._executor.targeted_members
-        )
+        touched = self._executor.not_awaited if self._state.deploys else self._executor.targeted_members
+        ready = self._plan.environment.readiness_check_of
+        return await compare_with_fingerprint(self._environment, self._before, ready=ready, touched=touched)
 
     async def _await_verified_indicators(self, until: int) -> None:
         """Wait until the indicators in ``rollback.verify`` are good, or until the monotonic time ``until``."""

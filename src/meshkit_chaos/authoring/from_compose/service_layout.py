@@ -52,7 +52,7 @@ def guess_layout(services: Sequence[Service], *, servers: Collection[str], chose
     elif servers:
         members = [one for one in lasting if server_of(one) in servers and not _is_helper(one)]
     else:
-        members = _guess_members([one for one in lasting if not is_tool(one) and not _is_helper(one)])
+        members = _guess_members([one for one in lasting if not (is_tool(one) or _is_helper(one) or one.is_sidecar)])
     if not members:
         message = f"no service seems to run {' or '.join(servers) or 'a server'}; the services are {', '.join(names)}"
         raise UsageError(message, hint="name each member with --member SERVICE")

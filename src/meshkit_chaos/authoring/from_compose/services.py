@@ -32,6 +32,7 @@ class Service:
     is_awaited: bool
     """Whether another service waits for this one to complete."""
     restarts: bool
+    is_sidecar: bool
     health_delay_s: int
     """How long Docker may take to report a healthy container, if its first check fails."""
     command: str = field(repr=False)
@@ -87,6 +88,7 @@ def read_service(name: str, model: dict[str, Any]) -> Service:
         depends_on=tuple(map(to_member_name, service.get("depends_on", ()))),
         host_names=(name, *(service[key] for key in ("hostname", "container_name") if key in service)),
         is_awaited="service_completed_successfully" in conditions,
+        is_sidecar=service.get("network_mode", "").startswith(("service:", "container:")),
         restarts=service.get("restart") in ("always", "unless-stopped"),
         health_delay_s=_seconds(health.get("start_period", "")) + 2 * _seconds(health.get("interval", "30s")) if health else 0,
         command=command,

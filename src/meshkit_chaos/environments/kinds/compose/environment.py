@@ -209,6 +209,7 @@ class ComposeEnvironment:
                 await self._lifecycle.resume(spec.name)
             case Start():
                 await self._start(spec)
+                await self._wait_until_ready(spec.name)
             case Leave():
                 await (await self._build_membership_client(excluding=spec.name)).remove(spec.name)
                 await self._deployment.remove_member(spec.name)
@@ -226,8 +227,11 @@ class ComposeEnvironment:
             await drain(call.member, self._description.drain, self.check)
         await self._lifecycle.stop(call.member, self._description.stop_within if self._settings.fixed_stop_timeout else None)
 
+    async def start_without_waiting(self, member: str) -> None:
+        await self._start(self._spec(member))
+
     async def _start(self, spec: MemberSpec, *, joining: bool = False) -> None:
-        """Start a member's container, reapply the active faults, and wait until the member is ready.
+        """Start a member's container with its earlier addresses, and reapply the active faults.
 
         With ``joining``, the container is created anew, for a member that rejoins its cluster.
         """
@@ -247,7 +251,6 @@ class ComposeEnvironment:
                 self._running_since[spec.name] = SystemClock().monotonic_ns()
         if was_down and await self.reattach_sidecars(spec.name):
             self._running_since[spec.name] = SystemClock().monotonic_ns()  # the member may serve only through its sidecar
-        await self._wait_until_ready(spec.name)
 
     async def reattach_sidecars(self, member: str) -> bool:
         sidecars = await self._lifecycle.find_detached_sidecars(member)
@@ -277,6 +280,7 @@ class ComposeEnvironment:
             await self._deployment.remove_member(spec.name)
             await roster.add(spec.name)
         await self._start(spec, joining=await self.containers.find(spec.name) is None)
+        await self._wait_until_ready(spec.name)
 
     async def _build_membership_client(self, *, excluding: str = "") -> MembershipClient:
         """Return a client that edits the cluster's membership list through the running members, except ``excluding``."""

@@ -318,6 +318,13 @@ class ProcessEnvironment:
             self._processes.finish_launch([spec.name])
             await self._conditions.reapply_after_start(spec, ready=True)
 
+    async def start_without_waiting(self, member: str) -> None:
+        if member not in self._processes.running():
+            self._processes.require_inspectable([member])
+            await self._spawn(self._specs[member])
+            await wait_until_visible(lambda: member in self._processes.running() or self._processes.has_exited(member))
+            await self._conditions.reapply_after_start(self._specs[member], ready=True)
+
     async def _signal(self, spec: MemberSpec, signum: signal.Signals) -> None:
         """Signal all processes of a member, temporarily lifting its CPU and I/O limits if they delay the effect."""
         async with self._conditions.lift_throttles_if_slow(spec, after_s=SIGNAL_GRACE_S):

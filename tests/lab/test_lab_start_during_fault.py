@@ -1,0 +1,38 @@
+"""Tests that starting an etcd member does not prolong another fault, which keeps that member from becoming ready."""
+
+from pathlib import Path
+
+import pytest
+from lab_runs import Sandbox
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
+ROOT = Path(__file__).parents[2]
+SCENARIOS = """
+version: 1
+indicators:
+  healthy: {probe: {http: {url: "http://${member.host}:${member.port.client}/health"}, every: 500ms, timeout: 2s, need: all}}
+scenarios:
+  - id: trial
+    title: All members recover
+    blast_radius: {members: 3}
+    steady_state: {for: 2s, within: 30s, indicators: [healthy]}
+    steps: [{id: outer, %s}, {wait: 3s}, %s, {revert: outer}]
+    objectives: [{recover: healthy, within: 20s, settle: 1s, after: outer}]
+"""
+CUT, KILL = "fault: partition, target: {names: [etcd-3]}", "{fault: kill, target: {names: [etcd-3]}, hold: 1s}"
+STEPS = [
+    pytest.param((CUT, f"{KILL}, {{fault: restart, target: {{names: [etcd-3]}}}}"), id="partition"),
+    pytest.param(("fault: pause, target: {names: [etcd-1, etcd-2]}", KILL), id="no quorum", marks=pytest.mark.nightly),
+]
+
+
+def assert_passes(sandbox, environment, steps):
+    (sandbox.folder / "chaos-scenarios.yaml").write_text(SCENARIOS % steps)
+    run = sandbox.run("trial", f"--env={ROOT / environment}")
+    assert run.ended(within=240) == 0, run.said() + run.printed()
+
+
+@pytest.mark.parametrize("steps", STEPS)
+def test_a_process_starts_during_another_fault(tmp_path, steps):
+    """A wait for the member's readiness would time out and abort the run."""
+    assert_passes(Sandbox(tmp_path), "src/meshkit_chaos/packs/etcd/etcd-network.yaml", steps)
