@@ -28,6 +28,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     ),
     "consistency/test_workloads_on_real_systems.py::test_stand_in_fails_only_with_a_bug": ("repeated-token-0", "late-writes-0"),
     "containers/test_compose_crashes.py::test_deployed_project_is_removed_after_any_kill": 2,
+    "containers/test_compose_services.py::test_a_failed_deployment_names_its_cause": 2,
     "dashboard/changes/test_dashboard_change_points.py::test_false_alarm_rate_per_page_is_at_most_one_percent": 1,
     "dashboard/server/test_dashboard_schemathesis.py::test_generated_requests_do_not_break_the_api": 0,
     "dashboard/test_dashboard_browser.py::test_every_page_renders_cleanly_in_a_browser": 6,

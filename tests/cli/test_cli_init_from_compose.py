@@ -147,3 +147,13 @@ def test_unusable_input_writes_nothing(services: dict[str, object], words: str, 
     ended = init(services, *words.split())
     assert (ended.code, Path("chaos").exists()) == (4, False)
     assert hint in ended.err.partition("hint")[2]
+
+
+@pytest.mark.parametrize("include", ["./auth.conf", '"auth.conf"', "/conf/auth.conf"])
+def test_a_password_in_an_included_file_is_found(include: str) -> None:
+    """The included file includes the first one again."""
+    Path("conf").mkdir()
+    Path("conf/main.conf").write_text(f"include {include}\n")
+    Path("conf/auth.conf").write_text(f"requirepass {WORD}\ninclude main.conf\n")
+    services = several("r", 3, "redis:7", command="redis-server /conf/main.conf", volumes=["./conf:/conf"])
+    assert init(services, "--format=json", "--mesh=redis-cluster").data["secrets"]

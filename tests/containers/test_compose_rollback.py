@@ -27,6 +27,7 @@ from meshkit_chaos.slo import Duration
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 RECOVERS = "{recover: answers, within: 20s, settle: 1s}"
 IDLE = shell_service("true")
+CHECKED = shell_service("true", "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 1s, retries: 1}")
 CRASHES_ON_REQUEST = "until rm /crash 2>/dev/null; do sleep 0.2; done; exit 7"
 
 
@@ -84,6 +85,35 @@ services:
         assert engine.shell("staging-debugger-1", "wget -qO- a:81/hostname")
 
 
+@pytest.mark.parametrize("mesh", [STAGING, pytest.param(MESH, marks=pytest.mark.nightly)], ids=["running", "own"])
+def test_lifecycle_hooks_run_as_under_compose(corner: Sandbox, engine: PrivateEngine, mesh: str) -> None:
+    """A stop runs both hooks, and a kill only the one after the start."""
+    hook = "[{command: [busybox, sh, -c, 'echo $$WORD >/proc/1/fd/1'], environment: {WORD: %s}}]"
+    node = shell_service("true", f"pre_stop: {hook % 'saved'}", f"post_start: {hook % 'configured'}", "scale: 2")
+    with running_project(corner.folder, mesh_of("{service: a, replicas: 2}", mesh), f"services: {{a: {node}}}"):
+        steps = ", ".join(f"{{fault: {fault}, target: {{names: [a-2]}}, hold: 1s}}" for fault in ("stop", "kill"))
+        write_scenario(corner.folder, steps, RECOVERS)
+        run = corner.run("trial")
+        assert run.ended(within=180) in {0, 2}, run.said()
+        log = engine.docker("logs", "staging-a-2") if mesh == STAGING else (run.folder / "logs/a-2/a-2.log").read_text()
+        assert log.split() == ["configured", "saved", "configured", "configured"], run.said()
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("ports", "code", "warns"), [("28080-28089:8080", 3, True), ("8080", 0, True), ("28090:8080", 0, False)]
+)
+def test_a_host_port_that_changes_is_announced(corner: Sandbox, ports: str, code: int, warns: bool) -> None:
+    """A port from a range is dirty, because clients rely on its number. A port without any number only gets the warning."""
+    with running_project(
+        corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {shell_service('true', f'ports: [{ports!r}]')}}}"
+    ):
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 1s}", RECOVERS)
+        assert ("new host ports" in corner.command("plan")[2]) == warns
+        run = corner.run("trial")
+        assert (run.ended(within=180), "new host ports" in run.said()) == (code, warns), run.said()
+
+
 def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:
     """That holds in any order of starts, in several networks, and although a finished job has freed a lower address."""
     both = "networks: [default, six]"
@@ -113,12 +143,16 @@ networks:
         ("update --restart=always staging-a-1", "the restart policy of a is 'always', but was 'no'"),
         pytest.param("network connect bridge staging-a-1", "the list of networks of a is bridge, ", marks=pytest.mark.nightly),
         pytest.param("update --pids-limit=99 staging-a-1", "PidsLimit of a is 99", marks=pytest.mark.nightly),
+        ("exec staging-a-1 busybox touch /sick", "the health check of a is no longer passing"),
+        pytest.param("exec staging-worker-1 busybox touch /sick", "the health check of worker", marks=pytest.mark.nightly),
         ("kill staging-worker-1", "the service worker is no longer running"),
     ],
 )
 def test_any_change_in_the_engine_is_dirty(corner: Sandbox, engine: PrivateEngine, command: str, difference: str) -> None:
     """`recover` names the change, and `--accept` keeps it."""
-    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {IDLE}, worker: {IDLE}}}"):
+    with running_project(
+        corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {CHECKED}, b: {IDLE}, worker: {CHECKED}}}"
+    ):
         write_scenario(
             corner.folder, "{fault: pause, target: {names: [b]}, hold: 3s}", "{recover: answers, within: 3s, settle: 1s}"
         )

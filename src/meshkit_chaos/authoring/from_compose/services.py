@@ -116,8 +116,16 @@ def _read_configuration(service: dict[str, Any], model: dict[str, Any], command:
         yield config.get("content", "")
     if context := service.get("build", {}).get("context"):
         paths += [Path(context, posixpath.basename(word)) for word in named] or sorted(Path(context).glob("*.conf"))
-    for path in paths:
+    for path in paths:  # the list grows with included files
         with contextlib.suppress(OSError):
             if path.is_file():
                 with path.open(encoding="utf-8", errors="replace") as file:
-                    yield file.read(_MAX_CONFIG_CHARACTERS)
+                    yield (text := file.read(_MAX_CONFIG_CHARACTERS))
+                for name in re.findall(r"""(?m)^\s*include\s+["']?([\w./-]+)""", text):
+                    mounted = (
+                        source for target, source in mounts.items() if posixpath.basename(target) == posixpath.basename(name)
+                    )
+                    included = next(
+                        mounted, path.parent / (posixpath.basename(name) if name.startswith("/") else name)
+                    ).resolve()
+                    paths += [] if included in paths else [included]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -12,6 +13,7 @@ from msgspec import Struct
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers, find_detached_sidecars
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE_OR_BUSY
+from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
 from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.member_draining import RunCheck
@@ -42,7 +44,10 @@ class _StopSignal(Struct, frozen=True):
 class ContainerLifecycle:
     """Kills, stops, pauses, resumes and starts containers. Every method raises EnvironmentProblem."""
 
-    def __init__(self, containers: ProjectContainers, folder: Path, *, run_check: RunCheck, redactor: Redactor) -> None:
+    def __init__(
+        self, containers: ProjectContainers, hooks: LifecycleHooks, folder: Path, *, run_check: RunCheck, redactor: Redactor
+    ) -> None:
+        self._hooks = hooks
         self._signals = UndoRecords(folder / "stop-signals", _StopSignal)
         self._containers, self._engine = containers, containers.engine
         self._run_check, self._redactor = run_check, redactor
@@ -59,6 +64,7 @@ class ContainerLifecycle:
         """
         if (container := await self._containers.find(member)) is None or container.exit_status is not None:
             return
+        await self._hooks.before_stop(member, container)
         key, within = ("stop_grace_period", container.stop_timeout) if within is None else ("stop_within", within)
         until = SystemClock().wall_ns() + max(within, container.stop_timeout).ns
         self._signals.write(member, _StopSignal(container.identity, until))
@@ -113,6 +119,7 @@ class ContainerLifecycle:
 
     async def start(self, member: str) -> None:
         if not (container := await self._containers.require(member)).up:
+            await self._hooks.before_start(member, container)
             await self._engine.request("POST", f"{container.path}/start")
 
     async def find_detached_sidecars(self, member: str) -> dict[str, Container]:
@@ -123,11 +130,15 @@ class ContainerLifecycle:
             name: one for name, one in detached.items() if not one.paused and (one.up or name not in self._containers.members)
         }
 
-    async def restart(self, container: Container, *, gracefully: bool) -> None:
+    async def restart(self, name: str, container: Container, *, gracefully: bool) -> None:
         """Restart a container. The Engine completes this even if the caller dies."""
         grace_s = round(container.stop_timeout.seconds) if gracefully or container.facts["Config"].get("StopTimeout") else 1
+        with contextlib.suppress(EnvironmentProblem):  # the hook may need the network that the container has lost
+            await self._hooks.before_stop(name, container)
+        await self._hooks.before_start(name, container)
         async with self._engine.stream("POST", f"{container.path}/restart", t=grace_s):
             pass
+        await self._hooks.after_start(name)
 
     async def wait_until_ready(self, name: str, check: Check | None, within: Duration, *, may_exit: bool = False) -> None:
         """Wait until the check passes or, without a check, until the container is healthy.

@@ -18,12 +18,14 @@ from meshkit_chaos.scenario.environment_kinds.compose.settings import DEFAULT_ST
 from meshkit_chaos.slo import Duration
 
 PROJECT_LABEL: Final = "com.docker.compose.project"
-_SERVICE_LABEL: Final = "com.docker.compose.service"
+SERVICE_LABEL: Final = "com.docker.compose.service"
 _NUMBER_LABEL: Final = "com.docker.compose.container-number"
 _ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
 _SAME_EXIT: Final = timedelta(seconds=5)
 HOST_PORTS_LABEL: Final = "meshkit-chaos.host-ports"
 """The TCP ports that the Compose file publishes for a container, as a JSON object from host port to container port."""
+HOOKS_LABEL: Final = "meshkit-chaos.hooks-of"
+"""The user's service whose lifecycle hooks apply to a container, or an empty string if it has none."""
 NAMES_LABEL: Final = "meshkit-chaos.names"
 """The host names that a container would have under ``compose up``, separated by spaces."""
 
@@ -199,13 +201,13 @@ class ProjectContainers:
         entries = sorted(
             (one for one in entries if one["Labels"].get(_ONE_OFF_LABEL) == "False"), key=lambda one: one["Created"]
         )
-        services = {to_member_name(one["Labels"][_SERVICE_LABEL]) for one in entries}
+        services = {to_member_name(one["Labels"][SERVICE_LABEL]) for one in entries}
         found: dict[str, Container] = {}
         for entry in entries:
             name, labels = self._name_from_labels(entry["Labels"], services), entry["Labels"]
-            if name in found and (other := found[name].labels[_SERVICE_LABEL]) != labels[_SERVICE_LABEL]:
+            if name in found and (other := found[name].labels[SERVICE_LABEL]) != labels[SERVICE_LABEL]:
                 if name in self.members:
-                    raise ambiguous_name_error(name, (other, labels[_SERVICE_LABEL]))
+                    raise ambiguous_name_error(name, (other, labels[SERVICE_LABEL]))
                 name = entry["Names"][0].lstrip("/")
             found[name] = Container.from_listing(entry)
         taken = {address for one in found.values() for address in one.addresses}
@@ -255,7 +257,7 @@ class ProjectContainers:
 
     def _name_from_labels(self, labels: Mapping[str, str], services: Collection[str]) -> str:
         """Derive a container's member name from its Compose labels: ``SERVICE``, or ``SERVICE-N`` for a replica."""
-        service, number = to_member_name(labels[_SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
+        service, number = to_member_name(labels[SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
         numbered = f"{service}-{to_member_name(number)}"
         is_replica = number != "1" or (numbered in self._renamed and numbered not in services)
         name = numbered if is_replica else service

@@ -34,6 +34,7 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     resolve_state,
 )
 from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
+from meshkit_chaos.environments.kinds.compose.member_states import describe_changing_ports
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
@@ -216,7 +217,9 @@ async def _review(plans: Sequence[Plan]) -> DeploymentReview:
         state = _dry_run_state(description, engine.variables)
         try:
             if compose_settings_of(description).project:
-                return DeploymentReview(warnings=[_describe_existing_data(state, await _require_containers(engine, state))])
+                found = await _require_containers(engine, state)
+                ports = describe_changing_ports(found, (spec.name for spec in state.members if not spec.once), plans)
+                return DeploymentReview(warnings=[_describe_existing_data(state, found), *ports])
             survey = await survey_project(engine, state, ComposeProject(state, dry_run=True), plans)
         except EnvironmentProblem as error:
             return DeploymentReview(problems=[error.with_hint])
@@ -226,7 +229,7 @@ async def _review(plans: Sequence[Plan]) -> DeploymentReview:
 def _describe_existing_data(state: EnvironmentState, found: Mapping[str, Container]) -> str:
     places = {
         mount.get("Name") or mount["Source"] for one in found.values() for mount in one.facts["Mounts"] or () if mount["RW"]
-    }
+    }.difference(*(one.anonymous_volumes for one in found.values()))
     return (
         f"scenarios use the containers of the project {project_name_of(state)} as they are, so each inherits the data of the "
         f"earlier ones{', also in ' if any(places) else ''}{', '.join(sorted(filter(None, places)))}"

@@ -29,6 +29,7 @@ API_VERSION: Final = "1.41"
 """The version of Docker Engine 20.10. Without a version, a newer Engine would respond in its newest format."""
 _LIMITS: Final = httpx2.Limits(max_connections=32, max_keepalive_connections=16, keepalive_expiry=60)
 _TIMEOUT_S: Final = 30
+_MAX_OUTPUT_BYTES: Final = 2**20
 _FRAME_HEADER_BYTES: Final = 8
 
 
@@ -126,6 +127,17 @@ class DockerEngine:
                 yield response.extensions["network_stream"]
         except (httpx2.HTTPError, httpcore2.NetworkError) as error:
             raise await self._unreachable_error(error) from error
+
+    async def execute(self, container: str, command: Mapping[str, object], output: bytearray) -> int:
+        """Run a command in a container, append its multiplexed output to ``output``, and return its exit code."""
+        body = {**command, "AttachStdout": True, "AttachStderr": True}
+        path = f"/exec/{(await self.request('POST', f'/containers/{container}/exec', body=body)).json()['Id']}"
+        async with self.stream("POST", f"{path}/start", body={}) as response:
+            async for chunk in response.aiter_bytes():
+                output += chunk[: _MAX_OUTPUT_BYTES - len(output)]
+        while (code := (await self.request("GET", f"{path}/json")).json()["ExitCode"]) is None:  # noqa: ASYNC110  # no event
+            await asyncio.sleep(0.05)
+        return int(code)
 
     async def aclose(self) -> None:
         await self._client.aclose()

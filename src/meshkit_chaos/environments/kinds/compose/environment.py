@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 from collections.abc import Awaitable, Iterable, Sequence
 from pathlib import Path
 
@@ -36,8 +37,10 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     open_containers,
     saved_engine_variables,
 )
+from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
 from meshkit_chaos.environments.kinds.compose.member_states import (
     build_member_state,
+    describe_changing_ports,
     describe_member,
     describe_settings,
     describe_unlisted_services,
@@ -127,8 +130,12 @@ class ComposeEnvironment:
         self.location = f"Compose project {containers.project}"
         self._routes = ContainerRoutes(containers)
         self._client = member_client(description.tls, Path(description.path).parent, connect=self._routes.connect)
-        self._deployment = ProjectDeployment(state, folder, containers, project or ComposeProject(state))
-        self._lifecycle = ContainerLifecycle(containers, folder, run_check=self.check, redactor=self.secrets.redactor)
+        project = project or ComposeProject(state)
+        self._deployment = ProjectDeployment(state, folder, containers, project)
+        self._hooks = LifecycleHooks(containers, project, folder)
+        self._lifecycle = ContainerLifecycle(
+            containers, self._hooks, folder, run_check=self.check, redactor=self.secrets.redactor
+        )
         ports, image = {name: ports_of(spec) for name, spec in self._specs.items()}, self._settings.helper_image
         self._addresses = AddressBook(containers, folder, image)
         self._links = ContainerLinks(containers, ports, self._addresses, folder=folder, image=image)
@@ -177,7 +184,10 @@ class ComposeEnvironment:
         try:
             await self._routes.location()
             for name in self._specs:
-                await self.containers.require(name)
+                await self._hooks.service_of(await self.containers.require(name))
+            if self._settings.project:
+                self._warnings = list(describe_changing_ports(await self.containers.all(), self._specs, [plan]))
+                sys.stderr.writelines(f"warning: {line}\n" for line in self._warnings)
             await prepare_helper_image(self.containers.engine, self._settings.helper_image, plan, persistent=True)
         except EnvironmentProblem as error:
             hint = f"run `meshkit-chaos env down {self.state.id}`, and then `env up` again"
@@ -249,6 +259,7 @@ class ComposeEnvironment:
                 else:
                     await self._lifecycle.start(spec.name)
                 self._running_since[spec.name] = SystemClock().monotonic_ns()
+        await self._hooks.after_start(spec.name)
         if was_down and await self.reattach_sidecars(spec.name):
             self._running_since[spec.name] = SystemClock().monotonic_ns()  # the member may serve only through its sidecar
 
@@ -256,7 +267,9 @@ class ComposeEnvironment:
         sidecars = await self._lifecycle.find_detached_sidecars(member)
         for name in sidecars:
             self._incidents.note_sidecar_restart(name)
-        await _gather_fail_fast(self._lifecycle.restart(one, gracefully=self._plan is None) for one in sidecars.values())
+        await _gather_fail_fast(
+            self._lifecycle.restart(name, one, gracefully=self._plan is None) for name, one in sidecars.items()
+        )
         return bool(sidecars)
 
     def started_after(self, member: str) -> int | None:
@@ -325,7 +338,12 @@ class ComposeEnvironment:
                 counts=counts,
                 membership=listed.get(name, ""),
                 conditions=limits | await self._actions.seen(spec, frozen=name in found and found[name].paused),
-                settings=describe_settings(name, found, stopping=self._lifecycle.is_stopping(name, found[name]))
+                settings=describe_settings(
+                    name,
+                    found,
+                    stopping=self._lifecycle.is_stopping(name, found[name]),
+                    has_ready_check=self._description.readiness_check_of(name) is not None,
+                )
                 if name in found and self._plan is None  # a run's own project is about to be removed
                 else UNSET,
             )
@@ -410,7 +428,7 @@ class ComposeEnvironment:
 
     def take_incidents(self) -> list[ProblemNoted]:
         """Return the restarts and OOM kills, the ways around partitions, and what the run shared with other projects."""
-        notes = [ProblemNoted(where="isolation", message=warning) for warning in self._warnings]
+        notes = [ProblemNoted(where="project", message=warning) for warning in self._warnings]
         for partition, names in self._links.relays.items():
             message = (
                 f"{', '.join(names)} could still reach both sides; if members talk through a service, use `links: everyone`"

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.address_retention import addresses_by_network
 from meshkit_chaos.environments.kinds.compose.containers import Container, find_detached_sidecars
+from meshkit_chaos.environments.kinds.compose.fault_requirements import uses_action
+from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
 from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.faults import MemberState
+from meshkit_chaos.plan import Plan
 from meshkit_chaos.run_journal.events import MemberUp
 
 _UPDATABLE_SETTINGS: Final = ("BlkioWeight", "CpuShares", "CpusetCpus", "CpusetMems", "MemoryReservation", "PidsLimit")
@@ -49,7 +52,9 @@ def describe_member(environment: EnvironmentState, spec: MemberSpec, container: 
     )
 
 
-def describe_settings(name: str, containers: Mapping[str, Container], *, stopping: bool) -> dict[str, str]:
+def describe_settings(
+    name: str, containers: Mapping[str, Container], *, stopping: bool, has_ready_check: bool
+) -> dict[str, str]:
     """Return what a fault or a custom action can change about a running container in the Engine."""
     container = containers[name]
     config, policy = container.facts["HostConfig"], container.facts["HostConfig"]["RestartPolicy"]
@@ -65,6 +70,19 @@ def describe_settings(name: str, containers: Mapping[str, Container], *, stoppin
         aliases = {container.name, *(container.networks[network].get("Aliases") or ())} - automatic
         settings[f"the address of {name} in {network}"] = " and ".join(addresses)
         settings[f"the list of host names of {name} in {network}"] = ", ".join(sorted(aliases))
+    for port, bindings in (container.facts["NetworkSettings"]["Ports"] or {}).items():
+        if bindings and all(
+            parse_port_range(one["HostPort"]) for one in (config["PortBindings"] or {}).get(port) or [{"HostPort": ""}]
+        ):
+            settings[f"the host port for {port} of {name}"] = ", ".join(sorted({one["HostPort"] for one in bindings}))
+    if health := container.facts["State"].get("Health"):
+        # Docker calls a resumed container unhealthy until its next check. With `ready`, nothing waits for the first check.
+        failing = (
+            health["FailingStreak"]
+            if container.health == "unhealthy"
+            else container.health == "starting" and not has_ready_check
+        )
+        settings |= {} if failing else {f"the health check of {name}": "passing"}
     for sidecar in containers.keys() - find_detached_sidecars(container, containers):
         modes = {containers[sidecar].shared_network, containers[sidecar].facts["HostConfig"]["PidMode"]}
         if modes.intersection(container.network_references):
@@ -72,10 +90,27 @@ def describe_settings(name: str, containers: Mapping[str, Container], *, stoppin
     return settings if container.up else {}
 
 
+def describe_changing_ports(
+    containers: Mapping[str, Container], members: Iterable[str], plans: Iterable[Plan]
+) -> Iterator[str]:
+    """Yield a warning if members that a plan may restart have host ports which Docker chooses at every start."""
+
+    def has_changing_port(name: str) -> bool:
+        ports = (containers[name].facts["HostConfig"]["PortBindings"] or {}).values()
+        return any(len(parse_port_range(one["HostPort"])) != 1 for bindings in ports for one in bindings or ())
+
+    if (names := list(filter(has_changing_port, members))) and any(uses_action(plan, "start") for plan in plans):
+        yield (
+            f"Docker gives {', '.join(names)} new host ports at every start, so your clients may lose a restarted member; "
+            "to prevent that, publish a fixed port for each"
+        )
+
+
 def describe_unlisted_services(containers: Mapping[str, Container]) -> dict[str, str]:
     """Return the state of the services that are no members and that run, or that Docker is about to restart."""
+    running = {name: container for name, container in containers.items() if container.exit_status is None}
+    checked = {name: one for name, one in running.items() if one.facts["State"].get("Health")}
     return {
-        f"the service {name}": "paused" if container.paused else "running"
-        for name, container in containers.items()
-        if container.exit_status is None
+        **{f"the service {name}": "paused" if one.paused else "running" for name, one in running.items()},
+        **{f"the health check of {name}": "passing" for name, one in checked.items() if one.health == "healthy"},
     }

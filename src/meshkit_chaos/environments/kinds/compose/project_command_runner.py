@@ -69,6 +69,9 @@ class ComposeProject:
             *(f"--file={self._folder / file}" for file in self._settings.files),
             *(f"--profile={profile}" for profile in self._settings.profiles),
         )
+        return await self.read_config(options)
+
+    async def read_config(self, options: tuple[str, ...]) -> ComposeModel:
         model: ComposeModel = json.loads(await self._run(options, ("config", "--format=json")))
         return model
 

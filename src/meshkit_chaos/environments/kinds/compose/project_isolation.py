@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshkit_chaos.environments.kinds.compose.containers import (
+    HOOKS_LABEL,
     HOST_PORTS_LABEL,
     NAMES_LABEL,
     ambiguous_name_error,
@@ -164,6 +165,7 @@ def isolate_project(
         service = _build_member_service(services[origin], members.get(name, ServiceOverrides()))
         _add_aliases(service, {origin, *names[name], *((members[name].alias or name,) if name in members else ())}, original)
         _renumber_ports(service, kept_ports, replica=_replica_number(name, origin))
+        service["labels"][HOOKS_LABEL] = origin if service.keys() & {"pre_stop", "post_start"} else ""
         split[run_service_name(name, origin)] = service
     services |= split
     for service in services.values():

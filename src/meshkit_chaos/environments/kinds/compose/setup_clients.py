@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, strip_frame_headers
+from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
+from meshkit_chaos.environments.kinds.compose.engine_client import strip_frame_headers
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import renamed_services
 from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
 from meshkit_chaos.environments.output_tail import output_tail
@@ -16,7 +16,6 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 
 _POLL_INTERVAL_S: Final = 0.1
-_MAX_OUTPUT_BYTES: Final = 2**20
 
 
 async def run_setup_client(
@@ -28,9 +27,13 @@ async def run_setup_client(
     if (container := await containers.find(renamed_services(state).get(name, name))) is None:
         hint = f"set its `service` to one of {', '.join(await containers.listed())}"
         raise EnvironmentProblem(f"the client {client.name} runs in {name}, which is not a container of the project", hint=hint)
+    command = {
+        "Cmd": [secrets.reveal(word) for word in client.argv],
+        "Env": [f"{variable}={secrets.reveal(text)}" for variable, text in client.env.items()],
+    }
     try:
         async with asyncio.timeout(settings.within.seconds):
-            code = await _execute(client, containers.engine, container, secrets, output) if client.argv else None
+            code = await containers.engine.execute(container.id, command, output) if client.argv else None
             while code is None:
                 await asyncio.sleep(_POLL_INTERVAL_S)
                 code = (await containers.require(name)).exit_status
@@ -45,20 +48,3 @@ async def run_setup_client(
     else:
         hint = await fetch_log_tail(containers.engine, container, secrets.redactor)
     raise EnvironmentProblem(f"the client {client.name} {problem}", hint=hint)
-
-
-async def _execute(client: MemberSpec, engine: DockerEngine, container: Container, secrets: Secrets, output: bytearray) -> int:
-    """Run the client's command in a container, append to ``output`` as it writes, and return its exit code."""
-    body = {
-        "Cmd": [secrets.reveal(word) for word in client.argv],
-        "Env": [f"{name}={secrets.reveal(text)}" for name, text in client.env.items()],
-        "AttachStdout": True,
-        "AttachStderr": True,
-    }
-    path = f"/exec/{(await engine.request('POST', f'{container.path}/exec', body=body)).json()['Id']}"
-    async with engine.stream("POST", f"{path}/start", body={}) as response:
-        async for chunk in response.aiter_bytes():
-            output += chunk[: _MAX_OUTPUT_BYTES - len(output)]
-    while (code := (await engine.request("GET", f"{path}/json")).json()["ExitCode"]) is None:  # noqa: ASYNC110  # no event
-        await asyncio.sleep(_POLL_INTERVAL_S)
-    return int(code)

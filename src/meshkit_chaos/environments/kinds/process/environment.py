@@ -323,6 +323,7 @@ class ProcessEnvironment:
             self._processes.require_inspectable([member])
             await self._spawn(self._specs[member])
             await wait_until_visible(lambda: member in self._processes.running() or self._processes.has_exited(member))
+            self._processes.finish_launch([member])
             await self._conditions.reapply_after_start(self._specs[member], ready=True)
 
     async def _signal(self, spec: MemberSpec, signum: signal.Signals) -> None:
