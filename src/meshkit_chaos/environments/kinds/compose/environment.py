@@ -429,7 +429,8 @@ class ComposeEnvironment:
     def take_incidents(self) -> list[ProblemNoted]:
         """Return the restarts and OOM kills, the ways around partitions, and what the run shared with other projects."""
         notes = [ProblemNoted(where="project", message=warning) for warning in self._warnings]
-        for partition, names in self._links.relays.items():
+        for partition, relays in self._links.relays.items():
+            names = [name for name in relays if name not in self.capabilities().members]
             message = (
                 f"{', '.join(names)} could still reach both sides; if members talk through a service, use `links: everyone`"
             )

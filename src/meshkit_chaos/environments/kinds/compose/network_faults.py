@@ -78,7 +78,7 @@ class ContainerLinks:
         self._cannot_discard: set[str] = set()
         self._host: tuple[str, ...] = ()
         self.relays: dict[str, list[str]] = {}
-        """For each partition, the unlisted services that could still reach both of its sides."""
+        """For each partition, the containers that could still reach both of its sides."""
 
     async def prestart_helpers(self, *, unlisted: bool = False) -> None:
         """Start the helper containers, also for ``unlisted`` services, so that faults start and end within milliseconds."""
@@ -312,10 +312,10 @@ def _describe_detour(layer: LinkLayer, found: Mapping[str, InstalledRules]) -> s
 
 
 def _find_relays(layers: Sequence[LinkLayer], up: Mapping[str, Container], topology: Topology) -> dict[str, list[str]]:
-    """Return the running, unlisted services that each partition leaves connected to both sides."""
+    """Return the running containers that each partition leaves connected to both sides."""
     partitions = {layer.call.layer for layer in layers if _is_partition(layer.call)}
     cut = {name: _affected_members((one for one in layers if one.call.layer == name), topology) for name in partitions}
-    return {name: [one for one in up if not topology.endpoints[one].listed and one not in cut[name]] for name in sorted(cut)}
+    return {name: [one for one in up if one not in cut[name]] for name in sorted(cut)}
 
 
 def _count_packets(
