@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shlex
 from pathlib import Path
 
@@ -9,6 +10,9 @@ import pytest
 from gate_commands import NIGHT, follow, record
 
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.native_builds import pin_built_binaries
+from meshkit_chaos.input_files import load_environment_file
 
 pytestmark = pytest.mark.slow
 ENVIRONMENT = """\
@@ -115,3 +119,26 @@ def test_advice_for_a_missing_night_rebuilds_the_binaries(team, gate):
     team.push()
     record(f"{NIGHT} --allow-commands")
     assert gate()["items"][-1]["commands"][0].startswith("meshkit-chaos native build --env lab.yaml")
+
+
+@pytest.mark.usefixtures("build")
+@pytest.mark.parametrize(
+    ("old", "new", "accepted"), [("gcc,", "gcc, -O2,", False), ("[gcc,", "[cc,", False), ("[a]", "[a, b]", True)]
+)
+def test_a_build_serves_another_environment_only_with_the_same_command(old, new, accepted):
+    """Both environments expect their binary at the same path."""
+    Path("other.yaml").write_text(ENVIRONMENT.replace("name: lab", "name: other").replace(old, new))
+    assert run(shlex.split("native build --env=lab.yaml --allow-commands --out=chaos-build")) == 0
+    with contextlib.nullcontext() if accepted else pytest.raises(CannotRun, match="with another command"):
+        assert pin_built_binaries(load_environment_file(Path("other.yaml")), Path("chaos-build")).binaries["server"].digest
+
+
+@pytest.mark.usefixtures("build")
+def test_environments_with_the_same_file_name_keep_both_binaries(team):
+    """A release needs every binary that was tested."""
+    Path("fast/chaos-bin").mkdir(parents=True)
+    Path("fast/lab.yaml").write_text(ENVIRONMENT.replace("name: lab", "name: fast").replace(" server.c", " -O2, ../server.c"))
+    Path("chaos-project.yaml").write_text("version: 1\nenvironments: [lab.yaml, fast/lab.yaml]\n")
+    team.push()
+    run(shlex.split("ci run --native --allow-commands"))
+    assert len({path.read_bytes() for path in Path("chaos-binaries").glob("*/bin/server")}) == 2

@@ -92,7 +92,7 @@ def run_scenario_files(
         for file, selection in selections.items():
             environment = target.environment_of(file)
             if request.native and environment not in built and not steps.stopped:
-                built[environment] = build_and_keep(steps, environment)
+                built[environment] = build_and_keep(steps, environment, taken=built.values())
             if steps.stopped or steps.exit_code == EnvironmentDirty.exit_code:
                 logger.warning(f"the job ends early, so {file} was not run")
                 steps.record(CannotRun.exit_code)

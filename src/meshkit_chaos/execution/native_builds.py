@@ -145,7 +145,13 @@ def pin_built_binaries(description: EnvironmentDescription, built: Path | None) 
     if missing:
         hint = "run `native build` without binary names, to build all of them"
         raise CannotRun(f"{built} has no binary {missing[0]!r} of environment {description.name}", hint=hint)
+    commands = {one.name: one.command for one in report.binaries}
     for name, binary in description.binaries.items():
+        if binary.build and commands[name] != binary.build and report.environment != description.name:
+            raise CannotRun(
+                f"{built} is a build of {report.environment}, but {description.name} builds {name} with another command",
+                hint=f"run `meshkit-chaos native build --env {description.path}`",
+            )
         if binary.digest and binary.digest != digests[name]:
             message = f"binary {name}: the environment requires SHA-256 {binary.digest}, but the build produced {digests[name]}"
             raise CannotRun(message, hint="build the required version, or update the digest in the environment file")
