@@ -232,7 +232,8 @@ def _describe_existing_data(state: EnvironmentState, found: Mapping[str, Contain
     }.difference(*(one.anonymous_volumes for one in found.values()))
     return (
         f"scenarios use the containers of the project {project_name_of(state)} as they are, so each inherits the data of the "
-        f"earlier ones{', also in ' if any(places) else ''}{', '.join(sorted(filter(None, places)))}"
+        f"earlier ones{', also in ' if any(places) else ''}{', '.join(sorted(filter(None, places)))}. "
+        "Whatever probes and role checks write stays there too"
     )
 
 
