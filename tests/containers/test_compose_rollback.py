@@ -166,6 +166,8 @@ def test_any_change_in_the_engine_is_dirty(corner: Sandbox, engine: PrivateEngin
         code, printed = run_recover(run)
         assert (code, difference in printed, "--accept" in printed) == (3, True, True), printed
         assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
+        assert corner.command("env", "up", "mesh.yaml")[0] == 0
+        assert run_recover(run)[0] == 0  # the same rollback that a watchdog retries
 
 
 def test_a_persistent_environment_shows_usable_addresses_and_missing_containers(corner: Sandbox, engine: PrivateEngine) -> None:

@@ -16,7 +16,13 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.run.fault_rollback_verification import describe_not_running, describe_not_serving, run_undo_calls
 from meshkit_chaos.run.member_state_restoration import ready_timeout_ns, undo_timeout_ns
-from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, RecoveryResult, lease_for_recovery, mark_recovered
+from meshkit_chaos.run.rollback_after_crash import (
+    RecoveryOptions,
+    RecoveryResult,
+    lease_for_recovery,
+    mark_accepted,
+    mark_recovered,
+)
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 
 _MANUAL_REPAIR_HINT: Final = "repair the members by hand, then run recover again"
@@ -32,7 +38,7 @@ async def accept_current_state(folder: Path) -> RecoveryResult:
         finally:
             await environment.close()
         if not problems:
-            mark_recovered(folder)
+            mark_accepted(folder)
         return RecoveryResult(acted=not problems, left=problems)
 
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from meshkit_chaos.clock import Clock, boot_id
+from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
 from meshkit_chaos.environments.member_log_collection import LOGS
@@ -174,6 +175,8 @@ def _may_have_left_faults(record: Record, run_folder: Path, folder: Path) -> boo
     assert record.started is not None
     if is_pending_run(folder, run_folder, record.started.run):
         return True
+    if _acceptance_marker(folder, record.started.run).exists():
+        return False
     return not is_deployed(record.started.plan.environment) and bool(fault_windows(record)) and not is_cleaned_up(record)
 
 
@@ -208,6 +211,18 @@ def mark_recovered(folder: Path) -> None:
     """Lift an environment's quarantine and delete its marker of an unfinished run, so that the next run can start."""
     lift_quarantine(folder)
     clear_open_run(folder)
+
+
+def mark_accepted(folder: Path) -> None:
+    """Mark an environment as recovered in its current state, so that no watchdog or `recover` reverts that state."""
+    for note in (load_quarantine(folder), load_open_run(folder)):
+        if note is not None and note.id:
+            write_durably(_acceptance_marker(folder, note.id), b"")
+    mark_recovered(folder)
+
+
+def _acceptance_marker(folder: Path, run: str) -> Path:
+    return folder / f"accepted-{run}"
 
 
 def _take_over_journal(run_folder: Path, clock: Clock, options: RecoveryOptions) -> tuple[Journal | None, tuple[str, ...]]:
