@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 from pathlib import Path
@@ -9,6 +10,8 @@ from pathlib import Path
 import pytest
 from in_process_cli import command
 
+from meshkit_chaos.environments.kinds.compose.driver import _dry_run_state
+from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.input_files import load_environment_file, load_scenarios_alone
 
 pytestmark = pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose 2 or later")
@@ -157,3 +160,14 @@ def test_a_password_in_an_included_file_is_found(include: str) -> None:
     Path("conf/auth.conf").write_text(f"requirepass {WORD}\ninclude main.conf\n")
     services = several("r", 3, "redis:7", command="redis-server /conf/main.conf", volumes=["./conf:/conf"])
     assert init(services, "--format=json", "--mesh=redis-cluster").data["secrets"]
+
+
+@pytest.mark.parametrize("source", ["${PWD}/www", "$PWD/www", "${PWD:-.}/www"])
+def test_the_working_directory_stays_that_of_init(source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Runs start in the generated directory, where the same path does not exist."""
+    assert init(several("r", 2, "redis:7", volumes=[f"{source}:/www"])).code == 0
+    monkeypatch.setenv("PWD", str(tmp_path / "chaos"))
+    state = _dry_run_state(load_environment_file(Path("chaos/chaos-environment.yaml")), {})
+    for dry_run in (True, False):
+        (mount,) = asyncio.run(ComposeProject(state, dry_run=dry_run).read_files())["services"]["r1"]["volumes"]
+        assert Path(mount["source"]).resolve() == tmp_path / "www"

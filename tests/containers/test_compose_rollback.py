@@ -115,7 +115,7 @@ def test_a_host_port_that_changes_is_announced(corner: Sandbox, ports: str, code
 
 
 def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:
-    """That holds in any order of starts, in several networks, and although a finished job has freed a lower address."""
+    """That holds in any order of starts, in several networks, if a lower address is free, and if the address was taken."""
     both = "networks: [default, six]"
     compose = f"""
 services:
@@ -133,6 +133,12 @@ networks:
             for call in (Kill("a"), Stop("b"), Start("a"), Start("b")):
                 await mesh.pull(call)
             assert (addresses(engine, "a", "b"), engine.things()) == before
+            engine.docker("start", engine.container("job"))
+            await mesh.pull(Kill("b"))
+            engine.docker("restart", engine.container("a"))  # as a restart policy would, at the addresses of b
+            await mesh.pull(Start("b"))
+            assert addresses(engine, "a", "b") == before[0]
+            assert [incident.where for incident in mesh.take_incidents()] == ["service a"]
 
     asyncio.run(work())
 
@@ -162,7 +168,10 @@ def test_any_change_in_the_engine_is_dirty(corner: Sandbox, engine: PrivateEngin
         wait_for_event(run, ev.FaultInjected)
         engine.docker(*command.split())
         assert run.ended(within=180) == 3, run.said()
-        kill_together(run.watchdog)
+        if "--restart" in command:
+            wait_for(lambda: not corner.alive(), within=180, what="the watchdog gives up")
+        else:
+            kill_together(run.watchdog)
         code, printed = run_recover(run)
         assert (code, difference in printed, "--accept" in printed) == (3, True, True), printed
         assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0

@@ -35,17 +35,19 @@ async def retry_until_done(
     *,
     on_failure: Callable[[RetryStatus], object],
     limit: Duration = RETRY_DURATION,
+    is_hopeless: Callable[[], bool] = lambda: False,
 ) -> bool:
     """Call ``attempt`` with exponential backoff until it returns true. Return false if ``limit`` expires first.
 
-    ``on_failure`` is called after each failed attempt. After the last one, its ``next_at`` is 0.
+    ``on_failure`` is called after each failed attempt. After the last one, its ``next_at`` is 0. ``is_hopeless`` can end the
+    attempts early.
     """
     until = clock.monotonic_ns() + limit.ns
     pause, tries = _FIRST_PAUSE_NS, 0
     while not await attempt():
         tries += 1
         now, wall = clock.monotonic_ns(), clock.wall_ns()
-        will_retry = now + pause <= until
+        will_retry = now + pause <= until and not is_hopeless()
         on_failure(RetryStatus(count=tries, next_at=wall + pause if will_retry else 0, until=wall + max(0, until - now)))
         if not will_retry:
             return False

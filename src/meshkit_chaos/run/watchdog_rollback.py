@@ -27,6 +27,7 @@ from meshkit_chaos.environments.state_directory import (
     save_state,
 )
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy
+from meshkit_chaos.run.fault_rollback_verification import SETTING_DIFFERENCE
 from meshkit_chaos.run.rollback_after_crash import (
     RecoveryOptions,
     RecoveryResult,
@@ -40,6 +41,9 @@ from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 
 _JOURNAL_LOCK_TIMEOUT_NS: Final = 5 * 10**9
 _JOURNAL_LOCK_POLL_S: Final = 0.005
+_MAX_FUTILE_ATTEMPTS: Final = 5
+"""How often to try if only settings differ. A health check may still pass, but no revert restores an address, and endless
+retries would start the members that the user stops to repair it."""
 
 
 class WatchdogRollback:
@@ -52,6 +56,7 @@ class WatchdogRollback:
         self._folder = folder
         self._clock = clock
         self._leases = leases
+        self._futile_attempts = 0
         self._environment: Path | None = None
         self._state: EnvironmentState | None = None
         if record.started is not None:
@@ -93,7 +98,12 @@ class WatchdogRollback:
             finally:
                 self._release_leases()
 
-        return await retry_until_done(attempt, self._clock, on_failure=self._report_retries)
+        return await retry_until_done(
+            attempt,
+            self._clock,
+            on_failure=self._report_retries,
+            is_hopeless=lambda: self._futile_attempts >= _MAX_FUTILE_ATTEMPTS,
+        )
 
     async def _try_undo(self, options: RecoveryOptions) -> bool:
         """Try the rollback once, and return whether it succeeded.
@@ -101,15 +111,16 @@ class WatchdogRollback:
         Errors are logged and not raised, so that the attempt is repeated: no other process may ever undo this run.
         """
         try:
-            return (
-                await self._undo_when_unlocked(options)
-            ).members_restored  # an unwritable journal is no reason to undo again
+            result = await self._undo_when_unlocked(options)
         except (BlockingIOError, EnvironmentBusy):
             return False  # another process is undoing, or the runner started its next run: retry later
         except ChaosError as error:
             _log(f"{error.message} {error.hint}".strip())
         except Exception as error:  # noqa: BLE001  # a bug of ours must not leave the system broken
             _log(f"{type(error).__name__}: {error}")
+        else:
+            self._futile_attempts += all(problem.endswith(SETTING_DIFFERENCE) for problem in result.left)
+            return result.members_restored  # an unwritable journal is no reason to undo again
         return False
 
     async def _undo_when_unlocked(self, options: RecoveryOptions) -> RecoveryResult:

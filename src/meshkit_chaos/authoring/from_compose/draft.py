@@ -47,6 +47,9 @@ def format_environment(draft: Draft, project: UserProject, folder: Path) -> str:
     compose = {
         "files": [os.path.relpath(file.parent.resolve() / file.name, folder.resolve()) for file in project.files],
         "profiles": list(project.profiles),
+        "variables": {"PWD": f"${{environment.dir}}/{os.path.relpath(Path.cwd(), folder.resolve())}"}
+        if project.uses_working_directory
+        else {},
         "within": f"{_START_UP_S + delay}s" if delay else "",
     }
     keys = {

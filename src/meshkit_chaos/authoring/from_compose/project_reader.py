@@ -30,6 +30,7 @@ class UserProject:
     profiles: tuple[str, ...]
     services: tuple[Service, ...]
     notes: tuple[str, ...]
+    uses_working_directory: bool
 
 
 def read_project(given: Sequence[Path]) -> UserProject:
@@ -52,7 +53,11 @@ def read_project(given: Sequence[Path]) -> UserProject:
     notes = [f"{file} is included, as it is by `docker compose up`" for file in overrides]
     notes += [enable] if disabled else []
     notes += [f"these variables are not set, so they are empty: {unset}"] if unset else []
+    texts = (file.read_bytes() for file in (*files, files[0].with_name(".env")) if file.is_file())
+    if uses_working_directory := any(re.search(rb"\$\{?PWD\b", text) for text in texts):
+        notes.append("PWD is fixed to the current directory, so that runs work from anywhere")
     return UserProject(
+        uses_working_directory=uses_working_directory,
         name=model.get("name", ""),
         files=files,
         profiles=tuple(sorted(enabled)),

@@ -58,6 +58,12 @@ class AddressBook:
     def addresses_of(self, name: str) -> tuple[str, ...]:
         return tuple(address for addresses in self._known.get(name, {}).values() for address in addresses)
 
+    async def find_occupant(self, name: str) -> str:
+        """Return another container of the project that Docker has restarted at one of this container's addresses, or ""."""
+        own = set(self.addresses_of(name))
+        others = ((other, one) for other, one in (await self._containers.listed()).items() if other != name and not one.paused)
+        return next((other for other, one in others if own.intersection(one.addresses)), "")
+
     @contextlib.asynccontextmanager
     async def in_address_order(self, name: str) -> AsyncIterator[None]:
         """Run the block after those of all concurrent callers whose containers had lower addresses."""

@@ -29,7 +29,6 @@ class _Incidents:
     early_restarts: int = 0
     oom_kills: int = 0
     signalled: bool = False
-    is_sidecar: bool = False
 
     def describe(self) -> str:
         codes = ", ".join(dict.fromkeys(self.exit_codes))
@@ -38,7 +37,7 @@ class _Incidents:
             ("ran out of memory (OOM kill) {}", self.oom_kills),
             (f"exited {{}} with code {codes}", len(self.exit_codes)),
             (
-                "was restarted {}" + (", because it shares a restarted member's namespace" if self.is_sidecar else ""),
+                "was restarted {}",
                 self.restarts,
             ),
         )
@@ -54,6 +53,7 @@ class IncidentWatcher:
         self._containers = containers
         self._incidents: defaultdict[str, _Incidents] = defaultdict(_Incidents)
         self._names: dict[str, str] = {}
+        self._remarks: set[tuple[str, str]] = set()
         self._expected: set[str] = set()
         self._since = ""
 
@@ -61,8 +61,9 @@ class IncidentWatcher:
         """Note that a fault causes a member's next exit."""
         self._expected.add(member)
 
-    def note_sidecar_restart(self, name: str) -> None:
-        self._incidents[name].is_sidecar = True
+    def note(self, name: str, text: str) -> None:
+        """Add a remark on a container, as the end of a sentence that starts with "it"."""
+        self._remarks.add((name, text))
 
     async def note_deployment(self) -> None:
         """Count the restarts so far. Later events are counted even if they occur before ``watch`` is called."""
@@ -102,7 +103,8 @@ class IncidentWatcher:
         self._since = "{}.{:09}".format(*divmod(event["timeNano"] + 1, 10**9))
 
     def take(self) -> list[ProblemNoted]:
-        """Return one event for each container that had incidents since the last call."""
-        described = {name: one.describe() for name, one in sorted(self._incidents.items())}
+        """Return the incidents and remarks since the last call."""
+        described = sorted([*((name, one.describe()) for name, one in self._incidents.items()), *self._remarks])
+        self._remarks.clear()
         self._incidents.clear()
-        return [ProblemNoted(where=f"service {name}", message=f"it {text}") for name, text in described.items() if text]
+        return [ProblemNoted(where=f"service {name}", message=f"it {text}") for name, text in described if text]

@@ -75,6 +75,12 @@ class ContainerLifecycle:
             )
         self._signals.delete(member)
 
+    async def stop_or_kill(self, member: str) -> None:
+        """Stop a container as ``docker stop`` does."""
+        with contextlib.suppress(EnvironmentProblem):  # a container that does not exit is killed below
+            await self.stop(member, None)
+        await self.finish_stopping(member)
+
     def is_stopping(self, member: str, container: Container) -> bool:
         """Return whether a container got its stop signal and still runs. Docker has then disabled its restart policy."""
         sent = self._signals.all().get(member)

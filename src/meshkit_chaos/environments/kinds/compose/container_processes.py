@@ -55,9 +55,7 @@ class ContainerProcessTable:
 
     async def end_member(self) -> None:
         """Stop the container as ``docker stop`` would, because its other processes were no target."""
-        with contextlib.suppress(EnvironmentProblem):  # a container that does not exit is killed below
-            await self._lifecycle.stop(self._member, None)
-        await self._lifecycle.finish_stopping(self._member)
+        await self._lifecycle.stop_or_kill(self._member)
 
     async def remove_helper(self) -> None:
         async with self._turn:

@@ -15,7 +15,6 @@ from pathlib import Path
 import httpx2
 from msgspec import UNSET, structs
 
-from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
@@ -38,6 +37,7 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     saved_engine_variables,
 )
 from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
+from meshkit_chaos.environments.kinds.compose.member_starts import MemberStarter
 from meshkit_chaos.environments.kinds.compose.member_states import (
     build_member_state,
     describe_changing_ports,
@@ -50,6 +50,7 @@ from meshkit_chaos.environments.kinds.compose.project_command_runner import Comp
 from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
 from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
+from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.kinds.driver import require_supported_faults
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
@@ -122,8 +123,6 @@ class ComposeEnvironment:
             else may_run
         )
         self._specs = {spec.name: spec for spec in state.members if not spec.once}
-        self._running_since: dict[str, int] = {}
-        self._started_after: dict[str, int] = {}
         self._server = ""
 
         self.containers = containers = open_containers(DockerEngine(saved_engine_variables(state)), state)
@@ -140,6 +139,16 @@ class ComposeEnvironment:
         self._addresses = AddressBook(containers, folder, image)
         self._links = ContainerLinks(containers, ports, self._addresses, folder=folder, image=image)
         self._incidents = IncidentWatcher(containers)
+        self._starter = MemberStarter(
+            containers=containers,
+            lifecycle=self._lifecycle,
+            hooks=self._hooks,
+            addresses=self._addresses,
+            links=self._links,
+            incidents=self._incidents,
+            displaced=UndoRecords(folder / "displaced", str),
+            persistent=plan is None,
+        )
         helpers = HelperContainers(containers, image, PROCESS_SIGNALS)
         self._processes = {name: ContainerProcessTable(name, containers, helpers, self._lifecycle) for name in self._specs}
         self._workload_access: ClientAccess | None = None
@@ -245,38 +254,22 @@ class ComposeEnvironment:
 
         With ``joining``, the container is created anew, for a member that rejoins its cluster.
         """
-        self._running_since.pop(spec.name, None)
+
+        async def create() -> None:
+            await self._deployment.up(await self._routes.location(), joining=spec.name)
+            await self._limits.reapply(spec.name)
+
         require_unchanged_binary(spec, self.state)
-        await self._lifecycle.finish_stopping(spec.name)
-        async with self._addresses.in_address_order(spec.name), contextlib.AsyncExitStack() as stack:
-            if was_down := joining or (await self.containers.require(spec.name)).exit_status is not None:
-                await stack.enter_async_context(self._addresses.reserved_for(spec.name))
-            async with self._links.enforced_while_starting(spec.name):
-                self._started_after[spec.name] = SystemClock().monotonic_ns()
-                if joining:
-                    await self._deployment.up(await self._routes.location(), joining=spec.name)
-                    await self._limits.reapply(spec.name)
-                else:
-                    await self._lifecycle.start(spec.name)
-                self._running_since[spec.name] = SystemClock().monotonic_ns()
-        await self._hooks.after_start(spec.name)
-        if was_down and await self.reattach_sidecars(spec.name):
-            self._running_since[spec.name] = SystemClock().monotonic_ns()  # the member may serve only through its sidecar
+        await self._starter.start(spec.name, create=create if joining else None)
 
     async def reattach_sidecars(self, member: str) -> bool:
-        sidecars = await self._lifecycle.find_detached_sidecars(member)
-        for name in sidecars:
-            self._incidents.note_sidecar_restart(name)
-        await _gather_fail_fast(
-            self._lifecycle.restart(name, one, gracefully=self._plan is None) for name, one in sidecars.items()
-        )
-        return bool(sidecars)
+        return await self._starter.reattach_sidecars(member)
 
     def started_after(self, member: str) -> int | None:
-        return self._started_after.get(member)
+        return self._starter.started_after.get(member)
 
     def running_since(self, member: str) -> int | None:
-        return self._running_since.get(member)
+        return self._starter.running_since.get(member)
 
     async def _wait_until_ready(self, name: str) -> None:
         ready = self._description.readiness_check_of(name) if name in self._specs else None

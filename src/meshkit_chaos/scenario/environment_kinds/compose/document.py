@@ -110,7 +110,11 @@ def _lint_description(text: ComposeText, description: EnvironmentDescription, at
         member_known = replace(known, ports=frozenset(built.ports))
         lint_command(own.command or (), at=place.child("command"), known=member_known, binaries=binaries)
     for name, value in (text.compose.variables or {}).items():
-        lint_template(value, at=at.child("compose", "variables", name), known=replace(known, member=(), ports=frozenset()))
+        lint_template(
+            value,
+            at=at.child("compose", "variables", name),
+            known=replace(known, member=("environment.dir",), ports=frozenset()),
+        )
     _lint_non_members(text, description, at)
     for number, client in enumerate(text.clients or ()):
         _lint_setup_client(client, description, at.child("clients", number))
