@@ -1,3 +1,3 @@
 version: 1
-extends: /srv/chaos/base.yaml
+extends: base.yaml
 name: mesh
