@@ -279,5 +279,6 @@ def test_query_of_future_samples_is_rejected(told: dict[str, CliResult]) -> None
 
 
 def test_slow_server_is_reported_once(told: dict[str, CliResult]) -> None:
-    """The output explains the delay once, and not on every request."""
-    assert told["late"].printed.count("to respond, so samples arrive that") == 1, told["late"].printed
+    """The progress lines explain the delay once, and not on every request. The summary repeats it as a note."""
+    lines = [line for line in told["late"].printed.splitlines() if "to respond, so samples arrive that" in line]
+    assert ["note:" in line for line in lines] == [False, True], told["late"].printed
