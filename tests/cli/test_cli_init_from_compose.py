@@ -113,6 +113,15 @@ def test_pack_is_adapted_to_the_size_and_timeout() -> None:
     assert [str(smoke.indicator(name).band) for name in ("replicated", "watched")] == ["== 1", ">= 2"]
 
 
+@pytest.mark.parametrize(
+    ("services", "suggested"),
+    [(CLUSTER, True), (SENTINEL, True), (several("r", 3, "redis:7"), False), (several("etcd", 1, "etcd"), False)],
+)
+def test_a_pack_is_suggested_only_for_a_cluster(services: dict[str, object], suggested: bool) -> None:
+    """No pack fits a single server, or Redis servers without cluster mode or Sentinels."""
+    assert any("--mesh" in note for note in init(services, "--format=json").data["notes"]) == suggested
+
+
 def test_job_is_recognised_by_its_script() -> None:
     """Neither the name nor the command shows that the service is not another server."""
     Path("go.sh").write_text("redis-cli --cluster create r1:7001 r2:7001 r3:7001\n")

@@ -137,8 +137,10 @@ networks:
             await mesh.pull(Kill("b"))
             engine.docker("restart", engine.container("a"))  # as a restart policy would, at the addresses of b
             await mesh.pull(Start("b"))
+            assert await mesh.has_moved_members()
+            await mesh.restore_addresses()
             assert addresses(engine, "a", "b") == before[0]
-            assert [incident.where for incident in mesh.take_incidents()] == ["service a"]
+            assert {incident.where for incident in mesh.take_incidents()} == {"service a", "service b"}
 
     asyncio.run(work())
 

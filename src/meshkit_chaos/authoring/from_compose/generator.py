@@ -10,6 +10,7 @@ from meshkit_chaos.authoring.from_compose.known_servers import server_of
 from meshkit_chaos.authoring.from_compose.pack_adaptation import ADAPTERS, add_pack
 from meshkit_chaos.authoring.from_compose.project_reader import read_project
 from meshkit_chaos.authoring.from_compose.service_layout import guess_layout
+from meshkit_chaos.authoring.from_compose.services import Service
 from meshkit_chaos.authoring.from_compose.starter_scenarios import add_starter_scenarios
 from meshkit_chaos.authoring.scenario_pack_lookup import Pack
 from meshkit_chaos.errors import UsageError
@@ -29,11 +30,19 @@ def generate_files(compose_files: Sequence[Path], folder: Path, *, pack: Pack | 
         add_pack(draft, pack)
     else:
         add_starter_scenarios(draft)
-        servers = set(map(server_of, layout.members))
-        fitting = (name for name, adapter in ADAPTERS.items() if servers == set(adapter.servers))
+        fitting = _find_fitting_packs(layout.members)
         draft.notes += (f"for ready-made scenarios, run `init` in another directory with --mesh {name}" for name in fitting)
     draft.files = {ENVIRONMENT_FILE: format_environment(draft, project, folder), **draft.files}
     return draft
+
+
+def _find_fitting_packs(members: Sequence[Service]) -> list[str]:
+    """Return the packs for the cluster that these members form. A single server or a Redis without cluster mode has none."""
+    servers = set(map(server_of, members))
+    plain_redis = servers == {"redis"} and not any("cluster" in f"{one.image_name} {one.settings}".lower() for one in members)
+    if plain_redis or sum(one.replicas for one in members) == 1:
+        return []
+    return [name for name, adapter in ADAPTERS.items() if servers == set(adapter.servers)]
 
 
 def guesses_as_json(draft: Draft) -> dict[str, object]:

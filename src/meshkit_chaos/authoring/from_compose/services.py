@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from meshkit_chaos.environments.kinds.compose.compose_model import parse_duration, replica_count
 from meshkit_chaos.environments.kinds.compose.containers import to_member_name
 
 _CONFIG_SUFFIXES: Final = (".conf", ".cfg", ".yml", ".yaml", ".properties", ".sh")
 _MAX_CONFIG_CHARACTERS: Final = 256 * 1024
 _MAX_PORT: Final = 65535
 _VARIABLE: Final = re.compile(r"\$\{?(\w+)\}?")
-_SECONDS: Final = {"h": 3600, "m": 60, "s": 1}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,6 +76,7 @@ def read_service(name: str, model: dict[str, Any]) -> Service:
 
     command = expand(" ".join(word or '""' for key in ("entrypoint", "command") for word in service.get(key) or ()))
     health = service.get("healthcheck") or {}
+    start_period, interval = parse_duration(health.get("start_period", "")), parse_duration(health.get("interval", "30s"))
     ports = [str(port["target"]) for port in service.get("ports", ()) if port.get("protocol", "tcp") == "tcp"]
     ports += (str(port).removesuffix("/tcp") for port in service.get("expose", ()))
     conditions = (other.get("depends_on", {}).get(name, {}).get("condition") for other in model["services"].values())
@@ -83,23 +84,18 @@ def read_service(name: str, model: dict[str, Any]) -> Service:
     return Service(
         name=to_member_name(name),
         image=service.get("image") or service.get("build", {}).get("context", ""),
-        replicas=int(service.get("scale", (service.get("deploy") or {}).get("replicas", 1))),
+        replicas=replica_count(service),
         ports=tuple(dict.fromkeys(int(port) for port in ports if port.isdecimal())),
         depends_on=tuple(map(to_member_name, service.get("depends_on", ()))),
         host_names=(name, *(service[key] for key in ("hostname", "container_name") if key in service)),
         is_awaited="service_completed_successfully" in conditions,
         is_sidecar=service.get("network_mode", "").startswith(("service:", "container:")),
         restarts=service.get("restart") in ("always", "unless-stopped"),
-        health_delay_s=_seconds(health.get("start_period", "")) + 2 * _seconds(health.get("interval", "30s")) if health else 0,
+        health_delay_s=int(start_period.seconds + 2 * interval.seconds) if health else 0,
         command=command,
         health_check="" if health.get("disable") else expand(" ".join(health.get("test", ())[1:])),
         settings="\n".join((command, *(f"{key}={text}" for key, text in env.items()), *files)),
     )
-
-
-def _seconds(duration: str) -> int:
-    """Return the whole seconds of a duration as Compose prints it, such as ``1m30s``."""
-    return int(sum(float(number) * _SECONDS.get(unit, 0) for number, unit in re.findall(r"([\d.]+)([^\d.]+)", duration)))
 
 
 def _read_configuration(service: dict[str, Any], model: dict[str, Any], command: str) -> Iterator[str]:

@@ -13,7 +13,7 @@ import ipaddress
 import json
 import socket
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
@@ -39,6 +39,7 @@ from meshkit_chaos.network.tcp_connection_opener import connect_to_first
 
 ENGINE: Final = "the Docker Engine"
 _LOOPBACK: Final = "127.0.0.1"
+_SLOW_CONNECTION_S: Final = 0.25
 _ADDRESS_SEARCH_S: Final = 1.0
 _LISTING_AGES_S: Final = (0.25, 0.02)
 """How old a listing may be that shows a container as running, and one that does not. A start takes longer than either."""
@@ -190,10 +191,20 @@ class ContainerRoutes(HostLocation):
         return values
 
     async def connect(self, host: str, port: int) -> Streams:
+        """Connect to a container. A slow attempt is checked afterwards, because its address may have a new owner by then."""
+        now = asyncio.get_running_loop().time
         try:
-            return await super().connect(*await self.resolve(host, port))
+            address = await self.resolve(host, port)
+            started = now()
+            streams = await super().connect(*address)
+            with ExitStack() as on_error:
+                on_error.callback(streams[1].close)
+                if now() - started > _SLOW_CONNECTION_S and await self.resolve(host, port) != address:
+                    raise OSError(errno.ECONNRESET, f"the container of {host} no longer has the address {address[0]}")
+                on_error.pop_all()
         except EnvironmentProblem as error:
             raise OSError(errno.ECONNREFUSED, error.message) from error
+        return streams
 
     async def resolve_command_values(self, argv: tuple[str, ...], values: Mapping[str, str]) -> dict[str, str]:
         """Return the values for a local command's ``${...}`` placeholders, made usable from outside the containers.

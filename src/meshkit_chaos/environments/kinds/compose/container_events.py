@@ -36,10 +36,7 @@ class _Incidents:
             ("was restarted {} during the deployment", self.early_restarts),
             ("ran out of memory (OOM kill) {}", self.oom_kills),
             (f"exited {{}} with code {codes}", len(self.exit_codes)),
-            (
-                "was restarted {}",
-                self.restarts,
-            ),
+            ("was restarted {}", self.restarts),
         )
         return " and ".join(
             text.format("once" if count == 1 else format_count(count, "time")) for text, count in counts if count

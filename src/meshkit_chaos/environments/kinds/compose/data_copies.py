@@ -17,9 +17,9 @@ from typing import Final
 
 from msgspec import Struct
 
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
 from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
-from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeModel
 from meshkit_chaos.environments.kinds.compose.shared_data import contains, outside_source
 from meshkit_chaos.errors import EnvironmentProblem
 

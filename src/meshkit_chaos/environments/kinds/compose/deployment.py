@@ -10,6 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from meshkit_chaos.environments.kinds.compose.compose_model import external_names
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
 from meshkit_chaos.environments.kinds.compose.data_copies import DataCopy, copy_to_volume, with_copies
@@ -18,7 +19,6 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import binar
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_isolation import (
     ServiceOverrides,
-    external_names,
     isolate_project,
     map_members_to_services,
     run_service_name,

@@ -10,9 +10,9 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Final
 
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
 from meshkit_chaos.environments.kinds.compose.mounted_text_files import read_text_files
-from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeModel
 from meshkit_chaos.environments.kinds.compose.shared_data import is_system_path, outside_source
 
 _DOCKER_NAMES: Final = frozenset({"host.docker.internal", "gateway.docker.internal", "host.containers.internal"})

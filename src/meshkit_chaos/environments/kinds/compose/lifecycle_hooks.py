@@ -10,6 +10,7 @@ import re
 from pathlib import Path
 from typing import Final, Literal
 
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
 from meshkit_chaos.environments.kinds.compose.containers import (
     HOOKS_LABEL,
     SERVICE_LABEL,
@@ -17,7 +18,6 @@ from meshkit_chaos.environments.kinds.compose.containers import (
     ProjectContainers,
 )
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeModel
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.errors import EnvironmentProblem
 

@@ -15,10 +15,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from meshkit_chaos.environments.command_allowlist import CommandUse
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names, replica_count
 from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, Container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.mounted_text_files import read_text_files
-from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeModel, external_names, replica_count
 from meshkit_chaos.errors import EnvironmentProblem
 
 _IPV4_ADDRESS: Final = re.compile(r"(?<![\w.])(?:\d{1,3}\.){3}[1-9]\d{0,2}(?![\w.]|/\d)")

@@ -14,13 +14,11 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.external_tool_runner import capture_output
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env, find_compose
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_for_marker, saved_engine_variables
-from meshkit_chaos.environments.kinds.compose.project_isolation import (
-    ComposeModel,
-    with_named_images,
-)
+from meshkit_chaos.environments.kinds.compose.project_isolation import with_named_images
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState

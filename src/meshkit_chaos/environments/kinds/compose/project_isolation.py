@@ -14,8 +14,9 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, replica_count
 from meshkit_chaos.environments.kinds.compose.containers import (
     HOOKS_LABEL,
     HOST_PORTS_LABEL,
@@ -28,7 +29,6 @@ from meshkit_chaos.errors import EnvironmentProblem
 
 BINARY_MOUNT_DIR: Final = "/meshkit-chaos"
 """The directory in a container where the environment's binaries are mounted, each under its name."""
-ComposeModel = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,18 +70,6 @@ def map_members_to_services(model: ComposeModel, members: Collection[str]) -> di
             hint = f"available: {', '.join(known) or 'none'}; a service with `profiles` needs one of them in compose.profiles"
             raise EnvironmentProblem(f"the compose files have no service for {member}", hint=hint)
     return found
-
-
-def external_names(model: ComposeModel, section: str) -> dict[str, str]:
-    """Return Docker's name for each external network or volume, by its key in the Compose files.
-
-    ``section`` is ``networks`` or ``volumes``.
-    """
-    return {key: one["name"] for key, one in (model.get(section) or {}).items() if one.get("external")}
-
-
-def replica_count(service: ComposeModel) -> int:
-    return int(service.get("scale", (service.get("deploy") or {}).get("replicas", 1)))
 
 
 def run_service_name(member: str, service: str) -> str:

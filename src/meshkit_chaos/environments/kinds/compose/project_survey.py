@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
 
 from meshkit_chaos.environments.command_allowlist import environment_commands, scenario_commands
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names, parse_duration
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.container_processes import describe_shared_processes
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
@@ -29,10 +28,8 @@ from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
 from meshkit_chaos.environments.kinds.compose.network_faults import describe_shared_network
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_isolation import (
-    ComposeModel,
     ServiceOverrides,
     base_images,
-    external_names,
     isolate_project,
     map_members_to_services,
 )
@@ -42,8 +39,6 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.slo import Duration
-
-_UNIT_NS: Final = {"h": 3600 * 10**9, "m": 60 * 10**9, "s": 10**9, "ms": 10**6}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,7 +142,5 @@ def _find_shared_namespaces(services: dict[str, ComposeModel], plans: Sequence[P
 
 
 def grace_periods(model: ComposeModel) -> Iterator[Duration]:
-    """Yield each service's ``stop_grace_period``, which Compose prints in a form such as ``1m30.5s``."""
-    for service in model.get("services", {}).values():
-        parts = re.findall(r"([\d.]+)(ms|h|m|s)", service.get("stop_grace_period", ""))
-        yield Duration(round(sum(float(number) * _UNIT_NS[unit] for number, unit in parts)))
+    """Return each service's ``stop_grace_period``, which is zero if it is not set."""
+    return (parse_duration(service.get("stop_grace_period", "")) for service in model.get("services", {}).values())

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
 from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.project_isolation import ComposeModel
 
 MAX_COPY_BYTES: Final = 2**30
 MAX_COPY_FILES: Final = 50_000
