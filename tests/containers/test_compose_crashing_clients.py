@@ -1,13 +1,12 @@
-"""Tests with clients that crash when their server is down, and that Docker then restarts at the server's address."""
+"""Tests with clients and sidecars that crash when their server is down."""
 
 from __future__ import annotations
 
 import pytest
 from lab_runs import Sandbox, wait_for
 from private_docker_engine import PrivateEngine
-from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_scenario
-from test_compose_crashes import kill_together, run_recover, wait_for_event
-from test_compose_rollback import IDLE, RECOVERS, addresses
+from small_compose_project import MESH, STAGING, mesh_of, running_project, shell_service, write_scenario
+from test_compose_rollback import IDLE
 
 from meshkit_chaos.run_journal import events as ev
 
@@ -15,39 +14,38 @@ pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine
 CONNECTS = "timeout 1 nc -w 1 a 8080 </dev/null"
 CRASHES = f"while {CONNECTS}; do sleep 0.2; done; exit 1"
 NEVER_RECONNECTS = f"rm -f /etc/ok; if {CONNECTS}; then touch /etc/ok; {CRASHES}; fi"
+KILL = "{fault: kill, target: {names: [a]}, hold: 8s}"
+SERVED = '  served: {probe: {http: {url: "http://%s"}, every: 500ms, timeout: 2s}}'
+STUCK_CLIENT = f"services: {{a: {IDLE}, client: {shell_service(NEVER_RECONNECTS, 'restart: always', 'depends_on: [a]')}}}"
 
 
-def project(script: str, clients: int) -> str:
-    client = shell_service(script, "restart: always", f"scale: {clients}", "depends_on: [a]")
-    return f"services: {{a: {IDLE}, client: {client}}}"
+@pytest.mark.parametrize(("mesh", "code"), [(STAGING, 3), (MESH, 1)], ids=["running", "own"])
+def test_a_client_at_the_servers_address_is_left_alone(corner: Sandbox, mesh: str, code: int) -> None:
+    """A restart would hide that the client never reconnects. Its answers at the old address are no recovery of the server."""
+    with running_project(corner.folder, mesh_of("[a]", mesh), STUCK_CLIENT):
+        write_scenario(corner.folder, KILL, "{recover: served, within: 6s, settle: 1s}", more=SERVED % "client:8080/ok")
+        assert ("if Docker restarts client " in corner.command("plan")[2]) == (mesh == STAGING)
+        run = corner.run("trial")
+        assert run.ended(within=180) == code, run.said()
+        changes = [(event.indicator, event.state) for _, event in run.record().of(ev.IndicatorChanged)]
+        assert (changes.count(("answers", "bad")), dict(changes)["served"]) == (1, "bad"), run.said()
+        assert "client had taken its address" in " ".join(run.said().split())
+        if mesh == STAGING:
+            wait_for(lambda: not corner.alive(), within=180, what="the watchdog gives up")
+            assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
 
 
-@pytest.mark.parametrize(("fault", "hold"), [("kill", "4s"), ("kill", "300ms"), ("stop", "2s"), ("kill", "1s")])
-def test_the_server_gets_its_address_back(corner: Sandbox, engine: PrivateEngine, fault: str, hold: str) -> None:
-    """The repair is no outage in the verdict, and a client's answer at the old address is no recovery."""
-    with running_project(corner.folder, mesh_of("[a]", STAGING), project(CRASHES, 4)):
-        before, step = addresses(engine, "a"), f"{{fault: {fault}, target: {{names: [a]}}, hold: {hold}}}"
-        write_scenario(corner.folder, step, RECOVERS)
+@pytest.mark.parametrize(("policy", "code"), [("always", 1), ("'no'", 1), ("unless-stopped", 0), ("on-failure", 3)])
+def test_a_sidecar_that_exits_without_its_member_is_started(
+    corner: Sandbox, engine: PrivateEngine, policy: str, code: int
+) -> None:
+    """Docker cannot restart it while the member is down. A completed job in the same namespace does not run again."""
+    script = f"httpd -p 81 -h /etc; while nc -w 1 127.0.0.1 8080 </dev/null; do sleep 0.2; done; exit {code}"
+    shares = "network_mode: 'service:a'"
+    sidecar, job = shell_service(script, shares, f"restart: {policy}"), shell_service("exit 0", shares)
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, agent: {sidecar}, job: {job}}}"):
+        completed = engine.inspect("staging-job-1")["State"]["StartedAt"]
+        write_scenario(corner.folder, KILL, "{recover: served, within: 6s, settle: 1s}", more=SERVED % "a:81/hostname")
         run = corner.run("trial")
         assert run.ended(within=180) == 0, run.said()
-        assert addresses(engine, "a") == before, run.said()
-        assert all(engine.inspect(f"staging-client-{number}")["State"]["Running"] for number in range(1, 5))
-        assert [event.state for _, event in run.record().of(ev.IndicatorChanged)].count("bad") == 1, run.said()
-
-
-@pytest.mark.parametrize("runner_dies", [False, True])
-def test_the_repair_does_not_hide_a_stuck_client(corner: Sandbox, engine: PrivateEngine, runner_dies: bool) -> None:
-    """The client works again only because of the repair, so the run fails. `recover` completes an interrupted repair."""
-    with running_project(corner.folder, mesh_of("[a]", STAGING), project(NEVER_RECONNECTS, 1)):
-        before = addresses(engine, "a", "client")
-        served = '  served: {probe: {http: {url: "http://client:8080/ok"}, every: 500ms, timeout: 2s}}'
-        step = "{fault: kill, target: {names: [a]}, hold: 8s}"
-        write_scenario(corner.folder, step, "{recover: served, within: 8s, settle: 1s}", more=served)
-        run = corner.run("trial")
-        if runner_dies:
-            wait_for_event(run, ev.RepairStarted)
-            wait_for(lambda: not engine.inspect("staging-client-1")["State"]["Running"], within=60, what="the client stops")
-            kill_together(run.process.pid, run.watchdog)
-        assert run.ended(within=180) == (-9 if runner_dies else 1), run.said()
-        assert run_recover(run)[0] == 0
-        assert addresses(engine, "a", "client") == before
+        assert engine.inspect("staging-job-1")["State"]["StartedAt"] == completed

@@ -115,7 +115,7 @@ def test_a_host_port_that_changes_is_announced(corner: Sandbox, ports: str, code
 
 
 def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:
-    """That holds in any order of starts, in several networks, if a lower address is free, and if the address was taken."""
+    """That holds in any order of starts, in several networks, and if a lower address is free. A taken address is reported."""
     both = "networks: [default, six]"
     compose = f"""
 services:
@@ -137,10 +137,8 @@ networks:
             await mesh.pull(Kill("b"))
             engine.docker("restart", engine.container("a"))  # as a restart policy would, at the addresses of b
             await mesh.pull(Start("b"))
-            assert await mesh.has_moved_members()
-            await mesh.restore_addresses()
-            assert addresses(engine, "a", "b") == before[0]
-            assert {incident.where for incident in mesh.take_incidents()} == {"service a", "service b"}
+            (incident,) = mesh.take_incidents()
+            assert (incident.where, "a had taken" in incident.message) == ("service b", True)
 
     asyncio.run(work())
 

@@ -253,19 +253,6 @@ class HasSidecars(Protocol):
 
 
 @runtime_checkable
-class RestoresAddresses(Protocol):
-    """An environment in which a member can lose its address while it is down."""
-
-    async def has_moved_members(self) -> bool:
-        """Return whether a member that the run has started has another address than before."""
-        ...
-
-    async def restore_addresses(self) -> None:
-        """Restart such members at their original addresses. This causes an outage."""
-        ...
-
-
-@runtime_checkable
 class LocatesMembers(Protocol):
     """An environment whose members' host names do not work on this machine."""
 

@@ -282,7 +282,6 @@ _SAFETY_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.OperationsFlushed: lambda e: EventDescription(
         "operations", f"{format_count(e.events, 'event')} of {e.workload}", "noise"
     ),
-    ev.RepairStarted: lambda _: EventDescription("repair", "restarting members to restore their addresses", "main"),
     ev.FinalReadStarted: lambda _: EventDescription("workload", "reading the final state", "main"),
     ev.WorkloadFinished: lambda e: EventDescription(
         "workload", f"{e.workload} has stopped, {'after' if e.final_read else 'without'} a final read", "detail"

@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import UNSET, structs
 
-from meshkit_chaos.environments.protocol import Environment, HasSidecars, RestoresAddresses
+from meshkit_chaos.environments.protocol import Environment, HasSidecars
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
@@ -173,20 +173,6 @@ async def restore_sidecars(environment: Environment, before: dict[str, MemberSta
         with contextlib.suppress(EnvironmentProblem):
             for member in sorted(find_changed_members(before, await environment.observe(), among=before)):
                 await environment.reattach_sidecars(member)
-
-
-async def has_moved_members(environment: Environment) -> bool:
-    """Return whether ``restore_addresses`` is known to have work to do."""
-    with contextlib.suppress(EnvironmentProblem):
-        return isinstance(environment, RestoresAddresses) and await environment.has_moved_members()
-    return False
-
-
-async def restore_addresses(environment: Environment) -> None:
-    """Restart the members that came back at other addresses. The verification reports any failure."""
-    if isinstance(environment, RestoresAddresses):
-        with contextlib.suppress(EnvironmentProblem):
-            await environment.restore_addresses()
 
 
 async def describe_not_ready(environment: Environment, ready: ReadyOf, names: Iterable[str]) -> dict[str, str]:

@@ -21,7 +21,6 @@ from meshkit_chaos.run.fault_rollback_verification import (
     describe_not_running,
     diff_fingerprints,
     ignore_digests,
-    restore_addresses,
     restore_sidecars,
     run_undo_calls,
 )
@@ -90,7 +89,6 @@ class MemberRestorer:
             if (window.node in self._problems and self._overlaps_older(window)) or (starts and window.outstanding):
                 await self._revert(window.node, window.members, window.undo)
         await self._start_untargeted_members()
-        await restore_addresses(self._environment)
         await restore_sidecars(self._environment, self._before)
         await self._restart_unready_members()
         await self._undo_late_effects(unconfirmed)

@@ -24,9 +24,7 @@ from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, st
 from meshkit_chaos.run.fault_executor import FaultExecutor
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
-    has_moved_members,
     ignore_digests,
-    restore_addresses,
     restore_sidecars,
     run_undo_calls,
 )
@@ -381,30 +379,17 @@ class Engine:
         while True:
             await self._await_verified_indicators(until)
             after, differences = await self._compare_with_fingerprint()
-            moved = bool(differences) and await has_moved_members(self._environment)
-            if moved or not differences or self._before is None or self._clock.monotonic_ns() >= until:
+            if not differences or self._before is None or self._clock.monotonic_ns() >= until:
                 break
             await asyncio.sleep(0.05)  # a member may serve, learn that another one leads, and restart
             await self._start_exited_members()
-        if after is not None and self._record_deaths(after, self._expected_unavailable()):
+        if after is not None and self._record_deaths(
+            after, self._expected_unavailable()
+        ):  # deaths during the wait for indicators
             after, differences = await self._compare_with_fingerprint()
-        if moved:
-            after, differences = await self._restore_addresses()
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
-
-    async def _restore_addresses(self) -> tuple[dict[str, MemberState] | None, tuple[str, ...]]:
-        """End the measurement, restart the members that lost their addresses, and compare with the fingerprint again."""
-        self._append(ev.RepairStarted())
-        await self._stop_measuring()
-        await restore_addresses(self._environment)
-        until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
-        while True:
-            after, differences = await self._compare_with_fingerprint()
-            if not differences or self._clock.monotonic_ns() >= until:
-                return after, differences
-            await asyncio.sleep(0.25)
 
     async def _start_exited_members(self) -> None:
         """Start the members that exited as the scenario allows, and restore sidecars. The verification reports any failure."""

@@ -96,7 +96,6 @@ def phase_spans(record: Record) -> tuple[PhaseSpan, ...]:
     Only the last baseline counts as one. Earlier baselines were not steady, and count as waiting for prerequisites.
     """
     entered: list[tuple[ev.Entry, PhaseName]] = [(entry, event.phase) for entry, event in record.of(ev.PhaseEntered)]
-    entered += [(entry, "teardown") for entry, _ in record.of(ev.RepairStarted)]
     baselines = [index for index, (_, phase) in enumerate(entered) if phase == "baseline"]
     for index in baselines[:-1]:
         entered[index] = (entered[index][0], "prerequisites")

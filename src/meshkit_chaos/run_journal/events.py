@@ -302,10 +302,6 @@ class RollbackFinished(Event, frozen=True, kw_only=True, tag="rollback.finished"
     left: tuple[str, ...]
 
 
-class RepairStarted(Event, frozen=True, kw_only=True, tag="repair.started"):
-    """Members are about to be restarted at their original addresses. Like a teardown, this ends the measurement."""
-
-
 class EnvironmentVerified(Event, frozen=True, kw_only=True, tag="environment.verified"):
     """The state of the members after the rollback was compared with their state before the first fault."""
 
@@ -480,7 +476,6 @@ AnyEvent = (
     | MemberDied
     | RollbackStarted
     | RollbackFinished
-    | RepairStarted
     | EnvironmentVerified
     | TeardownIntended
     | TeardownDone

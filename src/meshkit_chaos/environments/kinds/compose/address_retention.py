@@ -44,15 +44,12 @@ class AddressBook:
         self._known: dict[str, AddressesByNetwork] = {}
         with contextlib.suppress(EnvironmentProblem):
             self._known = self._records.all().get(_RECORD, {})
-        self.initial: dict[str, AddressesByNetwork] = {}
-        """The addresses at which this process first saw each container."""
         self._waiting: list[str] = []
         self._turn = asyncio.Condition()
 
     def remember(self, found: Mapping[str, Container]) -> None:
         """Record the addresses of the running containers."""
         known = self._known | {name: addresses for name, one in found.items() if (addresses := addresses_by_network(one))}
-        self.initial = known | self.initial
         if known != self._known:
             self._known = known
             with contextlib.suppress(EnvironmentProblem):  # a rollback must work on a full disk
@@ -60,9 +57,6 @@ class AddressBook:
 
     def addresses_of(self, name: str) -> tuple[str, ...]:
         return tuple(address for addresses in self._known.get(name, {}).values() for address in addresses)
-
-    def networks_of(self, name: str) -> AddressesByNetwork:
-        return self._known.get(name, {})
 
     @contextlib.asynccontextmanager
     async def in_address_order(self, name: str) -> AsyncIterator[None]:
@@ -83,13 +77,13 @@ class AddressBook:
                 self._turn.notify_all()
 
     @contextlib.asynccontextmanager
-    async def reserved_for(self, name: str, wanted: AddressesByNetwork) -> AsyncIterator[None]:
-        """Make the addresses that a container should get the lowest free ones during the block.
+    async def reserved_for(self, name: str) -> AsyncIterator[None]:
+        """Make a container's last addresses the lowest free ones during the block.
 
-        A failure never prevents the start. The container then gets other addresses.
+        A failure never prevents the start. The verification of the rollback then reports the changed address.
         """
         container, needed = await self._containers.find(name), []
-        for network, addresses in wanted.items():
+        for network, addresses in self._known.get(name, {}).items():
             settings = container.networks.get(network, {}) if container else {}
             if not (settings.get("IPAMConfig") or {}).get("IPv4Address"):
                 details = await self._containers.engine.get(f"/networks/{network}")

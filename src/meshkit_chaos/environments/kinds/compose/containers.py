@@ -165,13 +165,17 @@ class Container:
 
 
 def find_detached_sidecars(owner: Container, containers: Mapping[str, Container]) -> list[str]:
-    """Return the containers that are still in a restarted container's old network, or that died with its old processes."""
+    """Return the containers that are still in a restarted container's old network, or that exited without its namespaces."""
 
     def is_detached(sidecar: Container) -> bool:
         if sidecar.up:
             return sidecar.shared_network in owner.network_references
-        ended = [datetime.fromisoformat(one.facts["State"]["FinishedAt"]) for one in (owner, sidecar)]
-        return sidecar.facts["HostConfig"]["PidMode"] in owner.network_references and abs(ended[0] - ended[1]) < _SAME_EXIT
+        lost, ended = (datetime.fromisoformat(one.facts["State"]["FinishedAt"]) for one in (owner, sidecar))
+        shares = {sidecar.shared_network, sidecar.facts["HostConfig"]["PidMode"]}.intersection(owner.network_references)
+        # The Engine may record a crash before its cause. A job that completed just before the owner's exit stays completed.
+        return bool(shares) and ended > (
+            lost if sidecar.exit_status == 0 and not sidecar.facts["State"]["Error"] else lost - _SAME_EXIT
+        )
 
     return [name for name, one in containers.items() if owner.up and one.started_at < owner.started_at and is_detached(one)]
 

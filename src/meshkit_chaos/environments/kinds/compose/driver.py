@@ -34,7 +34,7 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     resolve_state,
 )
 from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
-from meshkit_chaos.environments.kinds.compose.member_states import describe_changing_ports
+from meshkit_chaos.environments.kinds.compose.member_states import describe_restart_risks
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
@@ -218,8 +218,8 @@ async def _review(plans: Sequence[Plan]) -> DeploymentReview:
         try:
             if compose_settings_of(description).project:
                 found = await _require_containers(engine, state)
-                ports = describe_changing_ports(found, (spec.name for spec in state.members if not spec.once), plans)
-                return DeploymentReview(warnings=[_describe_existing_data(state, found), *ports])
+                risks = describe_restart_risks(found, [spec.name for spec in state.members if not spec.once], plans)
+                return DeploymentReview(warnings=[_describe_existing_data(state, found), *risks])
             survey = await survey_project(engine, state, ComposeProject(state, dry_run=True), plans)
         except EnvironmentProblem as error:
             return DeploymentReview(problems=[error.with_hint])

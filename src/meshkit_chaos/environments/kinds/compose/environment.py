@@ -20,7 +20,6 @@ from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActio
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.http_tcp_command_checks import run_redacted_check
-from meshkit_chaos.environments.kinds.compose.address_repair import AddressRepair
 from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
 from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher
@@ -38,11 +37,11 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     saved_engine_variables,
 )
 from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
-from meshkit_chaos.environments.kinds.compose.member_starts import MemberStarter, Origin
+from meshkit_chaos.environments.kinds.compose.member_starts import MemberStarter
 from meshkit_chaos.environments.kinds.compose.member_states import (
     build_member_state,
-    describe_changing_ports,
     describe_member,
+    describe_restart_risks,
     describe_settings,
     describe_unlisted_services,
 )
@@ -51,7 +50,6 @@ from meshkit_chaos.environments.kinds.compose.project_command_runner import Comp
 from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
 from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
-from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.kinds.driver import require_supported_faults
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
@@ -147,11 +145,8 @@ class ComposeEnvironment:
             addresses=self._addresses,
             links=self._links,
             incidents=self._incidents,
-            origins=UndoRecords(folder / "origins", Origin),
             persistent=plan is None,
         )
-        servers = [name for name, spec in self._specs.items() if spec.is_mesh_member or spec.dependency]
-        self._address_repair = AddressRepair(self._starter, folder, servers=servers)
         helpers = HelperContainers(containers, image, PROCESS_SIGNALS)
         self._processes = {name: ContainerProcessTable(name, containers, helpers, self._lifecycle) for name in self._specs}
         self._workload_access: ClientAccess | None = None
@@ -194,12 +189,11 @@ class ComposeEnvironment:
         """Raise CannotRun if a container of this persistent environment is missing, or the plan's faults are impossible."""
         await asyncio.to_thread(require_supported_faults, plan)
         try:
-            self._address_repair.reset()
             await self._routes.location()
             for name in self._specs:
                 await self._hooks.service_of(await self.containers.require(name))
             if self._settings.project:
-                self._warnings = list(describe_changing_ports(await self.containers.all(), self._specs, [plan]))
+                self._warnings = list(describe_restart_risks(await self.containers.all(), self._specs, [plan]))
                 sys.stderr.writelines(f"warning: {line}\n" for line in self._warnings)
             await prepare_helper_image(self.containers.engine, self._settings.helper_image, plan, persistent=True)
         except EnvironmentProblem as error:
@@ -268,12 +262,6 @@ class ComposeEnvironment:
 
     async def reattach_sidecars(self, member: str) -> bool:
         return await self._starter.reattach_sidecars(member)
-
-    async def has_moved_members(self) -> bool:
-        return bool(await self._address_repair.find_moved())
-
-    async def restore_addresses(self) -> None:
-        await _gather_fail_fast(map(self._wait_until_ready, self._specs.keys() & await self._address_repair.repair()))
 
     def started_after(self, member: str) -> int | None:
         return self._starter.started_after.get(member)

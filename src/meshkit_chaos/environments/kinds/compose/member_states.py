@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.address_retention import addresses_by_network
@@ -90,16 +90,29 @@ def describe_settings(
     return settings if container.up else {}
 
 
-def describe_changing_ports(
-    containers: Mapping[str, Container], members: Iterable[str], plans: Iterable[Plan]
+def describe_restart_risks(
+    containers: Mapping[str, Container], members: Collection[str], plans: Iterable[Plan]
 ) -> Iterator[str]:
-    """Yield a warning if members that a plan may restart have host ports which Docker chooses at every start."""
+    """Yield warnings about the host ports and addresses that members may lose when a plan restarts them."""
 
     def has_changing_port(name: str) -> bool:
         ports = (containers[name].facts["HostConfig"]["PortBindings"] or {}).values()
         return any(len(parse_port_range(one["HostPort"])) != 1 for bindings in ports for one in bindings or ())
 
-    if (names := list(filter(has_changing_port, members))) and any(uses_action(plan, "start") for plan in plans):
+    def may_take_an_address(name: str) -> bool:
+        one = containers[name]
+        restarts = one.exit_status is None and one.facts["HostConfig"]["RestartPolicy"]["Name"] not in {"", "no"}
+        dynamic = {key for key, network in one.networks.items() if not (network.get("IPAMConfig") or {}).get("IPv4Address")}
+        return restarts and any(dynamic & containers[member].networks.keys() for member in members if member != name)
+
+    if not any(uses_action(plan, "start") for plan in plans):
+        return
+    if names := list(filter(may_take_an_address, containers)):
+        yield (
+            f"if Docker restarts {' or '.join(names)} while a member is down, that member can lose its IP address, and the run "
+            "ends dirty; to prevent that, give each service an `ipv4_address`, or test a copy with `compose.files`"
+        )
+    if names := list(filter(has_changing_port, members)):
         yield (
             f"Docker gives {', '.join(names)} new host ports at every start, so your clients may lose a restarted member; "
             "to prevent that, publish a fixed port for each"
