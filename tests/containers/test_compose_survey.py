@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import os
+import stat
 from pathlib import Path
 
 import pytest
 
 from meshkit_chaos.environments.command_allowlist import CommandUse
 from meshkit_chaos.environments.kinds.compose.host_port_references import find_used_host_ports
-from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import find_command_conflicts, find_saved_addresses
+from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
+    describe_outside_references,
+    find_command_conflicts,
+    find_saved_addresses,
+)
 from meshkit_chaos.environments.kinds.compose.shared_data import find_shared_places
 
 GATEWAY = {"extra_hosts": ["outside=host-gateway"]}
@@ -60,6 +65,31 @@ def test_copied_data_must_not_hold_the_teams_addresses(tmp_path: Path, file: str
     pool = {"Subnet": "192.0.2.0/24", "Gateway": "192.0.2.1"}
     network = {"Name": "shop_default", "Labels": {"com.docker.compose.project": "shop"}, "IPAM": {"Config": [pool]}}
     assert bool(list(find_saved_addresses({}, [str(tmp_path / "data")], [network]))) == rejected
+
+
+@pytest.mark.parametrize("kind", [stat.S_IFSOCK, stat.S_IFIFO, stat.S_IFREG], ids=["socket", "pipe", "file"])
+@pytest.mark.parametrize("source", ["run/db/.s.PGSQL.5432", "run/db", "run", "volume"])
+def test_a_socket_in_a_read_only_mount_is_shared(tmp_path: Path, kind: int, source: str) -> None:
+    """It is private once another service writes to its directory, because both services then see the copy."""
+    (tmp_path / "run/db").mkdir(parents=True)
+    os.mknod(tmp_path / "run/db/.s.PGSQL.5432", kind | 0o600)
+    mount = {"type": "volume", "source": source} if source == "volume" else {"type": "bind", "source": str(tmp_path / source)}
+    services = {"client": {"volumes": [mount | {"read_only": True}]}}
+    model = {"services": services, "volumes": {"volume": {"name": "sockets", "external": True}}}
+
+    def is_shared() -> bool:
+        places = find_shared_places(model, shared=(), volume_paths={"sockets": str(tmp_path / "run")})
+        return any(place.why_not_copied for place in places)
+
+    assert is_shared() == (kind != stat.S_IFREG)
+    services["server"] = {"volumes": [mount if source == "volume" else mount | {"source": str(tmp_path / "run/db")}]}
+    assert not is_shared()
+
+
+@pytest.mark.parametrize(("key", "value", "warnings"), [("pid", "host", 1), ("ipc", "host", 1), ("ipc", "service:b", 0)])
+def test_a_namespace_of_the_host_gets_a_warning(key: str, value: str, warnings: int) -> None:
+    """The service could signal the host's processes, or write to their shared memory."""
+    assert len(list(describe_outside_references({"services": {"a": {key: value}}}))) == warnings
 
 
 def test_only_ordinary_data_of_moderate_size_is_copied(tmp_path: Path) -> None:

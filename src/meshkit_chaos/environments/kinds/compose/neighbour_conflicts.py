@@ -187,3 +187,5 @@ def describe_outside_references(model: ComposeModel) -> Iterator[str]:
             for value in [values] if isinstance(values, str) else values:
                 if value.startswith("container:"):
                     yield f"{name} may change a container outside the project, through `{key}: {value}`"
+                elif value == "host" and key in {"pid", "ipc"}:
+                    yield f"{name} may change programs outside the project, through `{key}: host`"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import os
 import stat
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -14,6 +16,7 @@ from meshkit_chaos.environments.kinds.compose.containers import Container
 
 MAX_COPY_BYTES: Final = 2**30
 MAX_COPY_FILES: Final = 50_000
+_MAX_SEARCHED_FILES: Final = 10_000
 _SYSTEM_TREES: Final = ("/proc", "/sys", "/dev", "/run", "/var/run", "/var/lib/docker", "/lib/modules", "/usr/lib/modules")
 _SYSTEM_FOLDERS: Final = frozenset({"/", "/etc", "/home", "/root", "/tmp", "/usr", "/var", "/var/lib", "/var/log"})  # noqa: S108  # only compared
 
@@ -71,11 +74,14 @@ def find_shared_places(model: ComposeModel, *, shared: Collection[str], volume_p
     ``shared`` holds the sources that the user does not want copied. ``volume_paths`` locates the external volumes' files.
     """
     writers: dict[str, list[str]] = {}
+    readers: dict[str, list[str]] = {}
     for name, service in model["services"].items():
         for mount in service.get("volumes") or ():
             source = outside_source(model, mount)
             if source and (not mount.get("read_only") or source.endswith(".sock")):  # a read-only socket still takes requests
                 writers.setdefault(source, []).append(name)
+            elif source:
+                readers.setdefault(source, []).append(name)
     places: list[SharedPlace] = []
     for source, services in sorted(writers.items()):
         if any(contains(one, source) for one in shared):
@@ -85,7 +91,27 @@ def find_shared_places(model: ComposeModel, *, shared: Collection[str], volume_p
         else:
             reason = _why_not_copyable(source) if source.startswith("/") else _why_too_large(volume_paths.get(source, ""))
         places.append(SharedPlace(source=source, services=tuple(dict.fromkeys(services)), why_not_copied=reason))
+    covered = [volume_paths.get(place.source, place.source) for place in places]
+    for source, services in sorted(readers.items()):
+        if found := _find_socket(volume_paths.get(source, source), skip=covered):
+            reason = f"it is read-only, but the socket or pipe {Path(found).name} still takes requests"
+            places.append(SharedPlace(source=source, services=tuple(dict.fromkeys(services)), why_not_copied=reason))
     return [*places, *_find_other_storage(model)]
+
+
+def _find_socket(root: str, *, skip: Collection[str]) -> str:
+    """Return a socket or named pipe among the topmost files of a path, outside the paths in ``skip``, or ""."""
+    pending = [root] if root.startswith("/") else []
+    for path in itertools.islice(pending, _MAX_SEARCHED_FILES):  # the list grows during iteration
+        if any(contains(one, path) for one in (*skip, "/proc", "/sys")):
+            continue
+        with contextlib.suppress(OSError):
+            mode = os.lstat(path).st_mode
+            if stat.S_ISSOCK(mode) or stat.S_ISFIFO(mode):
+                return path
+            if stat.S_ISDIR(mode) and len(pending) < _MAX_SEARCHED_FILES:
+                pending += sorted(map(str, Path(path).iterdir()))
+    return ""
 
 
 def _find_other_storage(model: ComposeModel) -> Iterator[SharedPlace]:
