@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.containers import ONE_OFF_LABEL, PROJECT_LABEL, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.logs import fetch_engine_time
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.run_journal.events import ProblemNoted
@@ -94,7 +94,7 @@ class IncidentWatcher:
                 incidents.signalled = name in self._expected
                 self._expected.discard(name)
                 incidents.exit_codes += [] if incidents.signalled else [attributes.get("exitCode", "unknown")]
-            case _:
+            case "start" if attributes.get(ONE_OFF_LABEL) != "True":  # `compose run` starts a new container
                 incidents.restarts += not incidents.signalled
                 incidents.signalled = False
         self._since = "{}.{:09}".format(*divmod(event["timeNano"] + 1, 10**9))

@@ -20,7 +20,7 @@ from meshkit_chaos.slo import Duration
 PROJECT_LABEL: Final = "com.docker.compose.project"
 SERVICE_LABEL: Final = "com.docker.compose.service"
 _NUMBER_LABEL: Final = "com.docker.compose.container-number"
-_ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
+ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
 _SAME_EXIT: Final = timedelta(seconds=5)
 HOST_PORTS_LABEL: Final = "meshkit-chaos.host-ports"
 """The TCP ports that the Compose file publishes for a container, as a JSON object from host port to container port."""
@@ -203,7 +203,7 @@ class ProjectContainers:
         """
         entries = await self.engine.list_by_label("containers", f"{PROJECT_LABEL}={self.project}")
         entries = sorted(
-            (one for one in entries if one["Labels"].get(_ONE_OFF_LABEL) == "False"), key=lambda one: one["Created"]
+            (one for one in entries if one["Labels"].get(ONE_OFF_LABEL) == "False"), key=lambda one: one["Created"]
         )
         services = {to_member_name(one["Labels"][SERVICE_LABEL]) for one in entries}
         found: dict[str, Container] = {}
