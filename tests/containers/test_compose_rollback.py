@@ -114,6 +114,26 @@ def test_a_host_port_that_changes_is_announced(corner: Sandbox, ports: str, code
         assert (run.ended(within=180), "new host ports" in run.said()) == (code, warns), run.said()
 
 
+@pytest.mark.parametrize(
+    ("own_limit", "quota"), [("cpus: 0.5", "50000"), ("cpu_shares: 512", "-1"), ("cpu_quota: 70000", "70000")]
+)
+def test_a_cpu_limit_is_lifted_although_it_starves_the_health_check(
+    corner: Sandbox, engine: PrivateEngine, own_limit: str, quota: str
+) -> None:
+    """Thirty busy processes share the quota with the health check, whose start blocks every update of the container."""
+    check = "healthcheck: {test: [CMD, busybox, 'true'], interval: 1s}"
+    group = "cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us /sys/fs/cgroup/cpu.max 2>/dev/null | sed 's/max/-1/; s/ .*//'"
+    busy = shell_service("for n in $(seq 30); do while sleep 0.1; do :; done & done", check, own_limit)
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {busy}}}"):
+        before = engine.things()
+        write_scenario(corner.folder, "{fault: cpu-pressure, target: {names: [a]}, with: {share: 1%}, hold: 4s}", RECOVERS)
+        run = corner.run("trial")
+        assert run.ended(within=180) in {0, 2}, run.said()
+        assert run.record().first(ev.RevertFailed) is None, run.said()
+        assert "could not be observed" not in run.said()
+        assert (engine.shell("staging-a-1", group).strip(), engine.things()) == (quota, before)
+
+
 def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:
     """That holds in any order of starts, in several networks, and if a lower address is free. A taken address is reported."""
     both = "networks: [default, six]"

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from msgspec import structs
 from synthetic_run import CONVERGE, ERRORS, MS, ONE_LEADER, S, SyntheticRun, leader_killed, with_events, without_events
 
+from meshkit_chaos.faults import Lift, MemberState, Reading, Start, Unshape
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Verdict
@@ -258,6 +259,33 @@ def test_a_dirty_environment_is_never_a_pass() -> None:
         verdict = judge(dirty)
         assert verdict.environment == "dirty"
         assert verdict.verdict == "inconclusive"
+
+
+@pytest.mark.parametrize(
+    ("undo", "left", "verdict"),
+    [
+        (
+            Lift(member="m1", condition="limit-cpu", layer="leader-dies"),
+            {"conditions": {"leader-dies": Reading(lever="limit-cpu")}},
+            "inconclusive",
+        ),
+        (Lift(member="m1", condition="named-lever", layer="leader-dies"), None, "inconclusive"),
+        (Unshape(member="m1", layer="leader-dies"), {"layers": ("leader-dies (in part)",)}, "inconclusive"),
+        (Lift(member="m1", condition="limit-memory", layer="leader-dies"), {}, "fail"),
+        (Start("m1"), None, "fail"),
+    ],
+)
+def test_a_fault_that_was_not_lifted_is_not_blamed_on_the_system(undo, left, verdict) -> None:
+    """A member that stays broken without the fault still fails. ``left`` is its final state, if that was observed."""
+    record = SyntheticRun(series={"is_leader": leader_killed(99 * S)}).record()
+    entry, intent = record.first(ev.FaultIntended)
+    events = [(entry.t, structs.replace(intent, undo=(undo,))), (8 * S, ev.RevertFailed(node="leader-dies", reason="timeout"))]
+    if left is not None:
+        events.append((14 * S, ev.FingerprintTaken(when="after", members={"m1": MemberState(up=True, paused=False, **left)})))
+    for kind in (ev.FaultIntended, ev.RevertDone, ev.FingerprintTaken):
+        record = without_events(record, kind)
+    judged = judge(with_events(record, *events))
+    assert (get_finding(judged, "verify-one-leader").verdict, get_finding(judged, "converges").verdict) == (verdict, "fail")
 
 
 def test_a_crash_with_a_fault_in_force_is_dirty_until_torn_down() -> None:

@@ -12,6 +12,7 @@ from typing import assert_never
 
 from msgspec import structs
 
+from meshkit_chaos.faults import Lift, Unshape
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.handover_false_outages import excuse_handovers
 from meshkit_chaos.judge.host_overload_exemption import excuse_shortages
@@ -24,7 +25,7 @@ from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
 from meshkit_chaos.judge.workload_objectives import judge_consistent
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
+from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record, fault_windows, phase_spans
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 from meshkit_chaos.text_formatting import format_duration
@@ -63,9 +64,9 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
         return result
     if delayed := find_late_revert(record):
         reason = f"a stalled runner reverted {delayed} late, so the system had less time than planned before the next injection"
-    elif delayed_period := find_delayed_period(record):
+    elif delayed_period := find_delayed_period(record) or (result.verdict == "fail" and _find_unlifted_fault(record)):
         if result.verdict == "fail" and evaluate(replace(record, excused=(*record.excused, delayed_period))).verdict == "fail":
-            return result  # it had failed before the stall
+            return result  # it had failed before that period
         reason = f"{delayed_period.reason}, so the run did not follow its plan"
     else:
         return result
@@ -120,6 +121,8 @@ def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
         verdict, sentence = "inconclusive", f"it is not known whether {name} was good after the rollback: {last.reason}"
     elif last.state == "bad" and (frozen := _find_member_left_paused(record)):
         verdict, sentence = "inconclusive", f"it is not known whether {name} recovers: the rollback left {frozen} paused"
+    elif last.state == "bad" and (unlifted := _find_unlifted_fault(record)):
+        verdict, sentence = "inconclusive", f"it is not known whether {name} recovers: {unlifted.reason}"
     elif last.state == "bad":
         verdict, sentence = (
             "fail",
@@ -145,6 +148,31 @@ def _find_member_left_paused(record: Record) -> str:
     states = last[1].members if last is not None and last[1].when == "after" else {}
     targets = (member for window in fault_windows(record) if window.outstanding for member in window.members)
     return next((member for member in targets if member in states and states[member].paused), "")
+
+
+def _find_unlifted_fault(record: Record) -> ExcusedPeriod | None:
+    """Return the time from the first failed revert that left a limit, network rule or custom action in force, or None.
+
+    A revert can also fail because a member or process does not start again, which is the system's own failure.
+    """
+    final = next((event.members for _, event in record.of(ev.FingerprintTaken) if event.when == "after"), None)
+    active = {name for state in (final or {}).values() for name in (*state.layers, *state.conditions)}
+    periods = []
+    for window in fault_windows(record):
+        lifts = any(
+            isinstance(call, Unshape) or (isinstance(call, Lift) and call.condition != "hit-process") for call in window.undo
+        )
+        remains = final is None or any(name.split()[0].rstrip(":") == window.node for name in active)
+        if lifts and remains and (failed := _failed_revert_start(record, window.node)) is not None:
+            reason = f"{window.node} was still active after its revert had failed"
+            periods.append(ExcusedPeriod(start=failed, end=record.entries[-1].t, reason=reason))
+    return min(periods, key=lambda period: period.start, default=None)
+
+
+def _failed_revert_start(record: Record, node: str) -> int | None:
+    """Return when the first revert of a fault began, if one failed. The watchdog may have succeeded later."""
+    failed = any(event.node == node for _, event in record.of(ev.RevertFailed))
+    return next((entry.t for entry, event in record.of(ev.RevertIntended) if failed and event.node == node), None)
 
 
 def _rollback_end(record: Record) -> tuple[int | None, tuple[int, ...]]:

@@ -21,6 +21,7 @@ PROJECT_LABEL: Final = "com.docker.compose.project"
 SERVICE_LABEL: Final = "com.docker.compose.service"
 _NUMBER_LABEL: Final = "com.docker.compose.container-number"
 ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
+_LOCKED_AFTER_S: Final = 0.5
 _SAME_EXIT: Final = timedelta(seconds=5)
 HOST_PORTS_LABEL: Final = "meshkit-chaos.host-ports"
 """The TCP ports that the Compose file publishes for a container, as a JSON object from host port to container port."""
@@ -194,6 +195,8 @@ class ProjectContainers:
         """Each container as it was last listed while it ran, unless another container has taken its address."""
         self.engine, self.project, self.members = engine, project, members
         self._ids: dict[str, str] = {}
+        self.throttled: dict[str, Container] = {}
+        """The last known state of each container under a fault's CPU limit, by id."""
 
     async def listed(self) -> dict[str, Container]:
         """Return all the Compose project's containers by name, with only the details of ``docker ps``.
@@ -256,7 +259,15 @@ class ProjectContainers:
         return container
 
     async def find_by_id(self, container: str) -> Container | None:
-        facts = await self.engine.get(f"/containers/{container}/json")
+        """Inspect a container. A throttled one can stay locked for minutes, and its last known state is then returned."""
+        known = self.throttled.get(container)
+        try:
+            async with asyncio.timeout(_LOCKED_AFTER_S if known is not None and known.up else None):
+                facts = await self.engine.get(f"/containers/{container}/json")
+        except TimeoutError:
+            return known
+        if facts is not None and container in self.throttled:
+            self.throttled[container] = Container(facts)
         return Container(facts) if facts is not None else None
 
     def _name_from_labels(self, labels: Mapping[str, str], services: Collection[str]) -> str:

@@ -84,6 +84,11 @@ class LimitedResource(Protocol):
         ...
 
 
+def cpu_quota_us(config: HostConfig, limit: float) -> int:
+    """Return a container's CPU time per period for a limit in cores, or -1 for no limit."""
+    return round(limit * int(config["CpuPeriod"] or _DEFAULT_PERIOD_US)) or -1
+
+
 class _Cpu:
     """A container's CPU limit, in cores. Docker accepts a limit only in the form that the container already uses."""
 
@@ -104,7 +109,7 @@ class _Cpu:
         """Return the Docker ``HostConfig`` fields that set a CPU limit, in the form of the original settings ``before``."""
         if before["NanoCpus"]:
             return {"NanoCpus": round(limit * 1e9)}
-        return {"CpuQuota": round(limit * (before["CpuPeriod"] or _DEFAULT_PERIOD_US)) or -1}
+        return {"CpuQuota": cpu_quota_us(before, limit)}
 
     def measure(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[Figure, float]:
         """Return the CPU limit, and the CPU usage, duration and throttled periods between two samples."""

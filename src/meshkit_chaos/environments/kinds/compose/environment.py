@@ -150,7 +150,7 @@ class ComposeEnvironment:
         helpers = HelperContainers(containers, image, PROCESS_SIGNALS)
         self._processes = {name: ContainerProcessTable(name, containers, helpers, self._lifecycle) for name in self._specs}
         self._workload_access: ClientAccess | None = None
-        self._limits = ContainerLimits(containers, folder)
+        self._limits = ContainerLimits(containers, folder, image)
         self._actions = MemberActions(folder, description, dict, self, process_table=self._processes.__getitem__)
 
     def capabilities(self) -> Capabilities:

@@ -69,15 +69,19 @@ def print_progress(line: str) -> None:
 async def prepare_helper_image(engine: DockerEngine, image: str, plan: Plan, *, persistent: bool) -> None:
     """Get the helper image if the plan signals single processes. Raises EnvironmentProblem.
 
-    In a ``persistent`` environment, restarted members may need the image to get their addresses back, but can run without it.
+    CPU limits, and restarts in a ``persistent`` environment, may need the image for their revert, but can run without it.
     """
+    risks = {
+        "restarted members may get other addresses": persistent and uses_action(plan, "start"),
+        "a CPU limit may be lifted late": uses_action(plan, "limit-cpu"),
+    }
     if uses_action(plan, "hit-process"):
         await ensure_helper_image(engine, image)
-    elif persistent and uses_action(plan, "start"):
+    elif risk := " and ".join(text for text, applies in risks.items() if applies):
         try:
             await ensure_helper_image(engine, image)
         except EnvironmentProblem as error:
-            sys.stderr.write(f"warning: restarted members may get other addresses, because {error.with_hint}\n")
+            sys.stderr.write(f"warning: {risk}, because {error.with_hint}\n")
 
 
 async def ensure_helper_image(engine: DockerEngine, image: str) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
-from meshkit_chaos.environments.kinds.compose.engine_client import strip_frame_headers
+from meshkit_chaos.environments.kinds.compose.engine_client import GONE, strip_frame_headers
 from meshkit_chaos.errors import EnvironmentProblem
 
 HELPER_LABEL: Final = "meshkit-chaos.helper-of"
@@ -31,11 +31,12 @@ class HelperCommandFailed(EnvironmentProblem):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HelperJob:
-    """One kind of helper container: the prefix of its names, its shell script and its capabilities."""
+    """One kind of helper container: the prefix of its names, its shell script, its capabilities and its mounts."""
 
     prefix: str
     script: str
     capabilities: tuple[str, ...] = ()
+    binds: tuple[str, ...] = ()
 
 
 def _read_script(name: str) -> str:
@@ -47,6 +48,9 @@ NETWORK_RULES: Final = HelperJob(
 )
 PROCESS_SIGNALS: Final = HelperJob(
     prefix="meshkit-chaos-signals-", script=_read_script("process_helper.sh"), capabilities=("KILL",)
+)
+CPU_QUOTA: Final = HelperJob(
+    prefix="meshkit-chaos-quota-", script=_read_script("cpu_quota_helper.sh"), binds=("/sys/fs/cgroup:/cgroup",)
 )
 ADDRESS_PLACEHOLDER: Final = HelperJob(prefix="meshkit-chaos-placeholder-", script="sleep 60")
 
@@ -78,6 +82,7 @@ class HelperContainers:
             "HostConfig": {
                 "NetworkMode": network,
                 "PidMode": pid,
+                "Binds": self._job.binds,
                 "CapDrop": ["ALL"],
                 "CapAdd": self._job.capabilities,
                 "SecurityOpt": ["no-new-privileges"],
@@ -92,6 +97,15 @@ class HelperContainers:
             await self._engine.remove_container(name)
             await self._engine.request("POST", "/containers/create", body=body, name=name)
         await self._engine.request("POST", f"/containers/{name}/start")
+
+    async def run_once(self, *arguments: str) -> None:
+        """Run the job's script in a new helper container, and wait until that is gone."""
+        name = self._job.prefix + uuid.uuid4().hex[:16]
+        try:
+            await self.start(name, *arguments)
+            await self._engine.request("POST", f"/containers/{name}/wait", allow=GONE)
+        finally:
+            await self._engine.remove_container(name)
 
     async def run(self, name: str, line: str) -> str:
         """Run a shell command line in a helper container, and return its output.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.address_retention import addresses_by_network
@@ -91,7 +91,7 @@ def describe_settings(
 
 
 def describe_restart_risks(
-    containers: Mapping[str, Container], members: Collection[str], plans: Iterable[Plan]
+    containers: Mapping[str, Container], members: Collection[str], plans: Collection[Plan]
 ) -> Iterator[str]:
     """Yield warnings about the host ports and addresses that members may lose when a plan restarts them."""
 
@@ -107,7 +107,8 @@ def describe_restart_risks(
 
     if not any(uses_action(plan, "start") for plan in plans):
         return
-    if names := list(filter(may_take_an_address, containers)):
+    stops = any(uses_action(plan, "kill") or uses_action(plan, "stop") for plan in plans)
+    if stops and (names := list(filter(may_take_an_address, containers))):
         yield (
             f"if Docker restarts {' or '.join(names)} while a member is down, that member can lose its IP address, and the run "
             "ends dirty; to prevent that, give each service an `ipv4_address`, or test a copy with `compose.files`"

@@ -14,7 +14,13 @@ from msgspec import Struct
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
-from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import LIMIT_SETTINGS, RESOURCES, ResourceUsage
+from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import (
+    LIMIT_SETTINGS,
+    RESOURCES,
+    ResourceUsage,
+    cpu_quota_us,
+)
+from meshkit_chaos.environments.kinds.compose.helper_containers import CPU_QUOTA, HelperContainers
 from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import layer_key
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.errors import EnvironmentProblem
@@ -22,6 +28,8 @@ from meshkit_chaos.faults import Condition, ConditionName, Reading, condition_na
 from meshkit_chaos.faults.measurement_names import Figure
 
 _MEASURE_INTERVAL_S: Final = 0.25
+_NO_STATISTICS: Final = "Docker sent too few statistics; lengthen the hold, raise `share` or disable the health check"
+_BLOCKED_UPDATE_S: Final = 1.0
 
 
 class _LimitLayer(Struct, frozen=True, kw_only=True):
@@ -40,7 +48,8 @@ class ContainerLimits:
     Every method raises EnvironmentProblem. A limit is part of a container's settings, so it survives a restart.
     """
 
-    def __init__(self, containers: ProjectContainers, folder: Path) -> None:
+    def __init__(self, containers: ProjectContainers, folder: Path, image: str) -> None:
+        self._quota_helpers = HelperContainers(containers, image, CPU_QUOTA)
         self._containers, self._engine = containers, containers.engine
         self._undo_records = UndoRecords(folder / "limits", _LimitLayer)
         self._meters: dict[str, asyncio.Task[None]] = {}
@@ -59,7 +68,11 @@ class ContainerLimits:
         self._undo_records.write(
             layer_key(member, layer), _LimitLayer(member=member, name=layer, lever=lever, limit=limit, before=before)
         )
-        await self._apply_strictest(member, lever)
+        changed = await self._apply_strictest(member, lever)
+        if lever == "limit-cpu":
+            self._containers.throttled[container.id] = Container(
+                {**container.facts, "HostConfig": container.facts["HostConfig"] | changed}
+            )
         self._usage.pop((member, lever), None)
         if usage is not None:
             self._usage[member, lever] = (usage, usage)
@@ -87,7 +100,8 @@ class ContainerLimits:
             limit = resource.limit(container.facts["HostConfig"])
             layers = [layer.name for layer in self._layers(member) if layer.lever == lever]
             figures = resource.measure(limit, first, last) | {Figure.PROCESSES_OUTSIDE: float(not limit)}
-            readings |= dict.fromkeys(layers, Reading.of(lever, figures))
+            unmeasured = _NO_STATISTICS if lever == "limit-cpu" and first.at == last.at else ""
+            readings |= dict.fromkeys(layers, Reading.of(lever, figures, unmeasured=unmeasured))
             if limit and not layers:
                 readings[f"{lever} {limit:.12g}"] = Reading(lever=lever)
         return readings
@@ -106,16 +120,32 @@ class ContainerLimits:
         """Return the undo records of the CPU and memory limits that faults have put on a member."""
         return [layer for layer in self._undo_records.all().values() if layer.member == member]
 
-    async def _apply_strictest(self, member: str, lever: ConditionName, *, without: str = "") -> None:
+    async def _apply_strictest(self, member: str, lever: ConditionName, *, without: str = "") -> dict[str, int]:
         """Set a container's CPU or memory limit to the strictest of its original limit and those of the active faults.
 
         ``lever`` is ``limit-cpu`` or ``limit-memory``. ``without`` is the id of a fault to ignore, because it is being removed.
+        Returns the new settings.
         """
         layers, resource = [layer for layer in self._layers(member) if layer.lever == lever], RESOURCES[lever]
-        if layers and (container := await self._containers.find(member)) is not None:
-            limits = [resource.limit(layers[0].before), *(layer.limit for layer in layers if layer.name != without)]
-            body = resource.build_update(layers[0].before, min(filter(None, limits), default=0))
-            await self._engine.request("POST", f"{container.path}/update", body=body)
+        if not layers or (container := (await self._containers.listed()).get(member)) is None:
+            return {}
+        before = layers[0].before
+        limits = [resource.limit(before), *(layer.limit for layer in layers if layer.name != without)]
+        limit = min(filter(None, limits), default=0)
+        body = resource.build_update(before, limit)
+        update = asyncio.create_task(self._engine.request("POST", f"{container.path}/update", body=body))
+        try:
+            await asyncio.wait([update], timeout=_BLOCKED_UPDATE_S)
+            if without and lever == "limit-cpu" and not update.done():
+                # The Engine locks a container while its health check starts, which can take minutes under this very limit.
+                with contextlib.suppress(EnvironmentProblem):
+                    await self._quota_helpers.run_once(container.id, str(cpu_quota_us(before, limit)))
+            await update
+        finally:
+            update.cancel()
+        if lever == "limit-cpu" and len(limits) == 1:
+            self._containers.throttled.pop(container.id, None)
+        return body
 
     async def _fetch_usage(self, container: Container) -> ResourceUsage:
         stats = await self._engine.get(f"{container.path}/stats", stream=0, **{"one-shot": 1})
