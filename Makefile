@@ -46,7 +46,8 @@ rest: $(VENV)/.ci  ## The CPU-bound part of `ci`, at a lower priority.
 	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) nice -n 5 $(PYTEST) $(BY_FILE) -m "not lab and $(CHOSEN)"
 
 punctual: $(VENV)/.ci  ## The few tests that need an idle machine.
-	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n 2 --dist worksteal -m "punctual and $(CHOSEN)"
+	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n 2 --dist worksteal -m "punctual and $(CHOSEN)" \
+		$$(grep -rl --include='test_*.py' mark.punctual tests)
 
 check: $(VENV)/.dev  ## Formatting, lint, types, import contract.
 	$(BIN)/ruff format --check .

@@ -11,24 +11,26 @@ import pytest
 TESTS = Path(__file__).parent
 
 SAMPLES: dict[str, int | tuple[str, ...]] = {
-    "api/test_api_rollback.py::test_an_environment_lasts_exactly_as_long_as_its_block": 2,
     "bisect/test_bisect_pipelines.py::test_failed_night_gets_one_bisect_comment_on_its_ticket": 0,
     "bisect/test_bisect_pipelines.py::test_regressing_pull_request_fails_and_gets_a_comment": 0,
     "bisect/test_bisect_real_systems.py::test_repeatedly_killed_search_still_finishes": 0,
     "bisect/test_bisect_search.py::test_answers_given_with_95_percent_are_right_that_often": 1,
     "campaign/test_simulated_shard_leaders.py::test_each_shard_has_a_leader_of_its_own": 3,
+    "ci/test_ci_trusted_jobs.py::test_head_in_the_workflow_input_is_the_pipelines_commit": 1,
+    "ci/test_project_summary.py::test_a_lost_job_is_no_previous_pass": 1,
     "cli/test_cli_new.py::test_generated_tests_define_custom_metrics": 1,
     "cli/test_cli_new.py::test_tests_are_generated_for_every_kind_of_scenario": 2,
     "conformance/test_conformance_network.py::test_network_faults_pass_conformance_checks_on_real_links": 9,
-    "consistency/test_workloads_on_real_systems.py::test_a_program_that_misbehaves_is_restarted": 3,
-    "consistency/test_workloads_on_real_systems.py::test_a_second_answer_of_a_program_makes_the_history_inconclusive": 1,
-    "consistency/test_workloads_on_real_systems.py::test_only_serializable_reads_of_etcd_are_stale": 1,
+    "conformance/test_fault_matrix.py::test_fault_combinations_on_the_simulated_mesh": 8,
+    "consistency/test_simulated_workloads.py::test_the_final_read_waits_until_members_agree": 6,
     "consistency/test_workloads_on_real_systems.py::test_redis_loss_equals_an_independent_count": (
         "primary-cut-off--network-0",
     ),
     "consistency/test_workloads_on_real_systems.py::test_stand_in_fails_only_with_a_bug": ("repeated-token-0", "late-writes-0"),
     "containers/test_compose_crashes.py::test_deployed_project_is_removed_after_any_kill": 2,
-    "containers/test_compose_services.py::test_a_failed_deployment_names_its_cause": 2,
+    "containers/test_compose_ground_truth.py::test_examples_get_the_right_verdict": 2,
+    "containers/test_compose_partitions.py::test_a_proxy_is_cut_off_or_named": 2,
+    "containers/test_init_from_stacks.py::test_etcd_elects_another_leader": 0,
     "dashboard/changes/test_dashboard_change_points.py::test_false_alarm_rate_per_page_is_at_most_one_percent": 1,
     "dashboard/server/test_dashboard_schemathesis.py::test_generated_requests_do_not_break_the_api": 0,
     "dashboard/test_dashboard_browser.py::test_every_page_renders_cleanly_in_a_browser": 6,
@@ -39,62 +41,86 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "gate/test_gate_advice.py::test_each_cluster_that_ran_a_weaker_scenario_gets_a_command": 3,
     "gate/test_gate_error_rates.py::test_documented_tables_match_the_simulation": 0,
     "gate/test_gate_intermittent_failures.py::test_documented_tables_match_the_simulation": 0,
+    "gate/test_gate_model_based.py::test_combinations_of_policy_options_have_no_dead_end": 0,
+    "gate/test_gate_model_based.py::test_matching_by_digest_agrees_with_its_oracle_and_has_no_dead_end": 1,
     "gate/test_gate_moved_files.py::test_the_advice_uses_the_scenarios_own_environment": 7,
-    "gate/test_gate_raised_limits.py::test_a_faster_run_does_not_hide_a_time_over_the_real_limit": 5,
+    "gate/test_gate_moves_and_relabels.py::test_a_failure_stays_required_after_its_label_is_renamed": 3,
+    "gate/test_gate_raised_limits.py::test_a_faster_run_does_not_hide_a_time_over_the_real_limit": 1,
+    "gate/test_gate_recorded_paths.py::test_a_smaller_environment_blocks_under_any_path": 2,
+    "gate/test_gate_reevaluated_runs.py::test_a_lucky_run_does_not_clear_what_a_weaker_run_measured": 1,
+    "gate/test_gate_reevaluated_runs.py::test_renaming_an_objective_does_not_reset_its_renewals": 1,
+    "gate/test_gate_release_branches.py::test_an_incomplete_clone_closes_the_gate_until_it_is_fetched": 2,
+    "gate/test_gate_release_branches.py::test_hotfix_must_meet_the_limits_of_its_release_branch": 2,
+    "gate/test_gate_required_runs.py::test_one_suggested_run_is_enough": 2,
+    "gate/test_gate_requirements_from_git.py::test_a_scenario_that_never_ran_is_required": 1,
     "gate/test_gate_run_settings.py::test_a_branch_cannot_pass_by_naming_an_easier_environment_file": 5,
     "gate/test_gate_run_settings.py::test_a_renamed_file_cannot_supply_later_settings": 5,
     "gate/test_gate_weaker_runs.py::test_only_commits_between_failure_and_build_show_a_fix": 2,
+    "gate/test_gate_weaker_runs.py::test_only_full_runs_at_new_offsets_show_a_fix": 1,
     "gate/test_injection_window_rates.py::test_documented_tables_match_the_simulation": 0,
     "ground_truth/test_truth_examples.py::test_an_outage_after_the_last_undo_is_watched_to_its_end": 5,
     "ground_truth/test_truth_examples.py::test_each_time_belongs_to_one_injection": 23,
+    "history/test_history_partial_pull.py::test_old_results_that_close_the_gate_are_pulled": 1,
     "history/test_history_projects.py::test_a_fork_that_joined_a_project_can_leave_it": 5,
-    "judge/test_range_gaps.py::test_gap_gives_unknown_or_the_true_state": 20,
-    "kubernetes/test_kubernetes_end_to_end.py::test_the_etcd_pack_runs_with_the_printed_roles": 1,
-    "lab/test_lab_crashes.py::test_killed_runner_leaves_nothing_behind": 3,
+    "history/test_history_projects.py::test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_names": 1,
+    "judge/test_range_gaps.py::test_gap_gives_unknown_or_the_true_state": 5,
+    "lab/test_lab_crashes.py::test_killed_runner_leaves_nothing_behind": 2,
     "lab/test_lab_demo.py::test_demo_runs_twice_in_a_row": 0,
     "lab/test_lab_demo.py::test_two_demos_run_concurrently": 0,
-    "lab/test_lab_dependencies.py::test_store_is_restored_when_the_runner_is_killed": 2,
-    "lab/test_lab_examples.py::test_scenario_gets_the_verdict_in_its_readme": 3,
-    "lab/test_lab_faults.py::test_network_faults_take_effect_on_real_etcd": 1,
-    "lab/test_lab_meshkit.py::test_enabled_bug_is_detected": (
-        "leader-stopped-drain-ignored",
-        "node-joins-slow-join",
-    ),
-    "lab/test_lab_meshkit.py::test_stand_in_without_bugs_passes_every_scenario": (
-        "leader-frozen",
-        "upgrade",
-        "mesh-split",
-    ),
+    "lab/test_lab_examples.py::test_without_pre_vote_healing_changes_the_leader": 0,
+    "lab/test_lab_meshkit.py::test_enabled_bug_is_detected": ("leader-stopped-drain-ignored", "node-joins-slow-join"),
+    "lab/test_lab_meshkit.py::test_stand_in_without_bugs_passes_every_scenario": ("leader-frozen", "upgrade", "mesh-split"),
     "lab/test_lab_meshkit_nightly.py::test_failure_blocks_releases_until_it_is_fixed": 0,
-    "lab/test_lab_network.py::test_killed_runner_leaves_no_network_behind": 2,
     "lab/test_lab_packs.py::test_unedited_pack_gets_its_documented_verdicts": ("etcd", "meshkit", "nats", "redis-sentinel"),
     "lab/test_lab_persistent_environment.py::test_runs_are_rejected_until_recover_if_both_are_dead": ("leader-killed-long",),
-    "lab/test_lab_persistent_environment.py::test_watchdog_reverts_fault_when_runner_is_killed": 1,
     "lab/test_lab_shrink.py::test_shrink_reduces_the_scenario_to_the_leader_kill": 0,
-    "lab/test_lab_storm.py::test_disrupted_run_leaves_nothing_and_never_falsely_passes": 4,
-    "lab/test_lab_storm_faults.py::test_no_fault_leaves_anything_after_a_disruption": 2,
-    "lab/test_lab_troubled_nights.py::test_mesh_recovers_after_a_troubled_night": 1,
-    "lab/test_lab_unready_restart.py::test_a_member_that_crashes_at_once_misses_its_limit": 1,
+    "lab/test_lab_storm.py::test_disrupted_run_leaves_nothing_and_never_falsely_passes": 2,
+    "lab/test_lab_troubled_nights.py::test_mesh_recovers_after_a_troubled_night": 0,
+    "lab/test_lab_unready_restart.py::test_a_member_that_is_not_ready_in_time_misses_its_limit": 3,
+    "lab/test_lab_watchdog.py::test_earliest_pending_deadline_applies": 8,
     "measure/test_prometheus_convergence.py::test_three_sources_agree_and_the_faster_one_is_narrower": 0,
     "measure/test_prometheus_ground_truth.py::test_every_reported_interval_contains_the_true_value": 2,
     "measure/test_prometheus_shared.py::test_measured_interval_contains_the_true_outage": 1,
     "native/test_native_corpus.py::test_embedded_interpreter_is_its_own_class": 0,
+    "notify/test_notify_cluster_outage.py::test_outages_lose_and_duplicate_nothing": 0,
     "notify/test_outbox_killed_sender.py::test_chat_delivery_guarantees_hold_when_senders_are_killed": 1,
     "notify/test_outbox_killed_sender.py::test_one_ticket_for_each_cause_whenever_the_sender_dies": 0,
+    "notify/test_outbox_properties.py::test_no_message_is_lost_or_duplicated": 1,
     "notify/test_outbox_under_load.py::test_many_pipelines_notify_once_per_cause_in_postgresql": 0,
-    "notify/test_ticket_network_faults.py::test_network_faults_lose_and_duplicate_nothing_for_many_seeds": 1,
+    "notify/test_success_responses.py::test_every_request_of_a_tracker_is_checked": 2,
+    "notify/test_ticket_network_faults.py::test_network_faults_lose_and_duplicate_nothing_for_many_seeds": 0,
     "packs/test_packs.py::test_pack_scenario_tests_pass": 1,
     "pipelines/test_azure_pipelines.py::test_override_opens_gate_only_if_another_person_approved": 0,
     "pipelines/test_azure_pipelines.py::test_rerun_publishes_again_but_failure_still_blocks": 0,
     "pipelines/test_gated_release.py::test_earlier_workflows_keep_working_and_their_results_survive_an_upgrade": 1,
-    "pipelines/test_gated_release.py::test_green_night_red_night_blocked_release_override_and_release": ("git", "postgresql"),
+    "pipelines/test_gated_release.py::test_green_night_red_night_blocked_release_override_and_release": ("git",),
     "pipelines/test_github_workflows.py::test_a_nightly_builds_its_native_binaries_and_runs_exactly_those": 0,
+    "pipelines/test_gitlab_pipelines.py::test_each_job_recovers_with_its_own_installation_and_removes_it": 1,
+    "pipelines/test_gitlab_pipelines.py::test_each_shard_is_stored_by_its_own_job": 0,
+    "pipelines/test_jenkins_example.py::test_the_install_script_installs_the_pinned_versions": 0,
     "pipelines/test_nightly_notifications.py::test_missing_night_is_notified_once_after_failed_delivery": 0,
-    "plugins/test_plugins.py::test_a_bug_in_a_channel_fails_the_command_and_leaves_no_message_claimed": 3,
-    "simulation/test_estimator_ground_truth.py::test_interval_contains_the_truth_for_many_seeds": 3,
-    "simulation/test_simulated_runs.py::test_every_invariant_holds_for_many_seeds": 3,
+    "pipelines/test_pipeline_check_repository.py::test_caller_must_grant_the_permissions_of_the_workflow": 1,
+    "pipelines/test_pipeline_check_repository.py::test_following_a_hint_gives_a_clean_check": 10,
+    "pipelines/test_pipeline_check_repository.py::test_requirement_must_select_enough_scenarios": 4,
+    "pipelines/test_pipeline_check_repository.py::test_unsupported_edit_is_named": 4,
+    "pipelines/test_pipelines_cluster_matrix.py::test_nightly_run_of_two_clusters_on_azure": 0,
+    "plugins/test_plugins.py::test_a_bug_in_a_channel_fails_the_command_and_leaves_no_message_claimed": 1,
+    "plugins/test_plugins.py::test_a_bug_in_a_plugin_fault_is_named_and_leaves_nothing": 3,
+    "plugins/test_plugins.py::test_a_secret_that_a_channel_reads_as_documented_is_not_stored": 1,
+    "simulation/test_estimator_ground_truth.py::test_interval_contains_the_truth_for_many_seeds": 1,
+    "simulation/test_simulated_runs.py::test_every_invariant_holds_for_many_seeds": 0,
 }
 """For each test, the number of evenly spaced cases that CI runs, or their ids."""
+
+ONE_CASE = (
+    "api/test_api_rollback.py",
+    "ci/test_gate_",
+    "consistency/test_workloads_on_real_systems.py",
+    "containers/",
+    "kubernetes/test_kubernetes_end_to_end.py",
+    "lab/",
+)
+"""Path prefixes of the most expensive suites. CI runs one case of each of their slow tests that ``SAMPLES`` does not list."""
 
 TIMED = (
     "calibration/test_calibrate_attached.py",
@@ -145,8 +171,14 @@ def mark(items: Sequence[pytest.Item]) -> None:
         cases[f"{path}::{getattr(item, 'originalname', item.name)}"].append(item)
         if path.startswith((*TIMED, "lab/")) or item.get_closest_marker("lab"):
             item.add_marker(pytest.mark.timed)
-    for name in SAMPLES.keys() & cases.keys():
-        for item in _cases_outside_sample(cases[name], SAMPLES[name]):
+    for name, all_cases in cases.items():
+        if name in SAMPLES:
+            omitted = list(_cases_outside_sample(all_cases, SAMPLES[name]))
+        elif name.startswith(ONE_CASE):
+            omitted = [one for one in all_cases if one.get_closest_marker("slow") and not one.get_closest_marker("nightly")][1:]
+        else:
+            continue
+        for item in omitted:
             item.add_marker(pytest.mark.nightly)
     for item in items:
         if item.get_closest_marker("nightly"):
