@@ -134,6 +134,27 @@ def test_a_cpu_limit_is_lifted_although_it_starves_the_health_check(
         assert (engine.shell("staging-a-1", group).strip(), engine.things()) == (quota, before)
 
 
+@pytest.mark.parametrize(
+    ("fault", "script", "code"), [("pause", "true", 0), ("kill", "true", 0), ("stop", "mkdir /once || touch /sick", 3)]
+)
+def test_the_run_waits_for_a_rare_health_check(
+    corner: Sandbox, engine: PrivateEngine, fault: str, script: str, code: int
+) -> None:
+    """The objective is decided long before Docker's next check."""
+    check = "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 15s, retries: 1}"
+
+    def is_healthy() -> bool:
+        return engine.inspect("staging-a-1")["State"]["Health"]["Status"] == "healthy"
+
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {shell_service(script, check)}}}"):
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 3s}}", RECOVERS.replace("20s", "5s"))
+        wait_for(is_healthy, within=60, what="the first check passes")
+        run = corner.run("trial")
+        assert (run.ended(within=180), is_healthy()) == (code, code == 0), run.said()
+        wait_for(lambda: not corner.alive(), within=180, what="the watchdog exits")
+        assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
+
+
 def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:
     """That holds in any order of starts, in several networks, and if a lower address is free. A taken address is reported."""
     both = "networks: [default, six]"

@@ -278,8 +278,8 @@ def test_a_dirty_environment_is_never_a_pass() -> None:
 def test_a_fault_that_was_not_lifted_is_not_blamed_on_the_system(undo, left, verdict) -> None:
     """A member that stays broken without the fault still fails. ``left`` is its final state, if that was observed."""
     record = SyntheticRun(series={"is_leader": leader_killed(99 * S)}).record()
-    entry, intent = record.first(ev.FaultIntended)
-    events = [(entry.t, structs.replace(intent, undo=(undo,))), (8 * S, ev.RevertFailed(node="leader-dies", reason="timeout"))]
+    _, intent = record.first(ev.FaultIntended)
+    events = [(3 * S, structs.replace(intent, undo=(undo,))), (8 * S, ev.RevertFailed(node="leader-dies", reason="timeout"))]
     if left is not None:
         events.append((14 * S, ev.FingerprintTaken(when="after", members={"m1": MemberState(up=True, paused=False, **left)})))
     for kind in (ev.FaultIntended, ev.RevertDone, ev.FingerprintTaken):

@@ -253,6 +253,15 @@ class HasSidecars(Protocol):
 
 
 @runtime_checkable
+class HasHealthChecks(Protocol):
+    """An environment with its own periodic health checks, whose status is outdated after a pause or a restart."""
+
+    async def wait_for_health_checks(self) -> None:
+        """Wait a limited time until the members that were healthy before the run have been checked again. Never raises."""
+        ...
+
+
+@runtime_checkable
 class LocatesMembers(Protocol):
     """An environment whose members' host names do not work on this machine."""
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
-from meshkit_chaos.environments.protocol import Environment, ReportsIncidents
+from meshkit_chaos.environments.protocol import Environment, HasHealthChecks, ReportsIncidents
 from meshkit_chaos.errors import ChaosError, JournalUnwritable
 from meshkit_chaos.faults import CATALOGUE, MemberState, Start
 from meshkit_chaos.indicators import JournalFacts
@@ -376,6 +376,10 @@ class Engine:
             watched = stay_outage_waits(self._plan) | revert_outage_waits(self._plan, live.last_good(), live.revert_times())
             await self._steady_state.wait_for_outages_to_end(watched, until=until)
         await self._check_members()
+        if isinstance(self._environment, HasHealthChecks) and not self._state.abort and not self._state.deploys:
+            await self._await_verified_indicators(until)
+            if self._clock.monotonic_ns() < until:  # otherwise, the wait would give late indicators more time
+                await self._environment.wait_for_health_checks()
         while True:
             await self._await_verified_indicators(until)
             after, differences = await self._compare_with_fingerprint()

@@ -31,6 +31,7 @@ from meshkit_chaos.environments.kinds.compose.docker_installation_discovery impo
 from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.fault_requirements import affects_everyone, prepare_helper_image, uses_action
+from meshkit_chaos.environments.kinds.compose.health_status import find_unchecked, wait_until_checked
 from meshkit_chaos.environments.kinds.compose.helper_containers import PROCESS_SIGNALS, HelperContainers
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     open_containers,
@@ -123,6 +124,8 @@ class ComposeEnvironment:
         )
         self._specs = {spec.name: spec for spec in state.members if not spec.once}
         self._server = ""
+        self._were_healthy: list[str] = []
+        self._unchecked: list[str] = []
 
         self.containers = containers = open_containers(DockerEngine(saved_engine_variables(state)), state)
         self.location = f"Compose project {containers.project}"
@@ -192,8 +195,10 @@ class ComposeEnvironment:
             await self._routes.location()
             for name in self._specs:
                 await self._hooks.service_of(await self.containers.require(name))
+            found = await self.containers.all()
+            self._were_healthy = [name for name, one in found.items() if one.health == "healthy"]
             if self._settings.project:
-                self._warnings = list(describe_restart_risks(await self.containers.all(), self._specs, [plan]))
+                self._warnings = list(describe_restart_risks(found, self._specs, [plan]))
                 sys.stderr.writelines(f"warning: {line}\n" for line in self._warnings)
             await prepare_helper_image(self.containers.engine, self._settings.helper_image, plan, persistent=True)
         except EnvironmentProblem as error:
@@ -263,6 +268,9 @@ class ComposeEnvironment:
     async def reattach_sidecars(self, member: str) -> bool:
         return await self._starter.reattach_sidecars(member)
 
+    async def wait_for_health_checks(self) -> None:
+        await wait_until_checked(self.containers, self._were_healthy, self._settings.within)
+
     def started_after(self, member: str) -> int | None:
         return self._starter.started_after.get(member)
 
@@ -320,6 +328,7 @@ class ComposeEnvironment:
         listed = await (await self._build_membership_client()).membership() if self._description.membership is not None else {}
         found, states = await self.containers.all(), {}
         self._addresses.remember(found)
+        self._unchecked = find_unchecked(found, self._were_healthy)
         for name, spec in self._specs.items():
             counts = links.get(name, {})
             limits = self._limits.seen(name, found[name]) if name in found else {}
@@ -426,7 +435,9 @@ class ComposeEnvironment:
                 f"{', '.join(names)} could still reach both sides; if members talk through a service, use `links: everyone`"
             )
             notes += [ProblemNoted(where=f"partition {partition}", message=message)] if names else []
-        self._warnings, self._links.relays = [], {}
+        for name in self._unchecked:
+            self._incidents.note(name, "is not marked as healthy until Docker's next health check passes")
+        self._warnings, self._unchecked, self._links.relays = [], [], {}
         return [*self._incidents.take(), *notes]
 
     def allow(self, commands: Allowlist) -> None:
