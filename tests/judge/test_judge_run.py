@@ -277,15 +277,20 @@ def test_a_dirty_environment_is_never_a_pass() -> None:
 )
 def test_a_fault_that_was_not_lifted_is_not_blamed_on_the_system(undo, left, verdict) -> None:
     """A member that stays broken without the fault still fails. ``left`` is its final state, if that was observed."""
-    record = SyntheticRun(series={"is_leader": leader_killed(99 * S)}).record()
+    early = structs.replace(CONVERGE, id="before-the-revert", within=Duration(2 * S))
+    record = SyntheticRun(objectives=(CONVERGE, early), series={"is_leader": leader_killed(99 * S)}).record()
     _, intent = record.first(ev.FaultIntended)
     events = [(3 * S, structs.replace(intent, undo=(undo,))), (8 * S, ev.RevertFailed(node="leader-dies", reason="timeout"))]
     if left is not None:
         events.append((14 * S, ev.FingerprintTaken(when="after", members={"m1": MemberState(up=True, paused=False, **left)})))
-    for kind in (ev.FaultIntended, ev.RevertDone, ev.FingerprintTaken):
-        record = without_events(record, kind)
-    judged = judge(with_events(record, *events))
-    assert (get_finding(judged, "verify-one-leader").verdict, get_finding(judged, "converges").verdict) == (verdict, "fail")
+    record = without_events(record, ev.FaultIntended, ev.RevertDone)
+    record = replace(record, entries=tuple(one for one in record.entries if one.event != ev.PhaseEntered(phase="verify")))
+    judged = judge(with_events(record, *events, (9 * S, ev.PhaseEntered(phase="verify"))))
+    assert [get_finding(judged, name).verdict for name in ("verify-one-leader", "converges", early.id)] == [
+        verdict,
+        verdict,
+        "fail",
+    ]
 
 
 def test_a_crash_with_a_fault_in_force_is_dirty_until_torn_down() -> None:

@@ -70,7 +70,7 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
         reason = f"{delayed_period.reason}, so the run did not follow its plan"
     else:
         return result
-    hint = "run it again on a less busy machine"
+    hint = "fix the failed revert, and run it again" if _find_unlifted_fault(record) else "run it again on a less busy machine"
     return structs.replace(result, verdict="inconclusive", sentence=f"{result.sentence}; but {reason}", hint=hint)
 
 

@@ -175,7 +175,8 @@ class ContainerLifecycle:
             return CheckResult(False, "it keeps being restarted")
         if check is not None:
             return await self._run_check(name, check, timeout_for_check(check))
-        return CheckResult(container.health == "healthy", f"its health check reports {container.health}")
+        advice = "; if its `interval` is long, add a `ready` check to the environment" if container.health == "starting" else ""
+        return CheckResult(container.health == "healthy", f"its health check reports {container.health}{advice}")
 
 
 def _stop_signal(container: Container) -> str:

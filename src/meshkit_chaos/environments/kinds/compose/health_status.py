@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Collection, Mapping
-from typing import Final
+from typing import Any, Final
 
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.fault_requirements import print_progress
@@ -13,6 +13,8 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
 _POLL_INTERVAL_S: Final = 0.5
+_MIN_TIMEOUT_S: Final = 120
+"""With Docker's defaults, a container becomes unhealthy after three checks, 30 s apart."""
 
 
 def find_unchecked(containers: Mapping[str, Container], names: Collection[str]) -> list[str]:
@@ -28,9 +30,23 @@ def find_unchecked(containers: Mapping[str, Container], names: Collection[str]) 
 async def wait_until_checked(containers: ProjectContainers, names: Collection[str], within: Duration) -> None:
     """Wait until Docker has determined the health of the named containers, or until the time is up."""
     with contextlib.suppress(TimeoutError, EnvironmentProblem):
-        async with asyncio.timeout(within.seconds):
-            if unchecked := find_unchecked(await containers.all(), names):
-                print_progress(f"waiting for Docker's next health check of {', '.join(unchecked)}")
-            while unchecked:
+        async with asyncio.timeout(max(within.seconds, _MIN_TIMEOUT_S)):
+            first = {name: _health(one) for name, one in (await containers.all()).items() if name in names}
+            if pending := [name for name, health in first.items() if _is_undecided(health, health)]:
+                print_progress(f"waiting for Docker's next health check of {', '.join(pending)}")
+            while pending:
                 await asyncio.sleep(_POLL_INTERVAL_S)
-                unchecked = find_unchecked(await containers.all(), unchecked)
+                found = await containers.all()
+                pending = [name for name in pending if name in found and _is_undecided(_health(found[name]), first[name])]
+
+
+def _health(container: Container) -> Mapping[str, Any]:
+    """Return the health details of a container that Docker is checking, or else an empty mapping."""
+    return (container.facts["State"].get("Health") or {}) if container.up and not container.paused else {}
+
+
+def _is_undecided(health: Mapping[str, Any], first: Mapping[str, Any]) -> bool:
+    """Return whether further checks may change a status. Failures up to the ``first`` status may be due to the fault."""
+    if health.get("Status") == "unhealthy":
+        return bool(health["FailingStreak"] == first["FailingStreak"])
+    return health.get("Status") == "starting" or bool(health.get("FailingStreak"))
