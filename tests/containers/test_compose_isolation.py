@@ -67,7 +67,7 @@ def test_every_fault_leaves_the_teams_stack_untouched(corner: Sandbox, engine: P
     def snapshot() -> list:
         facts = [engine.inspect(name) | {"Mounts": None, "ExecIDs": None} for name in (*names, "team-net")]
         data = engine.shell(names[0], "cat /data/log /kept/log /bound/log /settings; ls /etc")
-        return [facts, data, engine.things(), engine.docker("images", "--quiet")]
+        return [facts, data, engine.things(), sorted(engine.docker("images", "--quiet").split())]
 
     with running_project(folder, STACK_MESH, STACK):
         steps = [*(f"{fault}, hold: 1s" for fault in FAULTS), *MOMENTARY_FAULTS]

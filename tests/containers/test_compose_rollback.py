@@ -20,7 +20,7 @@ from small_compose_project import (
 )
 from test_compose_crashes import kill_together, run_recover, wait_for_event
 
-from meshkit_chaos.faults import Kill, Start, Stop
+from meshkit_chaos.faults import CpuLimit, Impose, Kill, Lift, MemoryLimit, Start, Stop, condition_name
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Duration
 
@@ -153,6 +153,55 @@ def test_the_run_waits_for_a_rare_health_check(
         assert (run.ended(within=180), is_healthy()) == (code, code == 0), run.said()
         wait_for(lambda: not corner.alive(), within=180, what="the watchdog exits")
         assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
+
+
+def test_every_form_of_limit_is_restored_in_the_kernel(tmp_path: Path, engine: PrivateEngine) -> None:
+    """Each fault is injected twice, because the first revert may store the same limit in another form."""
+    limits = {
+        "a": "mem_limit: 200m, memswap_limit: -1, cpu_period: 50000, cpu_quota: 40000",
+        "b": "mem_limit: 200m, memswap_limit: 200m, cpus: 0.75",
+        "c": "deploy: {resources: {limits: {memory: 100m, cpus: '1.5'}, reservations: {memory: 8m}}}",
+        "d": "mem_limit: 64m, memswap_limit: 1g, cpu_period: 200000, cpu_quota: -1",
+    }
+    compose = "services:\n" + "".join(f"  {name}: {shell_service('true', keys)}\n" for name, keys in limits.items())
+    read = "cd /sys/fs/cgroup; cat memory.*max cpu.max memory/*.limit_in_bytes cpu/cpu.cfs_* 2>/dev/null"
+    read += " | sed -E 's/^[0-9]{19}$/max/'"  # 1 EiB stands for no limit
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh_of("[a, b, c, d]"), compose) as mesh:
+            for name in limits:
+                before = engine.shell(container := engine.container(name), read)
+                for limit in (MemoryLimit(growth=0, more=2**25), CpuLimit(share=0.5)) * 2:
+                    await mesh.pull(Impose(member=name, condition=limit, layer="trial", lasting=Duration.parse("10m")))
+                    assert engine.shell(container, read) != before
+                    await mesh.pull(Lift(member=name, condition=condition_name(limit), layer="trial"))
+                    assert engine.shell(container, read) == before, (name, limit)
+
+    asyncio.run(work())
+
+
+def test_shared_memory_is_reattached_and_a_foreign_sidecar_is_named(tmp_path: Path, engine: PrivateEngine) -> None:
+    """A container outside the project is not restarted."""
+    reader = shell_service("true", "ipc: 'service:a'")
+
+    async def work() -> None:
+        async with deployed(
+            tmp_path, mesh_of("[a]"), f"services: {{a: {shell_service('true', 'ipc: shareable')}, reader: {reader}}}"
+        ) as mesh:
+            member = engine.container("a")
+            engine.docker(
+                "run", "--detach", "--name=debug", f"--network=container:{member}", "local/busybox", "busybox", "sleep", "999"
+            )
+            try:
+                for call in (Kill("a"), Start("a")):
+                    await mesh.pull(call)
+            finally:
+                engine.docker("rm", "--force", "debug")
+            engine.shell(member, "echo new >/dev/shm/file")
+            assert engine.shell(engine.container("reader"), "cat /dev/shm/file").strip() == "new"
+            assert any("with debug" in incident.message for incident in mesh.take_incidents())
+
+    asyncio.run(work())
 
 
 def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:

@@ -167,7 +167,7 @@ def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: Privat
         assert "service looping: it exited once with code 7 and was restarted once" in report
         assert "service greedy: it ran out of memory" in report
         assert "service finished: it exited once with code 0" in report
-        assert "service a:" not in report
+        assert not re.search("service a: it (exited|was restarted)", report)
 
 
 @pytest.mark.nightly

@@ -153,6 +153,12 @@ class Container:
         borrows = self.facts["HostConfig"].get("VolumesFrom")
         return frozenset(name for name in self.volumes if re.fullmatch("[0-9a-f]{64}", name) and not borrows)
 
+    def shares_a_namespace_of(self, owner: Container) -> bool:
+        """Return whether this container is set up to join another one's network, processes or shared memory."""
+        return any(
+            self.facts["HostConfig"].get(key) in owner.network_references for key in ("NetworkMode", "PidMode", "IpcMode")
+        )
+
     def configuration_digest(self, *, without: Collection[str]) -> str:
         """Return a hash of the container's command, user, mount points and environment variables.
 
@@ -166,19 +172,17 @@ class Container:
 
 
 def find_detached_sidecars(owner: Container, containers: Mapping[str, Container]) -> list[str]:
-    """Return the containers that are still in a restarted container's old network, or that exited without its namespaces."""
+    """Return the containers that are still in a restarted container's old namespaces, or that exited without them."""
 
     def is_detached(sidecar: Container) -> bool:
         if sidecar.up:
-            return sidecar.shared_network in owner.network_references
+            return True
         lost, ended = (datetime.fromisoformat(one.facts["State"]["FinishedAt"]) for one in (owner, sidecar))
-        shares = {sidecar.shared_network, sidecar.facts["HostConfig"]["PidMode"]}.intersection(owner.network_references)
         # The Engine may record a crash before its cause. A job that completed just before the owner's exit stays completed.
-        return bool(shares) and ended > (
-            lost if sidecar.exit_status == 0 and not sidecar.facts["State"]["Error"] else lost - _SAME_EXIT
-        )
+        return ended > (lost if sidecar.exit_status == 0 and not sidecar.facts["State"]["Error"] else lost - _SAME_EXIT)
 
-    return [name for name, one in containers.items() if owner.up and one.started_at < owner.started_at and is_detached(one)]
+    sidecars = {name: one for name, one in containers.items() if one.shares_a_namespace_of(owner)}
+    return [name for name, one in sidecars.items() if owner.up and one.started_at < owner.started_at and is_detached(one)]
 
 
 class ProjectContainers:

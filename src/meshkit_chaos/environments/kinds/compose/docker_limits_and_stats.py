@@ -148,5 +148,10 @@ class _Memory:
         return {Figure.BYTES_LIMIT: limit, Figure.LIMIT_HITS: float(last.reclaims - first.reclaims or full)}
 
 
+def split_update(body: dict[str, int]) -> list[dict[str, int]]:
+    """Return the updates that lead to these settings. Docker stores unlimited swap (-1), but does not apply it."""
+    return [body | {"MemorySwap": _UNLIMITED_MEMORY}, body] if body.get("MemorySwap") == -1 else [body]
+
+
 RESOURCES: Final[dict[ConditionName, LimitedResource]] = {"limit-cpu": _Cpu(), "limit-memory": _Memory()}
 LIMIT_SETTINGS: Final = tuple(name for resource in RESOURCES.values() for name in resource.settings)

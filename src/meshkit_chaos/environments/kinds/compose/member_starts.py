@@ -11,7 +11,8 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher
 from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle
-from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
 from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
 from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
 
@@ -53,10 +54,21 @@ class MemberStarter:
         await self.hooks.after_start(name)
         if was_down and await self.reattach_sidecars(name):
             self.running_since[name] = SystemClock().monotonic_ns()  # the member may serve only through its sidecar
+        if was_down and self.persistent:
+            await self._note_foreign_sidecars(name)
         if was_down and earlier and (new := set((await self.containers.require(name)).addresses) - set(earlier)):
             self.incidents.note(
                 name, f"came back at the new address {', '.join(sorted(new))}{await self._name_takers(name, earlier)}"
             )
+
+    async def _note_foreign_sidecars(self, member: str) -> None:
+        """Report the containers in a member's old network that are no services of the project, and so are not restarted."""
+        owner, services = await self.containers.require(member), {one.id for one in (await self.containers.listed()).values()}
+        for one in map(Container.from_listing, await self.containers.engine.get("/containers/json")):
+            if one.shares_a_namespace_of(owner) and one.id not in services and HELPER_LABEL not in one.labels:
+                self.incidents.note(
+                    member, f"no longer shares its network with {one.facts['Names'][0].lstrip('/')}; restart that container"
+                )
 
     async def _name_takers(self, member: str, addresses: tuple[str, ...]) -> str:
         listed = await self.containers.listed()

@@ -12,7 +12,7 @@ from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_r
 from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.plan import Plan
+from meshkit_chaos.plan import InjectNode, Plan
 from meshkit_chaos.run_journal.events import MemberUp
 
 _UPDATABLE_SETTINGS: Final = ("BlkioWeight", "CpuShares", "CpusetCpus", "CpusetMems", "MemoryReservation", "PidsLimit")
@@ -84,8 +84,7 @@ def describe_settings(
         )
         settings |= {} if failing else {f"the health check of {name}": "passing"}
     for sidecar in containers.keys() - find_detached_sidecars(container, containers):
-        modes = {containers[sidecar].shared_network, containers[sidecar].facts["HostConfig"]["PidMode"]}
-        if modes.intersection(container.network_references):
+        if containers[sidecar].shares_a_namespace_of(container):
             settings[f"the sidecar {sidecar}"] = f"attached to {name}"
     return settings if container.up else {}
 
@@ -105,9 +104,10 @@ def describe_restart_risks(
         dynamic = {key for key, network in one.networks.items() if not (network.get("IPAMConfig") or {}).get("IPv4Address")}
         return restarts and any(dynamic & containers[member].networks.keys() for member in members if member != name)
 
-    if not any(uses_action(plan, "start") for plan in plans):
+    exits = any(node.step.may_exit for plan in plans for node in plan.nodes if isinstance(node, InjectNode))
+    if not exits and not any(uses_action(plan, "start") for plan in plans):
         return
-    stops = any(uses_action(plan, "kill") or uses_action(plan, "stop") for plan in plans)
+    stops = exits or any(uses_action(plan, "kill") or uses_action(plan, "stop") for plan in plans)
     if stops and (names := list(filter(may_take_an_address, containers))):
         yield (
             f"if Docker restarts {' or '.join(names)} while a member is down, that member can lose its IP address, and the run "

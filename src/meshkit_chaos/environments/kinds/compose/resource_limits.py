@@ -19,6 +19,7 @@ from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import (
     RESOURCES,
     ResourceUsage,
     cpu_quota_us,
+    split_update,
 )
 from meshkit_chaos.environments.kinds.compose.helper_containers import CPU_QUOTA, HelperContainers
 from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import layer_key
@@ -133,7 +134,7 @@ class ContainerLimits:
         limits = [resource.limit(before), *(layer.limit for layer in layers if layer.name != without)]
         limit = min(filter(None, limits), default=0)
         body = resource.build_update(before, limit)
-        update = asyncio.create_task(self._engine.request("POST", f"{container.path}/update", body=body))
+        update = asyncio.create_task(self._update(container, body))
         try:
             await asyncio.wait([update], timeout=_BLOCKED_UPDATE_S)
             if without and lever == "limit-cpu" and not update.done():
@@ -146,6 +147,10 @@ class ContainerLimits:
         if lever == "limit-cpu" and len(limits) == 1:
             self._containers.throttled.pop(container.id, None)
         return body
+
+    async def _update(self, container: Container, settings: dict[str, int]) -> None:
+        for body in split_update(settings):
+            await self._engine.request("POST", f"{container.path}/update", body=body)
 
     async def _fetch_usage(self, container: Container) -> ResourceUsage:
         stats = await self._engine.get(f"{container.path}/stats", stream=0, **{"one-shot": 1})
