@@ -9,16 +9,20 @@ import pytest
 from lab_runs import Sandbox, wait_for
 from private_docker_engine import PrivateEngine, run_checked
 from small_compose_project import (
+    STAGING,
     deployed,
     mesh_of,
+    running_project,
     send_datagrams,
     shape_link,
     shell_service,
     write_project,
     write_scenario,
 )
+from test_compose_crashes import wait_for_event
 
 from meshkit_chaos.faults import Kill, LinkPolicy, Start, Unshape
+from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Ratio
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
@@ -132,3 +136,23 @@ def test_a_member_may_fence_itself(corner: Sandbox, restart: str, may_exit: str,
     run = corner.run("trial")
     assert run.ended(within=180) == code, run.said()
     assert "service a: it exited once with code 9" in run.said()
+
+
+@pytest.mark.parametrize("command", ["run --rm -T job", "start job", ""], ids=["one-off", "stopped job", "earlier one-off"])
+def test_everyone_includes_one_off_containers(corner: Sandbox, engine: PrivateEngine, command: str) -> None:
+    """A container that exists at the injection is cut off. A brief one during the hold makes the run invalid."""
+    calls = "while sleep 0.3; do timeout 1 nc a 8080 </dev/null || echo blocked; done"
+    text = f"services: {{a: {shell_service('true')}, b: {shell_service('true')}, job: {shell_service('exit 0')}}}"
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), text) as compose:
+        run_checked(*compose, "run", "--detach", "--name=earlier", "job", "busybox", "sh", "-c", calls)
+        try:
+            step = "{fault: partition, target: {names: [a]}, with: {links: everyone}, hold: 15s}"
+            write_scenario(corner.folder, step, "{stay: answers, during: hold, tolerate: 5s}")
+            run = corner.run("trial")
+            wait_for_event(run, ev.FaultInjected)
+            if command:
+                run_checked(*compose, *command.split())
+            assert run.ended(within=180) == (2 if command else 0), run.said()
+            assert "ended early" in run.said() if command else "blocked" in engine.docker("logs", "earlier"), run.said()
+        finally:
+            engine.docker("rm", "--force", "earlier")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from lab_runs import Sandbox, wait_for
-from private_docker_engine import PrivateEngine
+from private_docker_engine import PrivateEngine, run_checked
 from small_compose_project import (
     MESH,
     STAGING,
@@ -202,6 +202,35 @@ def test_shared_memory_is_reattached_and_a_foreign_sidecar_is_named(tmp_path: Pa
             assert any("with debug" in incident.message for incident in mesh.take_incidents())
 
     asyncio.run(work())
+
+
+def test_a_redeployed_member_keeps_its_new_limit(corner: Sandbox, engine: PrivateEngine) -> None:
+    """The revert does not write the old container's limit to the new one."""
+    text = f"services: {{a: {shell_service('true', 'cpus: 0.5')}}}"
+    with running_project(corner.folder, mesh_of("[a]", STAGING), text) as compose:
+        write_scenario(corner.folder, "{fault: cpu-pressure, target: {names: [a]}, with: {share: 30%}, hold: 60s}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.FaultInjected)
+        kill_together(run.process.pid, run.watchdog)
+        run.ended(within=60)
+        (corner.folder / "compose.yaml").write_text(text.replace("0.5", "0.75"))
+        run_checked(*compose, "up", "--detach")
+        assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
+        assert engine.inspect("staging-a-1")["HostConfig"]["NanoCpus"] == 750_000_000
+
+
+@pytest.mark.nightly
+def test_a_dirty_project_that_was_removed_can_be_forgotten(corner: Sandbox) -> None:
+    """The hint of `recover` works, and ends the watchdog."""
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}}}"):
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 10s}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.FaultInjected)
+    assert run.ended(within=180) == 3, run.said()
+    code, printed, said = corner.command("recover", "mesh", "--accept", "--wait=2m", within=180)
+    assert (code, "env down mesh" in printed + said) == (3, True), printed + said
+    wait_for(lambda: corner.command("env", "down", "mesh")[0] == 0, within=60, what="the watchdog is between two attempts")
+    wait_for(lambda: not corner.alive(), within=90, what="the watchdog exits")
 
 
 def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import json
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -46,8 +46,8 @@ class _Incidents:
 class IncidentWatcher:
     """Watches all containers of a project. An exit that follows a fault's signal is no incident."""
 
-    def __init__(self, containers: ProjectContainers) -> None:
-        self._containers = containers
+    def __init__(self, containers: ProjectContainers, *, on_one_off: Callable[[str], None]) -> None:
+        self._containers, self._on_one_off = containers, on_one_off
         self._incidents: defaultdict[str, _Incidents] = defaultdict(_Incidents)
         self._names: dict[str, str] = {}
         self._remarks: set[tuple[str, str]] = set()
@@ -94,7 +94,9 @@ class IncidentWatcher:
                 incidents.signalled = name in self._expected
                 self._expected.discard(name)
                 incidents.exit_codes += [] if incidents.signalled else [attributes.get("exitCode", "unknown")]
-            case "start" if attributes.get(ONE_OFF_LABEL) != "True":  # `compose run` starts a new container
+            case "start" if attributes.get(ONE_OFF_LABEL) == "True":  # `compose run` starts a new container
+                self._on_one_off(name)
+            case _:
                 incidents.restarts += not incidents.signalled
                 incidents.signalled = False
         self._since = "{}.{:09}".format(*divmod(event["timeNano"] + 1, 10**9))

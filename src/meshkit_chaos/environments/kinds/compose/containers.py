@@ -244,6 +244,12 @@ class ProjectContainers:
         found = await asyncio.gather(*map(self.find_by_id, ids.values()))
         return {name: container for name, container in zip(ids, found, strict=True) if container is not None}
 
+    async def one_offs(self) -> dict[str, Container]:
+        """Return the running containers of ``compose run``, by container name."""
+        entries = await self.engine.list_by_label("containers", f"{PROJECT_LABEL}={self.project}")
+        ids = (one["Id"] for one in entries if one["Labels"].get(ONE_OFF_LABEL) == "True" and one["State"] != "exited")
+        return {one.name: one for one in await asyncio.gather(*map(self.find_by_id, ids)) if one is not None and one.up}
+
     async def find(self, name: str) -> Container | None:
         """Return the project's container with this member or service name, or None if there is none."""
         known = await self.find_by_id(self._ids[name]) if name in self._ids else None

@@ -140,7 +140,7 @@ class ComposeEnvironment:
         ports, image = {name: ports_of(spec) for name, spec in self._specs.items()}, self._settings.helper_image
         self._addresses = AddressBook(containers, folder, image)
         self._links = ContainerLinks(containers, ports, self._addresses, folder=folder, image=image)
-        self._incidents = IncidentWatcher(containers)
+        self._incidents = IncidentWatcher(containers, on_one_off=self._links.note_one_off)
         self._starter = MemberStarter(
             containers=containers,
             lifecycle=self._lifecycle,

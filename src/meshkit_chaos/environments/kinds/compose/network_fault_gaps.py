@@ -24,6 +24,8 @@ class Topology:
     endpoints: Mapping[str, LinkEndpoint]
     identities: Mapping[str, str]
     up: frozenset[str]
+    stopped: frozenset[str] = frozenset()
+    """The containers that Docker is not about to restart."""
 
     def moved_since(self, earlier: Topology) -> set[str]:
         """Return the running containers that have an address which the earlier rules do not cover."""
@@ -49,6 +51,8 @@ def find_gap(layer: LinkLayer, before: Topology, now: Topology) -> str:
         (name,) = changed.intersection(link)
         if name in moved or name not in before.endpoints:
             return f"{name} got a new address, which the fault's rules did not cover for a moment"
+        if name in before.stopped and name not in now.up and not now.endpoints[name].listed:
+            return f"{name} ran briefly during the fault, at an unknown address"
         sender, receiver = (before.endpoints[end] for end in link)
         if name == link[0]:
             covered = policy.cut or sender.starting or not combine_queue_settings(policy)

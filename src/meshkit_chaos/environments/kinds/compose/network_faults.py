@@ -148,6 +148,12 @@ class ContainerLinks:
             if layers:
                 await self._sync_rules()
 
+    def note_one_off(self, name: str) -> None:
+        """Record that ``compose run`` has started a container, which may be gone before the next observation."""
+        for layer in filter(_affects_unlisted, self._undo_records.all().values()):
+            if self._gaps.get(layer.key) == "":
+                self._gaps[layer.key] = f"{name} started during the fault, at an address that its rules did not cover"
+
     async def read_active_layers(self) -> dict[str, dict[str, PacketCounts]]:
         """Return the packet counts of the network faults that are installed in the kernel, by sending member and fault id.
 
@@ -167,7 +173,7 @@ class ContainerLinks:
             layers = self._unexpired(recorded.values())
             wanted = {name: build_desired_rules(name, layers, topology.endpoints, self._host).tables for name in found}
             for name, tables in wanted.items():  # a container's queues vanish when it exits
-                if not all(map(found[name].has, tables)) and not await self._still_runs(name, up[name]):
+                if not all(map(found[name].has, tables)) and not await self._still_runs(up[name]):
                     del found[name]
             counts: dict[str, dict[str, PacketCounts]] = defaultdict(dict)
             for layer in recorded.values():
@@ -205,7 +211,7 @@ class ContainerLinks:
             try:
                 await self._helpers.run(self._helpers.name_for(up[name]), " && ".join(lines))
             except HelperCommandFailed:  # the kernel may lack htb, or the container may have a queue of its own
-                if DISCARD_QUEUE not in desired.queues or not await self._still_runs(name, up[name]):
+                if DISCARD_QUEUE not in desired.queues or not await self._still_runs(up[name]):
                     raise
                 self._cannot_discard.add(name)
 
@@ -241,12 +247,12 @@ class ContainerLinks:
         for name, result in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
             if not isinstance(result, BaseException):
                 results[name] = result
-            elif await self._still_runs(name, up[name]):
+            elif await self._still_runs(up[name]):
                 raise result
         return results
 
-    async def _still_runs(self, name: str, container: Container) -> bool:
-        current = await self._containers.find(name)
+    async def _still_runs(self, container: Container) -> bool:
+        current = await self._containers.find_by_id(container.id)
         return current is not None and current.up and current.identity == container.identity
 
     async def _inspect(self, starting: str = "") -> tuple[dict[str, Container], Topology]:
@@ -256,22 +262,29 @@ class ContainerLinks:
         """
         found = {name: one for name, one in (await self._containers.all()).items() if not one.shared_network}
         self._addresses.remember(found)
+        if any(map(_affects_unlisted, self._undo_records.all().values())):
+            found = {name: one for name, one in (await self._containers.one_offs()).items() if not one.shared_network} | found
         self._host = self._host or tuple(sorted(await find_host_addresses(self._containers.engine)))
         up = {name: one for name, one in found.items() if one.up}
         owners = {address: name for name, one in up.items() for address in one.addresses}
+        known = {name: self._addresses.addresses_of(name) for name in sorted({*self._ports, *found})}
+        known |= {name: one.addresses for name, one in up.items() if not known[name]}
         endpoints = {
             name: LinkEndpoint(
-                addresses=tuple(one for one in self._addresses.addresses_of(name) if owners.get(one, name) == name),
+                addresses=tuple(one for one in known[name] if owners.get(one, name) == name),
                 ports=self._ports.get(name, {}),
                 published=_published_ports(found[name]) if name in found else (),
                 listed=name in self._ports,
                 starting=name == starting,
                 discards=name not in self._cannot_discard,
             )
-            for name in sorted({*self._ports, *found})
+            for name in known
         }
         return up, Topology(
-            endpoints=endpoints, identities={name: one.identity for name, one in found.items()}, up=frozenset(up)
+            endpoints=endpoints,
+            identities={name: one.identity for name, one in found.items()},
+            up=frozenset(up),
+            stopped=frozenset(name for name, one in found.items() if one.exit_status is not None),
         )
 
     def _unexpired(self, layers: Iterable[LinkLayer]) -> list[LinkLayer]:
@@ -286,6 +299,10 @@ class ContainerLinks:
 def _affected_members(layers: Iterable[LinkLayer], topology: Topology) -> set[str]:
     """Return the containers that send or receive the traffic which these network faults affect."""
     return {name for layer in layers for link in links_of(layer, topology.endpoints) for name in link}
+
+
+def _affects_unlisted(layer: LinkLayer) -> bool:
+    return UNLISTED in (layer.call.member, *layer.call.towards)
 
 
 def _is_partition(call: Shape) -> bool:

@@ -10,7 +10,7 @@ import contextlib
 from pathlib import Path
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
@@ -41,6 +41,11 @@ class _LimitLayer(Struct, frozen=True, kw_only=True):
     lever: ConditionName
     limit: float
     before: dict[str, int]
+    container: str = ""
+
+    def applies_to(self, container: Container) -> bool:
+        """Return False for a container that was redeployed from outside, whose limits are its own."""
+        return self.container in {"", container.id}
 
 
 class ContainerLimits:
@@ -65,9 +70,10 @@ class ContainerLimits:
         usage = await self._fetch_usage(container) if RESOURCES[lever].depends_on_usage else None
         limit = RESOURCES[lever].requested(condition, usage or ResourceUsage.zero())
         current = {name: container.facts["HostConfig"][name] or 0 for name in LIMIT_SETTINGS}  # null means no limit
-        before = next((recorded.before for recorded in self._layers(member)), current)
+        before = next((recorded.before for recorded in self._layers(member) if recorded.applies_to(container)), current)
         self._undo_records.write(
-            layer_key(member, layer), _LimitLayer(member=member, name=layer, lever=lever, limit=limit, before=before)
+            layer_key(member, layer),
+            _LimitLayer(member=member, name=layer, lever=lever, limit=limit, before=before, container=container.id),
         )
         changed = await self._apply_strictest(member, lever)
         if lever == "limit-cpu":
@@ -109,6 +115,9 @@ class ContainerLimits:
 
     async def reapply(self, member: str) -> None:
         """Apply the active CPU and memory limits of faults to a member's container after it was recreated."""
+        for layer in self._layers(member):
+            container = await self._containers.require(member)
+            self._undo_records.write(layer_key(member, layer.name), structs.replace(layer, container=container.id))
         for lever in {layer.lever for layer in self._layers(member)}:
             await self._apply_strictest(member, lever)
 
@@ -129,6 +138,8 @@ class ContainerLimits:
         """
         layers, resource = [layer for layer in self._layers(member) if layer.lever == lever], RESOURCES[lever]
         if not layers or (container := (await self._containers.listed()).get(member)) is None:
+            return {}
+        if not (layers := [layer for layer in layers if layer.applies_to(container)]):
             return {}
         before = layers[0].before
         limits = [resource.limit(before), *(layer.limit for layer in layers if layer.name != without)]
