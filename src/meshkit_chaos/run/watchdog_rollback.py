@@ -102,8 +102,13 @@ class WatchdogRollback:
             attempt,
             self._clock,
             on_failure=self._report_retries,
-            is_hopeless=lambda: self._futile_attempts >= _MAX_FUTILE_ATTEMPTS,
+            is_hopeless=self._is_hopeless,
         )
+
+    def _is_hopeless(self) -> bool:
+        """Return whether retries cannot help, because only settings differ or ``env down`` has removed the environment."""
+        removed = self._environment is not None and not (self._environment / STATE).exists()
+        return removed or self._futile_attempts >= _MAX_FUTILE_ATTEMPTS
 
     async def _try_undo(self, options: RecoveryOptions) -> bool:
         """Try the rollback once, and return whether it succeeded.
