@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from pathlib import Path
 
 import pytest
@@ -228,8 +229,9 @@ def test_a_dirty_project_that_was_removed_can_be_forgotten(corner: Sandbox) -> N
         wait_for_event(run, ev.FaultInjected)
     assert run.ended(within=180) == 3, run.said()
     code, printed, said = corner.command("recover", "mesh", "--accept", "--wait=2m", within=180)
-    assert (code, "env down mesh" in printed + said) == (3, True), printed + said
-    wait_for(lambda: corner.command("env", "down", "mesh")[0] == 0, within=60, what="the watchdog is between two attempts")
+    folder = corner.folder / "state/environments/mesh"
+    assert (code, f"remove {folder} " in printed + said) == (3, True), printed + said
+    shutil.rmtree(folder)
     wait_for(lambda: not corner.alive(), within=90, what="the watchdog exits")
 
 

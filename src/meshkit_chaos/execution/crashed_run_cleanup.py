@@ -196,14 +196,13 @@ def _recover_run(
     except ChaosError as error:
         return RecoveredRun(run=run, left=(error.message,), message=f"cannot recover: {error.message} {error.hint}".rstrip())
     if outcome.left:
-        name = environment.name if environment is not None else "ID"
         hint = (
             "; if the new build was deployed on purpose, add --accept"
             if any(one.endswith(BUILD_DIFFERENCES) for one in outcome.left)
             else "; restore that by hand and recover again, or add --accept to keep the change"
             if any(one.endswith(SETTING_DIFFERENCE) for one in outcome.left)
-            else f"; start the members and recover again, or stop tracking them with `meshkit-chaos env down {name}`"
-            if options.accept
+            else f"; start the members and recover again, or remove {environment} if the system no longer exists"
+            if options.accept and environment is not None
             else ""
         )
         return RecoveredRun(run=run, left=outcome.left, message=f"still wrong: {'; '.join(outcome.left)}{hint}", seen=True)

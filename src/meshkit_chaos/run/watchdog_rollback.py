@@ -106,7 +106,7 @@ class WatchdogRollback:
         )
 
     def _is_hopeless(self) -> bool:
-        """Return whether retries cannot help, because only settings differ or ``env down`` has removed the environment."""
+        """Return whether retries cannot help, because only settings differ or the user has removed the environment's state."""
         removed = self._environment is not None and not (self._environment / STATE).exists()
         return removed or self._futile_attempts >= _MAX_FUTILE_ATTEMPTS
 
