@@ -28,8 +28,12 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     ),
     "consistency/test_workloads_on_real_systems.py::test_stand_in_fails_only_with_a_bug": ("repeated-token-0", "late-writes-0"),
     "containers/test_compose_crashes.py::test_deployed_project_is_removed_after_any_kill": 2,
+    "containers/test_compose_crashing_clients.py::test_a_client_at_the_servers_address_is_left_alone": ("own",),
     "containers/test_compose_ground_truth.py::test_examples_get_the_right_verdict": 2,
     "containers/test_compose_partitions.py::test_a_proxy_is_cut_off_or_named": 2,
+    "containers/test_compose_rollback.py::test_any_change_in_the_engine_is_dirty": (
+        "kill staging-worker-1-the service worker is no longer running",
+    ),
     "containers/test_init_from_stacks.py::test_etcd_elects_another_leader": 0,
     "dashboard/changes/test_dashboard_change_points.py::test_false_alarm_rate_per_page_is_at_most_one_percent": 1,
     "dashboard/server/test_dashboard_schemathesis.py::test_generated_requests_do_not_break_the_api": 0,
