@@ -176,7 +176,8 @@ def test_the_working_directory_stays_that_of_init(source: str, tmp_path: Path, m
     """Runs start in the generated directory, where the same path does not exist."""
     assert init(several("r", 2, "redis:7", volumes=[f"{source}:/www"])).code == 0
     monkeypatch.setenv("PWD", str(tmp_path / "chaos"))
-    state = _dry_run_state(load_environment_file(Path("chaos/chaos-environment.yaml")), {})
+    monkeypatch.chdir("chaos")
+    state = _dry_run_state(load_environment_file(Path("chaos-environment.yaml")), {})
     for dry_run in (True, False):
         (mount,) = asyncio.run(ComposeProject(state, dry_run=dry_run).read_files())["services"]["r1"]["volumes"]
         assert Path(mount["source"]).resolve() == tmp_path / "www"

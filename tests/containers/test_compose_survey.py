@@ -9,10 +9,12 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.environments.command_allowlist import CommandUse
+from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.host_port_references import find_used_host_ports
 from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     describe_outside_references,
     find_command_conflicts,
+    find_host_name_conflicts,
     find_saved_addresses,
 )
 from meshkit_chaos.environments.kinds.compose.shared_data import find_shared_places
@@ -29,6 +31,8 @@ PUBLISHER = {"ports": [{"published": "7001", "target": 1}, {"published": "7002-7
         ({"environment": {"PEER": "192.0.2.11:7003", "OWN": "localhost:7001"}}, set()),
         (GATEWAY | {"environment": {"TRACES": "outside:4317"}}, {4317}),
         (GATEWAY | {"command": ["--announce-ip", "outside"]}, {7001, 7002, 7003}),
+        ({"post_start": [{"command": ["register", "192.0.2.1:7002"]}]}, {7002}),
+        ({"pre_stop": [{"command": ["leave"], "environment": {"PEER": "host.docker.internal:7001"}}]}, {7001}),
         (GATEWAY, {7001, 7002, 7003}),
         ({"network_mode": "host", "command": ["localhost:7002"]}, {7002}),
     ],
@@ -36,6 +40,31 @@ PUBLISHER = {"ports": [{"published": "7001", "target": 1}, {"published": "7002-7
 def test_references_to_host_ports(service: dict, ports: set[int]) -> None:
     """A host name without a port counts for every published port."""
     assert find_used_host_ports({"services": {"a": service, "b": PUBLISHER}}, ["192.0.2.1"]).keys() == ports
+
+
+@pytest.mark.parametrize("section", ["secrets", "configs"])
+@pytest.mark.parametrize("source", ["db_url", "db_url.txt", ""])
+def test_a_reference_in_a_secret_or_config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, section: str, source: str) -> None:
+    """The value comes from a file or from a variable."""
+    monkeypatch.setenv("DB_URL", url := "redis://:word@192.0.2.1:7002")
+    (tmp_path / (source or "unused")).write_text(url)
+    value = {"file": str(tmp_path / source)} if source else {"environment": "DB_URL"}
+    model = {"services": {"a": {section: [{"source": "url"}]}, "b": PUBLISHER}, section: {"url": value}}
+    assert find_used_host_ports(model, ["192.0.2.1"]) == {7002: "a refers to 192.0.2.1:7002"}
+
+
+@pytest.mark.parametrize(
+    ("name", "alias", "problems"), [("infra-1", "redis", 1), ("cache", "x", 1), ("x", "api", 1), ("x", "y", 0)]
+)
+def test_a_private_host_name_must_not_exist_in_an_external_network(name: str, alias: str, problems: int) -> None:
+    """The service in both networks could resolve the name to the other stack's container."""
+    services = {
+        "api": {"networks": {"default": None, "backend": {"aliases": ["api"]}}},
+        "redis": {"networks": {"default": {"aliases": ["redis", "cache"]}}},
+    }
+    model = {"services": services, "networks": {"backend": {"name": "backend", "external": True}}}
+    other = Container({"Name": name, "NetworkSettings": {"Networks": {"backend": {"Aliases": [alias]}}}})
+    assert len(list(find_host_name_conflicts(model, [other]))) == problems
 
 
 def test_a_reference_in_a_mounted_file(tmp_path: Path) -> None:

@@ -6,6 +6,8 @@ usually the team's own stack.
 
 from __future__ import annotations
 
+import json
+import os
 import re
 from collections.abc import Collection, Iterator
 from typing import Final
@@ -57,17 +59,18 @@ def _settings_text(service: ComposeModel) -> str:
         *(service.get("entrypoint") or ()),
         *(service.get("command") or ()),
         *(service.get("healthcheck") or {}).get("test", ()),
+        *(json.dumps(service.get(key, ())) for key in ("post_start", "pre_stop")),
     )
     return " ".join(map(str, words))
 
 
 def _mounted_texts(model: ComposeModel, service: ComposeModel) -> Iterator[str]:
-    """Yield the service's configs and its first small mounted files."""
-    configs = [model["configs"][one["source"]] for one in service.get("configs") or ()]
-    yield from (config.get("content", "") for config in configs)
+    """Yield the service's configs, secrets and first small mounted files."""
+    configs = [model[key][one["source"]] for key in ("configs", "secrets") for one in service.get(key) or ()]
+    yield from (config.get("content") or os.environ.get(config.get("environment", ""), "") for config in configs)
     sources = [outside_source(model, mount) for mount in service.get("volumes") or ()] + [
         one.get("file", "") for one in configs
     ]
     for source in sources:
         if source.startswith("/") and not is_system_path(source):
-            yield from (text for _, text in read_text_files(source))
+            yield from (text for _, text in read_text_files(os.path.realpath(source)))

@@ -37,13 +37,12 @@ def find_host_name_conflicts(model: ComposeModel, running: Sequence[Container]) 
     """Yield a problem if a running container already uses a service's host name in an external network.
 
     Docker would resolve the name to either container. The run's container would then get the other's clients, and the other
-    container would hide the faults.
+    container would hide the faults. Names in private networks count too: Docker searches a container's networks in the order of
+    their names, and a run renames them.
     """
+    attachments = [one for service in model["services"].values() for one in (service.get("networks") or {}).values()]
+    names = {alias for settings in attachments for alias in (settings or {}).get("aliases", ())}
     for key, network in external_names(model, "networks").items():
-        joined = (
-            service["networks"][key] or {} for service in model["services"].values() if key in service.get("networks", {})
-        )
-        names = {alias for settings in joined for alias in settings.get("aliases", ())}
         for other in (container for container in running if network in container.networks):
             if conflicts := names & {other.name, *(other.networks[network].get("Aliases") or ())}:
                 yield EnvironmentProblem(

@@ -132,4 +132,6 @@ class ComposeProject:
                 value = json.dumps(re.sub(r"\$\{secret\.\w+\}", "secret", text), ensure_ascii=False).replace("$", "\\$")
                 print(f"{name}={value}", file=extra, flush=True)
             inherited = {name: text for name, text in env.items() if name not in variables or name in {"PATH", "HOME"}}
+            if "PWD" in variables:  # an env file cannot override this one
+                inherited["PWD"] = variables["PWD"]
             yield inherited, [*(files or filter(Path.is_file, [self._directory / ".env"])), Path(extra.name)]
