@@ -87,6 +87,32 @@ def test_every_fault_leaves_the_teams_stack_untouched(corner: Sandbox, engine: P
     engine.docker("volume", "rm", "kept")
 
 
+@pytest.mark.nightly
+def test_a_replaced_member_loses_only_its_own_volumes(tmp_path: Path, engine: PrivateEngine) -> None:
+    """That includes its copy of an external volume. Host directories, and volumes that others use, keep their data."""
+    external = ("copied", "common", "shared")
+    mounts = ", ".join(f"'{name}:/v/{name}'" for name in (*external, "own"))
+    a, b = shell_service("true", f"volumes: [{mounts}, './bound:/v/bound']"), shell_service("true", "volumes: ['common:/v']")
+    compose = (
+        f"services: {{a: {a}, b: {b}}}\nvolumes: {json.dumps({'own': {}} | {name: {'external': True} for name in external})}"
+    )
+
+    async def work() -> None:
+        mesh_file = mesh_of("[a, b]").replace("[compose.yaml]", "[compose.yaml], shared: [shared]")
+        async with deployed(tmp_path, mesh_file, compose) as mesh:
+            engine.shell(engine.container("a"), "for folder in /v/*; do touch $folder/old; done")
+            await mesh._deployment.remove_member("a")
+            await mesh._start(mesh._spec("a"), joining=True)
+            assert engine.shell(engine.container("a"), "cd /v; ls */old").split() == ["bound/old", "common/old", "shared/old"]
+
+    for name in external:
+        engine.docker("volume", "create", name)
+    try:
+        asyncio.run(work())
+    finally:
+        engine.docker("volume", "rm", *external)
+
+
 def test_copies_behave_like_the_originals(tmp_path: Path, engine: PrivateEngine) -> None:
     """Owners, modes and links are kept, services see each other's writes, and nothing appears in the user's directory."""
     data = tmp_path / "our $data"

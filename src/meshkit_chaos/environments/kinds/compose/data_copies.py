@@ -38,11 +38,16 @@ class DataCopy(Struct, frozen=True, kw_only=True):
     is_directory: bool
 
 
+async def create_volume(containers: ProjectContainers, name: str) -> str:
+    """Create an empty volume that is removed with the project, and return its path on the Engine's host."""
+    body = {"Name": name, "Labels": {PROJECT_LABEL: containers.project}}
+    return str((await containers.engine.request("POST", "/volumes/create", body=body)).json()["Mountpoint"])
+
+
 async def copy_to_volume(containers: ProjectContainers, source: str, *, volume: str, image: str) -> DataCopy:
     """Copy a host path or volume into a new volume. A missing path gives an empty directory. Raises EnvironmentProblem."""
     engine, is_directory = containers.engine, True
-    body = {"Name": volume, "Labels": {PROJECT_LABEL: containers.project}}
-    path = (await engine.request("POST", "/volumes/create", body=body)).json()["Mountpoint"]
+    path = await create_volume(containers, volume)
     async with (
         _mounted(containers, source, image, read_only=True) as origin,
         _mounted(containers, volume, image, read_only=False) as destination,

@@ -13,7 +13,7 @@ from msgspec import Struct
 from meshkit_chaos.environments.kinds.compose.compose_model import external_names
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
-from meshkit_chaos.environments.kinds.compose.data_copies import DataCopy, copy_to_volume, with_copies
+from meshkit_chaos.environments.kinds.compose.data_copies import DataCopy, copy_to_volume, create_volume, with_copies
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import binaries_directory, specs_by_service
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
@@ -137,14 +137,21 @@ class ProjectDeployment:
             self._volumes.write(f"of-{joining}" if joining else "first", anonymous)
 
     async def remove_member(self, member: str) -> None:
-        """Remove a member's container, and those of its project volumes that no other container uses."""
+        """Remove a member's container, and the data in those of the run's volumes that no other container uses.
+
+        Copies of host paths are kept, because they often hold configuration.
+        """
         found = await self._containers.all()
         if (container := found.pop(member, None)) is None:
             return
         await self._containers.engine.remove_container(container.id)
+        copies = self._isolation.all().get("project", _Isolation()).copies
+        copied_volumes = {one.volume for one in copies if not one.source.startswith("/")}
         for volume in container.volumes.difference(*(other.volumes for other in found.values())):
-            if volume.startswith(f"{self._containers.project}_"):
+            if volume.startswith(f"{self._containers.project}_") or volume in copied_volumes:
                 await self._containers.engine.request("DELETE", f"/volumes/{volume}", allow=GONE)
+            if volume in copied_volumes:  # Compose creates only its own volumes again
+                await create_volume(self._containers, volume)
 
     async def remove(self) -> tuple[str, ...]:
         """Remove the Compose project and its copied binaries, and describe each resource that could not be removed."""
