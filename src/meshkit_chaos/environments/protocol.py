@@ -13,6 +13,7 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState, Shape, Start
 from meshkit_chaos.plan import Capabilities, Plan
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
+from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, Duration
 
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
@@ -195,6 +196,23 @@ class LaunchesProcesses(Protocol):
     def launched_at(self, member: str) -> int:
         """Return when a member's newest process was launched, in monotonic ns, or 0."""
         ...
+
+
+@runtime_checkable
+class PreparesFaults(Protocol):
+    """An environment with slow preparations, which would make the time of a fault less precise if they were part of it."""
+
+    async def prepare_fault(self, step: FaultStep) -> None:
+        """Get ready to inject a step's fault, without affecting any member. Raises EnvironmentProblem."""
+        ...
+
+
+@runtime_checkable
+class CleansUpOtherRuns(Protocol):
+    """An environment whose ``quiesce`` also reverts the faults of a run that died on another machine."""
+
+    cleaned_up_after: str
+    """The name of that run, or an empty string if there was none."""
 
 
 @runtime_checkable

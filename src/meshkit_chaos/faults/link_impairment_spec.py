@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.slo.quantities import Duration, Ratio
 
@@ -80,6 +80,14 @@ def beyond_netem(policy: LinkPolicy) -> str:
     if policy.only == "port":
         return "selecting the packets of one port is not supported with netem"
     return ""
+
+
+def container_policy_limitation(policy: LinkPolicy) -> str:
+    """Return why a network fault's packet rules cannot be applied between containers, or an empty string if they can.
+
+    Packet selection and loss bursts do not use netem there, so netem's limits do not apply to them.
+    """
+    return beyond_netem(structs.replace(policy, only="all", port="", loss_burst=1.0))
 
 
 class PacketCounts(Struct, frozen=True, kw_only=True):

@@ -374,7 +374,7 @@ BANDWIDTH: Final = _network_fault(
 DNS_FAILURE: Final = _network_fault(
     "dns-failure",
     "Drop the member's DNS traffic (port 53, UDP and TCP), so that it cannot resolve names. The name server must be a member "
-    "or client of the environment, or the resolver that Docker builds into each container.",
+    "or client of the environment, the resolver that Docker builds into each container, or that of a pod.",
     lambda aim: LinkPolicy(cut=True, only="dns", port_of=aim.targets),
     (WAY, ALL_LINKS),
     effect=_RULES_IN_PLACE,

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.protocol import Environment, PullsTogether, ShapesTogether
+from meshkit_chaos.environments.protocol import Environment, PreparesFaults, PullsTogether, ShapesTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, Shape, Start
 from meshkit_chaos.faults.effect_evidence import InjectionProof
@@ -111,6 +111,8 @@ class FaultExecutor:
         assert isinstance(node, InjectNode)
         limit, began, running = self._lever_timeout(1), self._clock.monotonic_ns(), StartTimeBounds()
         try:
+            if isinstance(self._environment, PreparesFaults):
+                await self._environment.prepare_fault(node.step)
             before = await self._observe()
             members, roles = await self._resolve_target(node, command, down=self._find_already_down(before, command))
             injection = self._record_intent(node, members, before, roles)
@@ -318,7 +320,7 @@ class FaultExecutor:
             may_exit=tuple(sorted(member for member in may_exit if member in before and before[member].up)),
         )
         proof = self._active.proofs[node.id] = InjectionProof(
-            fault, aim, before, tolls=kind_of(self._plan.environment).counts_packets
+            fault, aim, before, tolls=kind_of(self._plan.environment).can_count_packets(self._plan.environment)
         )
         injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
         self._unconfirmed.add(node.id)

@@ -12,6 +12,7 @@ from typing import Final
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
+from meshkit_chaos.environments.protocol import CleansUpOtherRuns
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.run.fault_rollback_verification import describe_not_running, describe_not_serving, run_undo_calls
@@ -94,9 +95,10 @@ async def _recover_attached(environment: StandingEnvironment, *, known_dirty: bo
     if still_active := await environment.quiesce():
         return RecoveryResult(acted=False, left=still_active)
     problems = await _find_problems(environment)
+    cleaned_up = isinstance(environment, CleansUpOtherRuns) and bool(environment.cleaned_up_after)
     if not problems:
-        return RecoveryResult(acted=False)
-    if not known_dirty:
+        return RecoveryResult(acted=cleaned_up)
+    if not (known_dirty or cleaned_up):
         return RecoveryResult(
             acted=False, left=(*problems, f"no known run caused this: find out what did, or {_MANUAL_REPAIR_HINT}")
         )

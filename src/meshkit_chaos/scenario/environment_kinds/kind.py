@@ -73,6 +73,10 @@ class EnvironmentKind:
         """Return whether the environment can detect that a member's process was replaced."""
         return False
 
+    def can_count_packets(self, description: EnvironmentDescription) -> bool:
+        """Return ``counts_packets``. Override this if the answer depends on the environment file."""
+        return self.counts_packets
+
     def supports_drain(self, description: EnvironmentDescription) -> bool:
         """Return whether faults may drain a member before they stop it (the ``drain`` parameter) in this environment."""
         return description.drain is not None

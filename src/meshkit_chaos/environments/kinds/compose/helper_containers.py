@@ -18,6 +18,7 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE, strip_frame_headers
+from meshkit_chaos.environments.link_rules.helper_script import NETWORK_HELPER_SCRIPT
 from meshkit_chaos.errors import EnvironmentProblem
 
 HELPER_LABEL: Final = "meshkit-chaos.helper-of"
@@ -43,9 +44,7 @@ def _read_script(name: str) -> str:
     return Path(__file__).with_name(name).read_text(encoding="utf-8")
 
 
-NETWORK_RULES: Final = HelperJob(
-    prefix="meshkit-chaos-helper-", script=_read_script("network_helper.sh"), capabilities=("NET_ADMIN",)
-)
+NETWORK_RULES: Final = HelperJob(prefix="meshkit-chaos-helper-", script=NETWORK_HELPER_SCRIPT, capabilities=("NET_ADMIN",))
 PROCESS_SIGNALS: Final = HelperJob(
     prefix="meshkit-chaos-signals-", script=_read_script("process_helper.sh"), capabilities=("KILL",)
 )

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import (
+from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import (
     LinkEndpoint,
     LinkLayer,
     blocks_own_resolver,

@@ -20,12 +20,12 @@ from meshkit_chaos.environments.kinds.compose.containers import Container, Proje
 from meshkit_chaos.environments.kinds.compose.helper_containers import NETWORK_RULES, HelperCommandFailed, HelperContainers
 from meshkit_chaos.environments.kinds.compose.host_addresses import find_host_addresses, parse_port_range
 from meshkit_chaos.environments.kinds.compose.network_fault_gaps import Topology, find_gap
-from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import (
+from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
+from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import (
     DISCARD_QUEUE,
     InstalledRules,
     LinkEndpoint,
     LinkLayer,
-    NftTable,
     build_desired_rules,
     build_update_commands,
     layer_key,
@@ -33,11 +33,10 @@ from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import (
     links_of,
     parse_installed_rules,
 )
-from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
+from meshkit_chaos.environments.link_rules.packet_counters import count_packets, find_detour
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
-from meshkit_chaos.faults.link_impairment_spec import UNLISTED
-from meshkit_chaos.scenario.environment_kinds.compose.kind import container_policy_limitation
+from meshkit_chaos.faults.link_impairment_spec import UNLISTED, container_policy_limitation
 
 _IDLE_HELPER_LIFETIME_S: Final = 600
 _ZERO_COUNTS: Final = PacketCounts(seen=0, dropped=0)
@@ -181,7 +180,7 @@ class ContainerLinks:
                 complete = layer in layers and all(rules.has(table) for rules, table in parts)
                 name = layer.call.layer if complete else f"{layer.call.layer} (in part)"
                 gap = self._gaps.get(layer.key) or _describe_detour(layer, found)
-                counts[layer.call.member][f"{layer.call.layer}: {gap}" if gap else name] = _count_packets(
+                counts[layer.call.member][f"{layer.call.layer}: {gap}" if gap else name] = count_packets(
                     layer, parts, found.values()
                 )
         for partition, relays in _find_relays(layers, up, topology).items():  # it may be partly injected or reverted
@@ -322,10 +321,8 @@ def _published_ports(container: Container) -> tuple[tuple[str, int, int], ...]:
 
 def _describe_detour(layer: LinkLayer, found: Mapping[str, InstalledRules]) -> str:
     """Describe traffic that went around a fault through a port of the host, or return "" if there was none."""
-    for name, rules in found.items():
-        if any(counters.get("detours") for table, counters in rules.tables.items() if layer_key_of_table(table) == layer.key):
-            return f"{name} went around the fault through a published port of the host; let members use service names"
-    return ""
+    name = find_detour(layer, found)
+    return name and f"{name} went around the fault through a published port of the host; let members use service names"
 
 
 def _find_relays(layers: Sequence[LinkLayer], up: Mapping[str, Container], topology: Topology) -> dict[str, list[str]]:
@@ -333,26 +330,3 @@ def _find_relays(layers: Sequence[LinkLayer], up: Mapping[str, Container], topol
     partitions = {layer.call.layer for layer in layers if _is_partition(layer.call)}
     cut = {name: _affected_members((one for one in layers if one.call.layer == name), topology) for name in partitions}
     return {name: [one for one in up if one not in cut[name]] for name in sorted(cut)}
-
-
-def _count_packets(
-    layer: LinkLayer, parts: Sequence[tuple[InstalledRules, NftTable]], installed: Iterable[InstalledRules]
-) -> PacketCounts:
-    """Sum the packets that one network fault (``layer``) saw, dropped and delayed, from its nftables and tc counters.
-
-    ``parts`` pairs each table that the fault needs with the installed rules of that table's member. Only htb counts delayed
-    packets. netem does not count the packets that it delays, duplicates or corrupts.
-    """
-    counters = [
-        counter for rules in installed for table, counter in rules.tables.items() if layer_key_of_table(table) == layer.key
-    ]
-    queues = {
-        table.queue: rules.queues[table.queue]
-        for rules, table in parts
-        if table.queue in rules.queues and table.queue != DISCARD_QUEUE
-    }.values()
-    return PacketCounts(
-        seen=sum(counter["seen"] for counter in counters),
-        dropped=sum(counter["dropped"] for counter in counters) + sum(dropped for _, dropped in queues),
-        delayed=sum(delayed for delayed, _ in queues) if layer.call.policy.rate else None,
-    )

@@ -22,8 +22,8 @@ from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import (
     split_update,
 )
 from meshkit_chaos.environments.kinds.compose.helper_containers import CPU_QUOTA, HelperContainers
-from meshkit_chaos.environments.kinds.compose.nftables_and_tc_rules import layer_key
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
+from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import layer_key
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, ConditionName, Reading, condition_name
 from meshkit_chaos.faults.measurement_names import Figure

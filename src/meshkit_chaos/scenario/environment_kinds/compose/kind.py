@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from msgspec import structs
-
-from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy, beyond_netem
+from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
+from meshkit_chaos.faults.link_impairment_spec import container_policy_limitation
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.compose.settings import ComposeSettings
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
@@ -19,14 +18,6 @@ from meshkit_chaos.slo import Duration
 def compose_settings_of(description: EnvironmentDescription) -> ComposeSettings:
     """Return the Docker Compose settings of an environment of ``kind: compose``."""
     return description.settings_as(ComposeSettings)
-
-
-def container_policy_limitation(policy: LinkPolicy) -> str:
-    """Return why a network fault's packet rules cannot be applied between containers, or an empty string if they can.
-
-    Packet selection and loss bursts do not use netem there, so netem's limits do not apply to them.
-    """
-    return beyond_netem(structs.replace(policy, only="all", port="", loss_burst=1.0))
 
 
 class ComposeKind(EnvironmentKind):

@@ -2,31 +2,36 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription
+from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     MAX_NAME_LENGTH,
     POD_TEMPLATES,
+    PUBLIC_HELPER_IMAGE,
     KubernetesSettings,
     ManifestFiles,
+    MemberGroup,
     PauseHelper,
     invalid_namespace_reason,
+    kubernetes_settings_of,
 )
 from meshkit_chaos.scenario.environment_kinds.kubernetes.yaml_schema import (
     DEFAULT_HOST,
     DEFAULT_LEVER_TIMEOUT,
     DEFAULT_STOP_TIMEOUT,
+    DependencyWorkloadText,
     KubernetesText,
+    WorkloadText,
 )
 from meshkit_chaos.scenario.health_check_lint import lint_template
 from meshkit_chaos.scenario.lint.valid_template_variables import secret_vars_of
 from meshkit_chaos.scenario.placeholder_validation import TemplateNames, template_references
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat
+from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS, KindFileFormat
 from meshkit_chaos.scenario.yaml_to_model.environment_members import lint_ports
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location
@@ -34,35 +39,59 @@ from meshkit_chaos.yaml_loading.problem_collector import Location
 _PER_MEMBER_TEMPLATES: Final = ("member.name", "member.index")
 
 
+def _member_entries(text: KubernetesText) -> list[WorkloadText]:
+    return text.members if isinstance(text.members, list) else [text.members]
+
+
+def _build_group(entry: WorkloadText | DependencyWorkloadText) -> MemberGroup:
+    workload = entry.statefulset or entry.deployment or ""
+    name = entry.name or workload
+    return MemberGroup(
+        kind="statefulset" if entry.statefulset else "deployment",
+        workload=workload,
+        container=entry.container or "",
+        members=tuple(f"{name}-{slot}" for slot in range(entry.count)) if isinstance(entry, WorkloadText) else (name,),
+    )
+
+
+def _build_members(entry: WorkloadText, text: KubernetesText) -> Iterator[MemberDescription]:
+    ports = text.ports if entry.ports is None else entry.ports
+    for name in _build_group(entry).members:
+        yield MemberDescription(
+            name=name,
+            command=(),
+            host=text.host or DEFAULT_HOST,
+            env=dict(text.env or {}),
+            ports=tuple(ports or ()),
+            numbers=dict(ports) if isinstance(ports, dict) else {},
+        )
+
+
 def _build_description(text: KubernetesText, shared: EnvironmentDescription) -> EnvironmentDescription:
-    """Complete the shared environment description with the members and settings of a Kubernetes workload."""
-    workload, helper = text.members, text.pause_helper
+    """Complete the shared environment description with the members and settings of Kubernetes workloads."""
+    entries, dependencies = _member_entries(text), text.dependencies or []
+    groups = (*map(_build_group, entries), *map(_build_group, dependencies))
     mesh = build_value(
         KubernetesSettings,
         text,
-        workload_kind="statefulset" if workload.statefulset else "deployment",
-        workload=workload.statefulset or workload.deployment or "",
-        container=workload.container or "",
-        pause_helper=build_value(PauseHelper, helper, image=helper.image) if helper else None,
+        workload_kind=groups[0].kind,
+        workload=groups[0].workload,
+        container=groups[0].container,
+        groups=groups if len(groups) > 1 else (),
+        dependency_ports={one.name: one.ports for one in dependencies if isinstance(one.ports, dict)},
+        pause_helper=build_value(PauseHelper, text.pause_helper) if text.pause_helper else None,
         deploy=build_value(ManifestFiles, text.deploy, manifests=tuple(text.deploy.manifests)) if text.deploy else None,
-    )
-    defaults = MemberDescription(
-        name="",
-        command=(),
-        host=text.host or DEFAULT_HOST,
-        env=dict(text.env or {}),
-        ports=tuple(text.ports or ()),
-        numbers=dict(text.ports) if isinstance(text.ports, dict) else {},
     )
     return structs.replace(
         shared,
-        members=tuple(structs.replace(defaults, name=f"{mesh.workload}-{slot}") for slot in range(workload.count)),
-        env=defaults.env,
+        members=tuple(member for entry in entries for member in _build_members(entry, text)),
+        dependencies=tuple(DependencyDescription(name=one.name, ports=tuple(one.ports or ())) for one in dependencies),
+        env=dict(text.env or {}),
         drain=text.drain.to_drain_settings() if text.drain else None,
         stop_within=text.stop_within or DEFAULT_STOP_TIMEOUT,
         lever_timeout=text.lever_timeout or DEFAULT_LEVER_TIMEOUT,
         lever_lag=text.lever_timeout or DEFAULT_LEVER_TIMEOUT,
-        settings=to_plain_data(mesh),
+        settings=mesh.to_recorded_data(),
     )
 
 
@@ -75,20 +104,52 @@ def _lint_description(text: KubernetesText, description: EnvironmentDescription,
     if text.namespace is not None and text.deploy is not None:
         message = "a system that the tool deploys gets its own namespace"
         at.child("namespace").report("MC122", message, hint="remove `namespace` or `deploy`", of_key=True)
-    if text.stop_by == "scaling" and text.members.deployment:
-        at.child("stop_by").report(
-            "MC128", "a Deployment chooses which pod to remove when it is scaled down", hint="use deletion or eviction"
-        )
-    if len(last := description.members[-1].name) > MAX_NAME_LENGTH:
-        at.child("members").report("MC016", f"{last!r} is too long for a label; expected at most {MAX_NAME_LENGTH} characters")
+    groups = kubernetes_settings_of(description).groups
+    if text.stop_by == "scaling" and (len(groups) > 1 or groups[0].kind == "deployment"):
+        message = "scaling down stops a known member only if all members are the pods of one StatefulSet"
+        at.child("stop_by").report("MC128", message, hint="use deletion or eviction")
+    if len(groups) > len({group.label for group in groups}) and not text.helper_image:
+        message = "Chaos Mesh acts on whole pods, so members cannot share a pod"
+        at.child("members").report("MC122", message, hint=f"add `helper_image: {PUBLIC_HELPER_IMAGE}`")
+    if text.pause_helper is not None and not (text.pause_helper.image or text.helper_image):
+        at.child("pause_helper").report("MC122", "the helper pod has no image", hint="add `image: busybox:1.37`")
+    if len(description.members) > MAX_MEMBERS:
+        message = f"there are {len(description.members)} members; expected at most {MAX_MEMBERS}"
+        at.child("members").report("MC016", message, hint="list fewer workloads")
+    _lint_groups(text, at)
     if (
         text.host is not None
-        and text.members.count > 1
+        and len(description.members) > 1
         and not set(template_references(text.host)) & set(_PER_MEMBER_TEMPLATES)
     ):
         at.child("host").report("MC126", f"all members would have the host {text.host!r}", hint="include ${member.name} in it")
     _lint_settings(text, description, at)
     _lint_pod_templates(description, at)
+
+
+def _lint_groups(text: KubernetesText, at: Location) -> None:
+    """Report entries of ``members`` and ``dependencies`` that are invalid, or that contradict an earlier entry."""
+    entries: list[tuple[WorkloadText | DependencyWorkloadText, Location]] = [
+        (entry, at.child("members", number) if isinstance(text.members, list) else at.child("members"))
+        for number, entry in enumerate(_member_entries(text))
+    ]
+    entries += [(entry, at.child("dependencies", number)) for number, entry in enumerate(text.dependencies or ())]
+    earlier: list[MemberGroup] = []
+    for entry, place in entries:
+        group = _build_group(entry)
+        same = [one for one in earlier if one.label == group.label]
+        if len(last := group.members[-1]) > MAX_NAME_LENGTH:
+            place.report("MC016", f"{last!r} is too long for a label; expected at most {MAX_NAME_LENGTH} characters")
+        if entry.ports and not isinstance(entry.ports, dict):
+            place.child("ports").report("MC122", "the ports of a pod need numbers", hint="write ports: {client: 2379}")
+        if taken := [name for one in earlier for name in one.members if name in group.members]:
+            place.report("MC110", f"two members are called {taken[0]!r}", hint="give this entry its own `name`")
+        elif same and (not group.container or any(one.container in {"", group.container} for one in same)):
+            place.report("MC110", f"{group.label} is listed twice", hint="give each of its entries a different `container`")
+        elif same and len(same[0].members) != len(group.members):
+            message = f"{group.label} has {len(group.members)} replicas here, but {len(same[0].members)} in an earlier entry"
+            place.report("MC122", message, hint="use the same `count`")
+        earlier.append(group)
 
 
 def _lint_settings(text: KubernetesText, description: EnvironmentDescription, at: Location) -> None:
@@ -104,11 +165,12 @@ def _lint_settings(text: KubernetesText, description: EnvironmentDescription, at
     )
     lint_template(text.host or "", at=at.child("host"), known=replace(known, member=_PER_MEMBER_TEMPLATES))
     lint_template(text.context or "", at=at.child("context"), known=known)
+    lint_template(text.helper_image or "", at=at.child("helper_image"), known=known)
     for number, path in enumerate(text.deploy.manifests if text.deploy else ()):
         lint_template(path, at=at.child("deploy", "manifests", number), known=known)
     namespaces = [(text.namespace, at.child("namespace"))]
     if text.pause_helper is not None:
-        lint_template(text.pause_helper.image, at=at.child("pause_helper", "image"), known=known)
+        lint_template(text.pause_helper.image or "", at=at.child("pause_helper", "image"), known=known)
         namespaces.append((text.pause_helper.namespace, at.child("pause_helper", "namespace")))
     for name, place in namespaces:
         if name is not None and "${" in name:

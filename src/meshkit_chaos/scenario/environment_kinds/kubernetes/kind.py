@@ -11,9 +11,15 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
+from meshkit_chaos.faults.link_impairment_spec import container_policy_limitation
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, EnvironmentKind
-from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import POD_TEMPLATES, KubernetesSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
+    IMAGE_PULL_TIMEOUT,
+    POD_TEMPLATES,
+    PUBLIC_HELPER_IMAGE,
+    KubernetesSettings,
+)
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES
 from meshkit_chaos.slo import Duration
@@ -37,7 +43,7 @@ class KubernetesKind(EnvironmentKind):
 
     remote = True
     outlives_boots = True
-    counts_packets = False
+    runs_workloads = True
     look_every_s = 1.0
     teardown_within = Duration(300 * 10**9)
 
@@ -48,11 +54,11 @@ class KubernetesKind(EnvironmentKind):
     def extra_deploy_time(self, description: EnvironmentDescription) -> Duration:
         """Return the time to allow for deploying the manifests and tearing them down; zero if nothing is deployed."""
         deploy = description.settings_as(KubernetesSettings).deploy
-        return deploy.within + self.teardown_within if deploy is not None else Duration(0)
+        return deploy.within + IMAGE_PULL_TIMEOUT + self.teardown_within if deploy is not None else Duration(0)
 
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
-        """Return the process and network actions (levers) that work on pods. Pause and resume need a helper pod."""
-        missing = ("pause", "resume") if description.settings_as(KubernetesSettings).pause_helper is None else ()
+        """Return the process and network actions (levers) that work on pods. Pause and resume need a helper image."""
+        missing = ("pause", "resume") if not description.settings_as(KubernetesSettings).node_helper_image else ()
         return tuple(lever for lever in (*LIFECYCLE_LEVERS, *LINK_LEVERS) if lever not in missing)
 
     def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
@@ -72,17 +78,19 @@ class KubernetesKind(EnvironmentKind):
     def missing_levers_hint(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
         """Return advice for a fault that needs actions (``levers``) which this Kubernetes environment does not support."""
         if "pause" in levers:
-            return (
-                "a helper pod is needed to freeze the member: add `pause_helper: {image: busybox:1.37}` to "
-                f"{description.path}"
-            )
+            return f"a helper is needed to freeze the member: add `helper_image: {PUBLIC_HELPER_IMAGE}` to {description.path}"
         if "named-lever" in levers:
             return f"add `named_levers` to {description.path}"
         return "choose another fault, or define a custom action under `named_levers`"
 
     def unsupported_policy_reason(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
-        """Return why Chaos Mesh cannot apply a network fault's packet rules, or an empty string if it can."""
-        return chaos_mesh_limitation(policy)
+        """Return why a network fault's packet rules cannot be applied between pods, or an empty string if they can."""
+        built_in = description.settings_as(KubernetesSettings).helper_image
+        return container_policy_limitation(policy) if built_in else chaos_mesh_limitation(policy)
+
+    def can_count_packets(self, description: EnvironmentDescription) -> bool:
+        """Return whether the built-in injector is used, because Chaos Mesh does not count packets."""
+        return bool(description.settings_as(KubernetesSettings).helper_image)
 
     def unsupported_target_reason(self, description: EnvironmentDescription, step: FaultStep) -> str:
         """Return why a ``stop`` fault cannot stop its target by scaling down, or an empty string if there is no obstacle.

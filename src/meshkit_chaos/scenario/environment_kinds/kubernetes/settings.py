@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import re
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 from msgspec import Struct, structs
 
+from meshkit_chaos.json_codec import to_plain_data
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Duration
 
 WorkloadKind = Literal["statefulset", "deployment"]
 ConnectionMethod = Literal["auto", "proxy", "port-forward", "direct"]
 StopMethod = Literal["deletion", "eviction", "scaling"]
 MAX_NAME_LENGTH: Final = 63
+PUBLIC_HELPER_IMAGE: Final = "nicolaka/netshoot:v0.14"
+"""A well-known image that has all the programs which the helpers need."""
+IMAGE_PULL_TIMEOUT: Final = Duration(120 * 10**9)
 POD_TEMPLATES: Final = ("member.pod", "member.namespace")
 """The templates that only Kubernetes environments have."""
 
@@ -20,7 +25,7 @@ POD_TEMPLATES: Final = ("member.pod", "member.namespace")
 class PauseHelper(Struct, frozen=True, kw_only=True):
     """Settings for the helper pod that freezes a member. An empty ``namespace`` means the members' namespace."""
 
-    image: str
+    image: str = ""
     namespace: str = ""
 
 
@@ -31,11 +36,31 @@ class ManifestFiles(Struct, frozen=True, kw_only=True):
     within: Duration = Duration(120 * 10**9)
 
 
+class MemberGroup(Struct, frozen=True, kw_only=True):
+    """One container of a workload. ``members`` has the name of that container in each replica."""
+
+    kind: WorkloadKind
+    workload: str
+    container: str
+    members: tuple[str, ...]
+
+    @property
+    def label(self) -> str:
+        """The workload's kind and name, such as ``statefulset etcd``."""
+        return f"{self.kind} {self.workload}"
+
+    @property
+    def slots(self) -> tuple[str, ...]:
+        """A stable name for each replica. For a StatefulSet, these are the names of its pods."""
+        return tuple(f"{self.workload}-{number}" for number in range(len(self.members)))
+
+
 class KubernetesSettings(Struct, frozen=True, kw_only=True):
     """The workload whose pods are the members, and how to reach and stop them.
 
     An empty ``context`` means the kubeconfig's current context, and an empty ``container`` means the pod's default container.
-    ``namespace`` is empty if the system is deployed for the run.
+    ``namespace`` is empty if the system is deployed for the run. ``groups`` is not recorded if ``workload`` and ``container``
+    describe all members. Without a ``helper_image``, faults are injected with Chaos Mesh.
     """
 
     workload_kind: WorkloadKind
@@ -47,6 +72,27 @@ class KubernetesSettings(Struct, frozen=True, kw_only=True):
     stop_by: StopMethod = "deletion"
     pause_helper: PauseHelper | None = None
     deploy: ManifestFiles | None = None
+    helper_image: str = ""
+    groups: tuple[MemberGroup, ...] = ()
+    dependency_ports: dict[str, dict[str, int]] = {}
+
+    def to_recorded_data(self) -> dict[str, Any]:
+        """Return the settings without unused newer keys, so that the digest of an existing file stays the same."""
+        newer = ("helper_image", "groups", "dependency_ports")
+        return {key: value for key, value in to_plain_data(self).items() if value or key not in newer}
+
+    def group_of(self, member: str) -> MemberGroup:
+        return next(group for group in self.groups if member in group.members)
+
+    def slot_of(self, member: str) -> str:
+        """Return a stable name for a member's pod. Members that share a pod have the same one."""
+        group = self.group_of(member)
+        return next(one for one in self.groups if one.label == group.label).members[group.members.index(member)]
+
+    @property
+    def node_helper_image(self) -> str:
+        """The image of the helper pods that run on a member's node, or "" if there is none."""
+        return (self.pause_helper.image if self.pause_helper is not None else "") or self.helper_image
 
     @property
     def helper_namespace(self) -> str:
@@ -59,6 +105,13 @@ class KubernetesSettings(Struct, frozen=True, kw_only=True):
         It is ``direct`` (pod IP addresses) if the tool runs ``inside`` the cluster, and ``proxy`` (the API server) otherwise.
         """
         return structs.replace(self, reach="direct" if inside else "proxy") if self.reach == "auto" else self
+
+
+def kubernetes_settings_of(description: EnvironmentDescription) -> KubernetesSettings:
+    """Return the settings of an environment of ``kind: kubernetes``, with all of its ``groups``."""
+    mesh, names = description.settings_as(KubernetesSettings), tuple(member.name for member in description.members)
+    only = MemberGroup(kind=mesh.workload_kind, workload=mesh.workload, container=mesh.container, members=names)
+    return structs.replace(mesh, groups=mesh.groups or (only,))
 
 
 def invalid_namespace_reason(name: str) -> str:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final, Self
 
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
+    PUBLIC_HELPER_IMAGE,
     ConnectionMethod,
     KubernetesSettings,
     ManifestFiles,
@@ -14,43 +15,79 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
 from meshkit_chaos.scenario.yaml_schema.member_drain_request import DrainText
 from meshkit_chaos.scenario.yaml_schema.metric_sources import require_exactly_one
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS, EnvironmentText
+from meshkit_chaos.scenario.yaml_schema.shared_process_keys import Ports
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.yaml_loading.field_types import Identifier, Line, PositiveDuration, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field, model_validator
+from meshkit_chaos.yaml_loading.field_types import TAG_PREFIX, Identifier, Line, PositiveDuration, optional_key, required_key
+from meshkit_chaos.yaml_loading.field_validator_annotations import Discriminator, Field, Tag, model_validator
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
+_MAX_WORKLOADS: Final = 20
 DEFAULT_HOST: Final = "${member.name}"
 DEFAULT_LEVER_TIMEOUT: Final = Duration(10 * 10**9)
 DEFAULT_STOP_TIMEOUT: Final = Duration(40 * 10**9)
 
 
-class WorkloadText(StrictModel):
-    """The workload whose pods are the members. The members are named after it: ``etcd-0``, ``etcd-1`` and so on."""
+class _ContainerText(StrictModel):
+    """One container of a workload."""
 
     ONE_OF: ClassVar[tuple[str, ...]] = ("statefulset", "deployment")
 
     statefulset: Identifier | None = optional_key("The name of a StatefulSet.", examples=["etcd"])
     deployment: Identifier | None = optional_key("The name of a Deployment.", examples=["gateway"])
-    count: Annotated[int, Field(ge=1, le=MAX_MEMBERS)] = required_key(
-        "The number of replicas. The blast radius is planned for this number, so a run is rejected if the workload has a "
-        "different one.",
-        examples=[3],
-    )
     container: Identifier | None = optional_key(
         "The container that is the member. The default is the one that `kubectl logs` shows."
     )
 
     @model_validator(mode="after")
-    def _require_one_workload(self) -> WorkloadText:
+    def _require_one_workload(self) -> Self:
         """Reject a workload that does not set exactly one of ``statefulset`` and ``deployment``."""
         require_exactly_one(self, self.ONE_OF)
         return self
 
 
+class WorkloadText(_ContainerText):
+    """A workload whose pods are members. The members are named after it: ``etcd-0``, ``etcd-1`` and so on."""
+
+    count: Annotated[int, Field(ge=1, le=MAX_MEMBERS)] = required_key(
+        "The number of replicas. The blast radius is planned for this number, so a run is rejected if the workload has a "
+        "different one.",
+        examples=[3],
+    )
+    name: Identifier | None = optional_key(
+        "The start of the members' names, instead of the workload's name. Set it if a workload is listed twice.",
+        examples=["sentinel"],
+    )
+    ports: Ports | None = optional_key("The ports of these members, instead of the common ones.")
+
+
+class DependencyWorkloadText(_ContainerText):
+    """A workload with one replica that the members depend on, such as a data store."""
+
+    name: Identifier = required_key("The name by which scenarios refer to the dependency.", examples=["store"])
+    ports: Ports | None = optional_key("The dependency's ports.", examples=[{"client": 6379}])
+
+
+def _members_union_tag(value: Any) -> str | None:
+    """Return the pydantic union tag for a YAML ``members`` value, or None if it has no valid form."""
+    return TAG_PREFIX + "workload" if isinstance(value, dict) else TAG_PREFIX + "listed" if isinstance(value, list) else None
+
+
+_MEMBERS_ERROR: Final = "members are a mapping such as {statefulset: etcd, count: 3}, or a list of such mappings"
+WorkloadMembers = Annotated[
+    Annotated[WorkloadText, Tag(TAG_PREFIX + "workload")]
+    | Annotated[list[WorkloadText], Field(min_length=1, max_length=_MAX_WORKLOADS), Tag(TAG_PREFIX + "listed")],
+    Discriminator(_members_union_tag, custom_error_type="union", custom_error_message=_MEMBERS_ERROR),
+]
+
+
 class PauseHelperText(StrictModel):
     """A helper pod on the member's node, which freezes the member."""
 
-    image: Line = required_key("An image that has `sh`, `grep` and `sleep`. May contain variables.", examples=["busybox:1.37"])
+    image: Line | None = optional_key(
+        "An image that has `sh`, `find`, `grep` and `sleep`. The default is `helper_image`. May contain variables.",
+        PauseHelper.image,
+        examples=["busybox:1.37"],
+    )
     namespace: Line | None = optional_key(
         "The namespace of the helper pod, if the members' namespace does not allow `hostPID`. May contain variables.",
         PauseHelper.namespace,
@@ -71,8 +108,18 @@ class ManifestsText(StrictModel):
 class KubernetesText(EnvironmentText):
     """An environment file of `kind: kubernetes`."""
 
-    members: WorkloadText = required_key(  # type: ignore[assignment]  # pods are not listed by name
-        "The workload whose pods are the members.", examples=[{"statefulset": "etcd", "count": 3}]
+    members: WorkloadMembers = required_key(  # type: ignore[assignment]  # pods are not listed by name
+        "The workload whose pods are the members, or a list of workloads.", examples=[{"statefulset": "etcd", "count": 3}]
+    )
+    dependencies: Annotated[list[DependencyWorkloadText], Field(max_length=_MAX_WORKLOADS)] | None = optional_key(
+        "The workloads that the members depend on. Faults can target them by name.",
+        examples=[[{"name": "store", "statefulset": "redis"}]],
+    )
+    helper_image: Line | None = optional_key(
+        "The image that injects faults. It must have `sh`, `find`, `grep`, `sleep`, `nft`, `tc` and `python3`. Without this "
+        "key, faults are injected with Chaos Mesh. May contain variables.",
+        KubernetesSettings.helper_image,
+        examples=[PUBLIC_HELPER_IMAGE],
     )
     context: Line | None = optional_key(
         "The kubeconfig context. The default is the current context or, inside a pod, the pod's service account. May contain "
@@ -101,8 +148,7 @@ class KubernetesText(EnvironmentText):
         KubernetesSettings.reach,
     )
     stop_by: StopMethod | None = optional_key(
-        "How a member is stopped. `eviction` respects disruption budgets. `scaling` keeps the last member of a StatefulSet "
-        "down without Chaos Mesh.",
+        "How a member is stopped. `eviction` respects disruption budgets. `scaling` removes the last pod of a StatefulSet.",
         KubernetesSettings.stop_by,
     )
     stop_within: PositiveDuration | None = optional_key(
@@ -112,7 +158,8 @@ class KubernetesText(EnvironmentText):
         "The request that drains a member before it is stopped by a fault with `drain: first`."
     )
     pause_helper: PauseHelperText | None = optional_key(
-        "The helper pod that the fault `pause` needs. It also measures `cpu-pressure` and `memory-pressure`.",
+        "The helper pods on the members' nodes. They measure `cpu-pressure` and `memory-pressure`, and freeze a member if no "
+        "helper inside its pod can.",
         examples=[{"image": "busybox:1.37"}],
     )
     lever_timeout: PositiveDuration | None = optional_key(

@@ -4,6 +4,9 @@ Packets are dropped at the receiver, because a sender is notified when nftables 
 Packets are queued (for delay, rate limits and so on) at the sender. A cut is also enforced at the sender, by a queue that
 silently discards packets, so the cut holds while either end restarts and has no rules.
 
+A Kubernetes Service hides the server's address from the client. The server's responses are therefore dropped at the server,
+and the client queues the packets that it sends to the Service's address.
+
 Every rule applies to an address set that the kernel empties at the layer's deadline, so a fault ends even if its helper was
 killed. Rules contain only numbers, addresses and digests, never user-written text.
 """
@@ -18,7 +21,7 @@ import math
 import random
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from msgspec import Struct, structs
@@ -32,6 +35,7 @@ _PREFIX: Final = "meshkit_chaos_"
 _HANDLE: Final = "c4a0"
 _DOCKER_DNS: Final = "127.0.0.11"
 """The address of Docker's DNS server inside each container's network namespace."""
+_ANYWHERE: Final = ("0.0.0.0/0", "::/0")
 _FAMILIES: Final = {4: "ip", 6: "ip6"}
 _MILLION: Final = 10**6
 _BURSTS_PER_CYCLE: Final = 100
@@ -69,6 +73,9 @@ class LinkEndpoint:
     ``published`` has the protocol, container port and host port of each published port. ``listed`` is false for a service that
     the environment file does not list. ``starting`` marks a container that is about to start, and has no rules of its own yet.
     ``discards`` is false if the container cannot have the queue that discards packets.
+
+    For a pod, ``service_ports`` are its ports behind Services, and ``shared_addresses`` belong to the Services that also lead
+    to other pods. ``docker_dns`` is false, because its name server is outside its own namespace.
     """
 
     addresses: tuple[str, ...]
@@ -77,6 +84,9 @@ class LinkEndpoint:
     listed: bool = True
     starting: bool = False
     discards: bool = True
+    service_ports: tuple[int, ...] = ()
+    shared_addresses: tuple[str, ...] = ()
+    docker_dns: bool = True
 
 
 def links_of(layer: LinkLayer, endpoints: Mapping[str, LinkEndpoint]) -> list[tuple[str, str]]:
@@ -89,7 +99,7 @@ def links_of(layer: LinkLayer, endpoints: Mapping[str, LinkEndpoint]) -> list[tu
 
 
 def blocks_own_resolver(layer: LinkLayer, member: str) -> bool:
-    """Return whether a network fault keeps a member from Docker's DNS server, which runs in the member's own namespace."""
+    """Return whether a network fault keeps a member from its usual name server, which is no member."""
     call = layer.call
     return call.policy.only == "dns" and member in call.policy.port_of and member in (call.member, *call.towards)
 
@@ -116,11 +126,11 @@ class NftTable:
     def text(self, now: int) -> str:
         """Return the table's definition as one line of ``nft`` input, with timeouts counted from ``now``."""
         seconds, ms = divmod(max(1, (self.layer.until - now) // _MILLION), 1000)
-        sets, rules = "", ""
+        sets, rules, flags = "", "", "interval, timeout" if self.addresses == _ANYWHERE else "timeout"
         for version, family in _FAMILIES.items():
-            if matching := [address for address in self.addresses if ipaddress.ip_address(address).version == version]:
+            if matching := [address for address in self.addresses if ipaddress.ip_network(address).version == version]:
                 elements = ", ".join(f"{address} timeout {seconds}s{ms}ms" for address in matching)
-                sets += f"set peers{version} {{ type ipv{version}_addr; flags timeout; elements = {{ {elements} }}; }}; "
+                sets += f"set peers{version} {{ type ipv{version}_addr; flags {flags}; elements = {{ {elements} }}; }}; "
                 rules += "".join(f"{family} {self.side} @peers{version} {rule}; " for rule in self.rules)
         priority = -299 if self.queue == DISCARD_QUEUE else -300  # the last choice of a queue wins
         counters = "".join(f"counter {name} {{ }}; " for name in ("seen", "dropped", "detours"))
@@ -187,13 +197,14 @@ def build_desired_rules(
     queued: dict[str, list[LinkLayer]] = {}
     for layer in layers:
         if blocks_own_resolver(layer, member) and (action := _build_loss_action(layer.call.policy, "drop")):
-            tables.append(NftTable(layer=layer, hook=_INGRESS_HOOK, side="daddr", addresses=(_DOCKER_DNS,), rules=(action,)))
+            tables.append(_build_resolver_table(layer, endpoints[member], action))
         for link in (link for link in links_of(layer, endpoints) if member in link):
             tables += _build_drop_tables(member, layer, link, endpoints)
             tables += _build_detour_tables(layer, link[1] if member == link[0] else link[0], endpoints, host)
             if member == link[0] and combine_queue_settings(layer.call.policy):
                 queued.setdefault(link[1], []).append(layer)
     queues: dict[int, Netem | None] = {}
+    numbers: dict[str, int] = {}
     for receiver, applicable in queued.items():
         queue = combine_queue_settings(*(layer.call.policy for layer in applicable))
         assert queue is not None
@@ -201,12 +212,41 @@ def build_desired_rules(
         number = 1 + int(_short_hash((queue, receiver if queue.rate else "")), 16) % 0x7FFF
         while number in queues and (queue.rate or queues[number] != queue):
             number += 1
-        queues[number] = queue
+        queues[number], numbers[receiver] = queue, number
         action = f"counter name seen {_send_to_queue(number)}"
         tables += (_build_link_table(layer, (member, receiver), endpoints, action, queue=number) for layer in applicable)
+    tables += _build_service_tables(member, queued, numbers, endpoints)
     if endpoints[member].discards and any(table.queue for table in tables):  # adding it later would rebuild the other queues
         queues[DISCARD_QUEUE] = None
     return DesiredRules(tables=tuple(tables), queues=queues)
+
+
+def _build_resolver_table(layer: LinkLayer, endpoint: LinkEndpoint, action: str) -> NftTable:
+    """Return the table that applies ``action`` to the queries for Docker's DNS server, or to the responses of any other."""
+    if endpoint.docker_dns:
+        return NftTable(layer=layer, hook=_INGRESS_HOOK, side="daddr", addresses=(_DOCKER_DNS,), rules=(action,))
+    rule = f"{_sent_from_ports([53])} {action}"
+    return NftTable(layer=layer, hook=_INGRESS_HOOK, side="saddr", addresses=_ANYWHERE, rules=(rule,))
+
+
+def _build_service_tables(
+    member: str, queued: Mapping[str, list[LinkLayer]], numbers: Mapping[str, int], endpoints: Mapping[str, LinkEndpoint]
+) -> Iterator[NftTable]:
+    """Yield the tables for packets to Services with several pods. ``queued`` and ``numbers`` describe each receiver's queue.
+
+    The sender does not know which pod gets such a packet. Unless all of them have the same faults, it counts as a detour.
+    """
+    for address in sorted({address for receiver in queued for address in endpoints[receiver].shared_addresses}):
+        behind = [name for name, endpoint in endpoints.items() if name != member and address in endpoint.shared_addresses]
+        alike = all(queued.get(name) == queued.get(behind[0]) for name in behind)
+        queue = numbers[behind[0]] if alike else 0
+        rule = f"counter name seen {_send_to_queue(queue)}" if alike else "counter name detours"
+        for layer in {layer.key: layer for name in behind for layer in queued.get(name, ())}.values():
+            yield NftTable(layer=layer, hook=_EGRESS_HOOK, side="daddr", addresses=(address,), rules=(rule,), queue=queue)
+
+
+def _sent_from_ports(ports: Sequence[int]) -> str:
+    return f"meta l4proto {{ 6, 17 }} th sport {{ {', '.join(map(str, ports))} }}"
 
 
 def _send_to_queue(number: int) -> str:
@@ -227,17 +267,19 @@ def _build_drop_tables(
 ) -> Iterator[NftTable]:
     """Yield the nftables tables that drop a link's packets at the end where ``member`` is."""
     policy, (sender, receiver) = layer.call.policy, (endpoints[name] for name in link)
+    responses = _sent_from_ports(sender.service_ports) if sender.service_ports and not policy.cut else ""
     if member == link[1]:
         if action := _build_loss_action(policy, "drop"):
-            yield _build_link_table(layer, link, endpoints, action)
+            table = _build_link_table(layer, link, endpoints, action)
+            yield replace(table, rules=(f"{responses} accept", *table.rules)) if responses else table
         if sender.starting and combine_queue_settings(policy):  # no packet may arrive before the sender has its queue
             yield _build_link_table(layer, link, endpoints, "drop")
     elif (
         sender.discards
-        and (policy.cut or receiver.starting)
+        and (policy.cut or receiver.starting or responses)
         and (action := _build_loss_action(policy, _send_to_queue(DISCARD_QUEUE)))
     ):
-        yield _build_link_table(layer, link, endpoints, action, queue=DISCARD_QUEUE)
+        yield _build_link_table(layer, link, endpoints, f"{responses} {action}".lstrip(), queue=DISCARD_QUEUE)
 
 
 def _build_detour_tables(

@@ -1,6 +1,14 @@
 # What a helper container runs, in a member's network namespace: the lines that it is sent, until its time is over.
 # Tables called meshkit_chaos_* and queues with the handle c4a0: are ours; nothing else is touched.
 
+# The shell of BusyBox prefers its own tc, which cannot create queues.
+for folder in /usr/sbin /sbin /usr/bin /bin; do
+  if [ -x "$folder/tc" ]; then
+    tc() { "$folder/tc" "$@"; }
+    break
+  fi
+done
+
 devices() {
   for path in /sys/class/net/*/operstate; do
     read -r state <"$path"

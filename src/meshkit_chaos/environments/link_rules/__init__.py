@@ -1,0 +1,1 @@
+"""The nftables and tc rules of network faults, which the drivers for containers and pods share."""
