@@ -16,7 +16,7 @@ from kube_test_cluster import (
 )
 from msgspec import structs
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.network_faults import to_network_chaos_action
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import to_network_chaos_action
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import lower_resources, parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, dig
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER

@@ -556,4 +556,6 @@ def _hold_duration(step: FaultStep, deadline: Duration) -> Duration:
 
 def _describe_error(error: ChaosError | TimeoutError, limit: Duration) -> str:
     """Return the reason to record for a failed fault action: the error's message, or that ``limit`` expired."""
-    return f"the actions did not finish within {limit}" if isinstance(error, TimeoutError) else error.with_hint
+    if isinstance(error, TimeoutError):
+        return ": ".join((f"the actions did not finish within {limit}", *getattr(error.__cause__, "__notes__", ())))
+    return error.with_hint

@@ -31,6 +31,10 @@ from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.network.netem import queue_limit
 from meshkit_chaos.network.netem_settings import Netem, settings_by_class
 
+QDISCS_BY_FAULT: Final = {"bandwidth": ("htb",)} | dict.fromkeys(
+    ("latency", "duplication", "reordering", "corruption"), ("htb", "netem")
+)
+"""The queueing disciplines that each fault needs in addition to nftables."""
 _PREFIX: Final = "meshkit_chaos_"
 _HANDLE: Final = "c4a0"
 _DOCKER_DNS: Final = "127.0.0.11"

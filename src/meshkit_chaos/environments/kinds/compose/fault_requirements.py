@@ -11,6 +11,7 @@ from meshkit_chaos.environments.kinds.compose.docker_installation_discovery impo
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_BUILD_CONTEXT
 from meshkit_chaos.environments.kinds.compose.project_command_runner import IMAGE_TIMEOUT_S
+from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import QDISCS_BY_FAULT
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE, LeverName
 from meshkit_chaos.plan import InjectNode, Plan
@@ -21,10 +22,6 @@ _FEATURE_TESTS: Final = {
     "htb": "tc qdisc replace dev lo root handle 1: htb",
     "netem": "tc qdisc replace dev lo root handle 2: netem",
 }
-QDISCS_BY_FAULT: Final = {"bandwidth": ("htb",)} | dict.fromkeys(
-    ("latency", "duplication", "reordering", "corruption"), ("htb", "netem")
-)
-"""The queueing disciplines that each fault needs in addition to nftables."""
 _CONFINEMENT_OPTIONS: Final = (
     "--network=none",
     "--cap-drop=ALL",

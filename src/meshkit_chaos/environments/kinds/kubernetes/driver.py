@@ -11,15 +11,18 @@ from typing import Final
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
+from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import load_context
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.logs import collect_pod_logs
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests, read_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_NAME, seconds_until_expiry
 from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import build_state, resolve_settings
+from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
+from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import describe_lasting_faults, find_pod_warnings
 from meshkit_chaos.environments.kinds.kubernetes.preflight import (
     explain_cannot_meter,
     find_cluster_problems,
@@ -34,7 +37,11 @@ from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings, invalid_namespace_reason
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
+    KubernetesSettings,
+    invalid_namespace_reason,
+    kubernetes_settings_of,
+)
 from meshkit_chaos.scenario.model import Scenario
 
 
@@ -46,7 +53,7 @@ class KubernetesDriver(Driver):
     """
 
     def prepare_deployment(self, request: EnvironmentRequest) -> KubernetesEnvironment:
-        environment = KubernetesEnvironment(build_state(request), request.folder, for_one_run=request.plan is not None)
+        environment = KubernetesEnvironment(build_state(request), request.folder, plan=request.plan)
         environment.allow(request.may_run)
         return environment
 
@@ -90,11 +97,14 @@ class KubernetesDriver(Driver):
             return [f"{error.message} ({error.hint})" if error.hint else error.message]
 
     def find_plan_warnings(self, plans: Sequence[Plan]) -> list[str]:
-        """Return a warning if the planned runs set CPU or memory limits whose effect cannot be measured in this cluster."""
+        """Return warnings about anything in the cluster that may distort the planned runs."""
         try:
             return asyncio.run(_find_warnings(plans))
         except (CannotRun, EnvironmentProblem):
             return []  # an unreachable cluster is reported as an unmet requirement
+
+    def review_deployment(self, plans: Sequence[Plan]) -> DeploymentReview:
+        return DeploymentReview(notes=list(describe_lasting_faults(kubernetes_settings_of(plans[0].environment), plans)))
 
     def describe_ci_requirements(self, description: EnvironmentDescription) -> Iterator[str]:
         """Yield a sentence that describes what a CI job needs to reach the Kubernetes cluster."""
@@ -131,30 +141,49 @@ async def _open_cluster(mesh: KubernetesSettings) -> AsyncIterator[KubeApi]:
 
 async def _find_unmet_requirements(plan: Plan) -> list[str]:
     """Query the cluster, and return the reasons why it cannot run the plan."""
-    mesh, members = resolve_settings(plan.environment), plan.capabilities.members
+    mesh = resolve_settings(plan.environment)
     async with _open_cluster(mesh) as api:
         needs = find_cluster_needs(
             plan.environment, mesh.with_reach_resolved(inside=api.connection.context.in_cluster), [plan.scenario]
         )
         reasons = await find_cluster_problems(api, mesh, needs)
         if mesh.deploy is not None:
-            await load_validated_manifests(api, mesh, needs, count=len(members))
+            await load_validated_manifests(api, mesh, needs)
             return reasons
-        return reasons or await find_running_workload_problems(
-            api, mesh, WorkloadPods(api, mesh, members=members, folder=None), needs
-        )
+        if reasons or await _describe_other_run(api, mesh):  # that run may have changed the workload
+            return reasons
+        pods = WorkloadPods(api, mesh, folder=None)
+        reasons = await find_running_workload_problems(api, mesh, pods, needs)
+        return reasons or await find_plan_problems(api, mesh, await pods.fetch_pods(), plan, needs, starting=False)
+
+
+async def _describe_other_run(api: KubeApi, mesh: KubernetesSettings) -> str:
+    """Describe the run that holds the namespace's Lease or died with it, or return "" if there is none."""
+    if (lease := await api.find(LEASES.path(mesh.namespace, LEASE_NAME))) is None:
+        return ""
+    holder = dig(lease, "spec.holderIdentity")
+    if seconds_until_expiry(lease, api.now()):
+        return f"the pods were not checked, because namespace {mesh.namespace} is held by {holder}"
+    return (
+        f"the pods were not checked, because the run {holder} died and may have left faults; the next run or "
+        "`meshkit-chaos recover --env FILE` reverts them"
+    )
 
 
 async def _find_warnings(plans: Sequence[Plan]) -> list[str]:
-    """Query the cluster, and return a warning if the effect of the plans' CPU or memory limits cannot be measured."""
+    """Query the cluster, and return warnings about its pods, and about limits whose effect cannot be measured."""
     description = plans[0].environment
     mesh = resolve_settings(description)
     needs = find_cluster_needs(description, mesh, [plan.scenario for plan in plans])
-    if not (faults := " and ".join(need.value for need in LIMIT_NEEDS if need in needs)):
-        return []
+    faults, warnings = " and ".join(need.value for need in LIMIT_NEEDS if need in needs), []
     async with _open_cluster(mesh) as api:
-        reason = await explain_cannot_meter(api, mesh)
-    return [f"{faults} cannot be measured, so a run in which the member survives cannot pass: {reason}"] if reason else []
+        if faults and (reason := await explain_cannot_meter(api, mesh)):
+            warnings.append(f"{faults} cannot be measured, so a run in which the member survives cannot pass: {reason}")
+        if mesh.deploy is not None:
+            return warnings
+        if other_run := await _describe_other_run(api, mesh):
+            return [*warnings, other_run]
+        return warnings + await find_pod_warnings(api, mesh, await WorkloadPods(api, mesh, folder=None).fetch_pods(), plans)
 
 
 DRIVER: Final = KubernetesDriver()

@@ -17,15 +17,19 @@ from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_dispatch import PodLevers
+from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
 from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import load_pinned_context, resolve_settings
+from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
 from meshkit_chaos.environments.kinds.kubernetes.pod_health_check_runner import PodChecker
+from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import PodIncidents
 from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
 from meshkit_chaos.environments.kinds.kubernetes.preflight import find_cluster_problems, find_running_workload_problems
-from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import find_cluster_needs
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed, find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
     create_namespace,
     delete_abandoned_namespaces,
@@ -33,9 +37,10 @@ from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
     fetch_latest_warning,
 )
 from meshkit_chaos.environments.member_draining import drain
+from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
-from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
+from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import kill_orphaned_commands
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -46,14 +51,18 @@ from meshkit_chaos.faults import (
     MemberState,
     NamedLever,
     Resume,
+    Shape,
     Start,
     Stop,
     Unshape,
     lever_name,
 )
-from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
-from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.plan import Capabilities, Plan, candidates_of, capabilities_of
+from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
+from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
+from meshkit_chaos.slo.workload import Workload
 
 _REQUEST_TIMEOUT: Final = Duration(2 * 10**9)
 _POLL_INTERVAL_S: Final = 0.1
@@ -64,17 +73,19 @@ _DEFAULT_HOLD: Final = Duration(300 * 10**9)
 class KubernetesEnvironment:
     """An environment whose members are the pods of a Kubernetes workload.
 
-    With ``for_one_run``, other runs may delete the deployed namespace once the Kubernetes Lease that locks it has expired.
+    ``plan`` is the single run that it is deployed for, if any. Other runs may then delete its namespace once the Lease has
+    expired.
     """
 
     data_folder = ""
     same_boot = True
+    cleaned_up_after = ""
     gateway = "the API server"
 
-    def __init__(self, state: EnvironmentState, folder: Path, *, for_one_run: bool = False) -> None:
+    def __init__(self, state: EnvironmentState, folder: Path, *, plan: Plan | None = None) -> None:
         self.state, self.marker = state, state.marker
         self._description = description = state.description
-        self._folder, self._for_one_run = folder, for_one_run
+        self._folder, self._plan = folder, plan
         self._specs = {spec.name: spec for spec in state.members}
         self._starts = PodStartTimes(SystemClock())
         self._clock = SystemClock()
@@ -83,18 +94,22 @@ class KubernetesEnvironment:
         api, mesh = KubeApi(lambda: load_pinned_context(state), self._clock), resolve_settings(description, state.marker)
         # The holder includes the machine, because a state directory can be copied to a machine where its lock has no effect.
         holder = f"{state.id} on {os.uname().nodename} ({state.marker}/{boot_id()[:8]})"
+        pods = WorkloadPods(api, mesh, folder=folder)
         self.scope = ActionContext(
             api=api,
             mesh=mesh,
-            pods=WorkloadPods(api, mesh, members=tuple(self._specs), folder=folder),
+            pods=pods,
+            starts=self._starts,
+            incidents=PodIncidents(api, mesh.namespace, pods),
             lease=NamespaceLease(api, mesh.namespace, holder=holder),
             marker=state.marker,
             action_timeout=description.lever_timeout,
             stop_within=description.stop_within,
             ready_within=description.ready.within if description.ready else description.stop_within,
         )
-        self._levers = PodLevers(self.scope)
-        self._checker = PodChecker(state, self.scope, secrets=self.secrets, folder=folder)
+        self._launcher = HelperLauncher(self.scope)
+        self._levers = PodLevers(self.scope, self._launcher, {name: ports_of(spec) for name, spec in self._specs.items()})
+        self._checker = PodChecker(state, self.scope, self._launcher, secrets=self.secrets, folder=folder)
         self._actions = MemberActions(folder, description, dict, self._checker)
 
     def capabilities(self) -> Capabilities:
@@ -110,23 +125,47 @@ class KubernetesEnvironment:
         """
         api, mesh, pods = self.scope.api, self.scope.mesh, self.scope.pods
         try:
-            needs = find_cluster_needs(
-                self._description, mesh.with_reach_resolved(inside=api.connection.context.in_cluster), [plan.scenario]
-            )
+            needs = self._needs_of(plan)
             await self.scope.lease.require_free()
             reasons = await find_cluster_problems(api, mesh, needs)
             if not reasons and await pods.fetch_workload() is not None:
                 await self.scope.lease.take(self._clean_up_earlier_run)
             reasons = reasons or await find_running_workload_problems(api, mesh, pods, needs)
+            if not reasons:
+                await self._prepare_run(plan)
         except EnvironmentProblem as error:
             raise CannotRun(error.message, hint=error.hint) from None
         if reasons:
             raise CannotRun("; ".join(reasons))
 
+    def _needs_of(self, plan: Plan) -> list[ClusterNeed]:
+        mesh = self.scope.mesh.with_reach_resolved(inside=self.scope.api.connection.context.in_cluster)
+        return find_cluster_needs(self._description, mesh, [plan.scenario])
+
+    async def _prepare_run(self, plan: Plan) -> None:
+        """Check the running pods against a plan, and start its helpers before anything is measured."""
+        api, mesh, needs = self.scope.api, self.scope.mesh, self._needs_of(plan)
+        if reasons := await find_plan_problems(api, mesh, await self.scope.pods.fetch_pods(), plan, needs):
+            raise EnvironmentProblem("; ".join(reasons))
+        for step in fault_steps(plan.scenario.steps):
+            await self.prepare_fault(step)
+        if ClusterNeed.SERVICE in needs:
+            await self._checker.reach.services.start()
+
+    async def prepare_fault(self, step: FaultStep) -> None:
+        """Start the helpers for a step's likely targets. If a role moves meanwhile, the injection starts the missing helper."""
+        target = step.target
+        if self.scope.mesh.helper_image:
+            roles = {role: await self.holders(role) for role in (target.role, target.not_role) if role}
+            await self._levers.prepare(step, candidates_of(target, members=self.capabilities().members, roles=roles))
+
     async def _clean_up_earlier_run(self) -> None:
         """Revert the faults that an earlier run left in the namespace, and give the members time to become ready."""
         await self._levers.undo_all()
-        with contextlib.suppress(EnvironmentProblem):  # the steady-state check will report it
+        await self._wait_for_all_members()
+
+    async def _wait_for_all_members(self) -> None:
+        with contextlib.suppress(EnvironmentProblem):  # the next check of the members will report it
             await gather_all(self._wait_until_ready(member, self.scope.ready_within) for member in self._specs)
 
     async def _acquire_or_renew_lease(self) -> None:
@@ -143,6 +182,9 @@ class KubernetesEnvironment:
         leftovers = await kill_orphaned_commands(self._folder)
         try:
             await self._acquire_or_renew_lease()
+            self.cleaned_up_after = self.scope.lease.taken_from
+            if self.cleaned_up_after:
+                await self._wait_for_all_members()
         except EnvironmentProblem as error:
             return (*leftovers, error.message)
         return leftovers
@@ -154,10 +196,10 @@ class KubernetesEnvironment:
             raise EnvironmentProblem(
                 f"environment {self.state.id} is already running in {mesh.namespace}, so it cannot be deployed"
             )
-        manifests = await load_validated_manifests(api, mesh, (), count=len(self._specs))
+        manifests = await load_validated_manifests(api, mesh, ())
         save_state(self._folder, self.state)
         await delete_abandoned_namespaces(api)
-        await create_namespace(api, self.marker, for_one_run=self._for_one_run)
+        await create_namespace(api, self.marker, for_one_run=self._plan is not None)
         await self._acquire_or_renew_lease()
         for resource, manifest in manifests:
             await api.create(resource.path(mesh.namespace), manifest.body)
@@ -167,6 +209,8 @@ class KubernetesEnvironment:
             raise EnvironmentProblem(
                 error.message, hint=error.hint or await fetch_latest_warning(api, mesh.namespace)
             ) from None
+        if self._plan is not None:
+            await self._prepare_run(self._plan)
         return await self.members()
 
     async def teardown(self) -> tuple[str, ...]:
@@ -198,10 +242,11 @@ class KubernetesEnvironment:
             MemberUp(
                 name=member,
                 pid=0,
-                binary=pod.spec["image"],
+                binary=pod.image,
                 binary_digest=pod.state.binary_digest,
                 configuration_digest=pod.state.configuration_digest,
                 metrics=self._specs[member].metrics,
+                dependency=self._specs[member].dependency,
             )
             for member, pod in (await self.scope.pods.fetch_pods()).items()
         )
@@ -213,7 +258,7 @@ class KubernetesEnvironment:
     async def pull_together(self, calls: tuple[LeverCall, ...], *, lasting: Duration) -> None:
         """Run several actions, such as kill and start, in order for each member and concurrently across members.
 
-        ``lasting`` is the planned duration of the fault. The cluster ends the fault by itself soon after that time.
+        ``lasting`` is the planned duration of the fault. A fault that can expire does so soon after that time.
         """
         for call in calls:
             if call.member not in self._specs:
@@ -222,8 +267,11 @@ class KubernetesEnvironment:
                 raise EnvironmentProblem(f"environment {self._description.name} has no action {lever_name(call)}")
         if not all(isinstance(call, Start | Resume | Unshape | Lift) for call in calls):
             await self._acquire_or_renew_lease()
-        # Chaos Mesh counts from creation, a fault's hold from its effect.
+        # The expiry counts from the request, but a fault's hold from its effect.
         max_duration = lasting + self.scope.action_timeout * 2
+        if (shapes := tuple(call for call in calls if isinstance(call, Shape))) == calls:
+            await self._levers.shape(shapes, max_duration=max_duration)
+            return
 
         async def run_member_actions(member: str) -> None:
             for call in calls:
@@ -238,23 +286,32 @@ class KubernetesEnvironment:
             case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
                 await self._actions.change(call, self._specs[call.member])
                 return
+            case Start():
+                await self.start_without_waiting(call.member)
+                await self._wait_until_ready(call.member, self.scope.ready_within)
+                return
             case Stop(drain=True) if (await self.observe())[call.member].up:
                 await drain(call.member, self._description.drain, self.check)
         if isinstance(call, Kill | Stop):
             self._starts.record_stopping(call.member, (await self.scope.pods.fetch_pods()).get(call.member))
-        if isinstance(call, Start):
-            self._starts.expect_start(call.member)
         await self._levers.pull(call, max_duration=max_duration, restarts=restarts)
-        if isinstance(call, Start):
-            await self._wait_until_ready(call.member, self.scope.ready_within)
+
+    async def start_without_waiting(self, member: str) -> None:
+        self._starts.expect_start(member)
+        await self._levers.pull(Start(member), max_duration=_DEFAULT_HOLD, restarts=True)
+        async with fail_after(
+            self.scope.ready_within, f"member {member} did not start", partial(self.scope.explain_not_ready, member)
+        ):
+            await self.scope.pods.until(member, partial(self._starts.check_started, member))
+            await self.scope.pods.until(member, lambda pod: pod is not None and pod.running)
+        await restore_resources(self.scope, member)
 
     async def _wait_until_ready(self, member: str, within: Duration) -> None:
         """Wait until a member's pod is ready, and then until the environment's own readiness check passes."""
-        ready, last = self._description.ready, CheckResult(False)
+        ready, last = self._description.readiness_check_of(member), CheckResult(False)
         async with fail_after(
             within, f"member {member} was not ready", lambda: last.detail or self.scope.explain_not_ready(member)
         ):
-            await self.scope.pods.until(member, partial(self._starts.check_started, member))
             await self.scope.pods.until(member, lambda pod: pod is not None and pod.ready)
             while ready is not None and not last.ok:
                 last = await self.check(member, ready.check, self._timeout_for_check(ready.check))
@@ -288,12 +345,24 @@ class KubernetesEnvironment:
         return self.scope.action_timeout if isinstance(check, CommandCheck) else _REQUEST_TIMEOUT
 
     async def ping_gateway(self) -> None:
-        """Send a request to the API server to check that it responds, unless pods are reached directly."""
+        """Check that the helpers respond, and the API server too unless pods are reached directly."""
+        self._launcher.require_responsive()
         if not self._checker.reach.direct:
             await self.scope.pods.fetch_workload()
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         return await self._checker.check(member, check, timeout)
+
+    def open_workload_client(self, workload: Workload) -> WorkloadClient:
+        from meshkit_chaos.environments.workload_clients.client_factory import open_client  # noqa: PLC0415  # not in watchdogs
+
+        return open_client(workload, self._checker.workload_access())
+
+    async def watch_incidents(self) -> None:
+        await self.scope.incidents.watch()
+
+    def take_incidents(self) -> list[ProblemNoted]:
+        return self.scope.incidents.take()
 
     def scrape_targets(self) -> dict[str, str]:
         return {member: spec.metrics for member, spec in self._specs.items() if spec.metrics}

@@ -159,11 +159,11 @@ def _parse_manifests(source: Path, text: str) -> Iterator[Manifest]:
 
 
 async def load_validated_manifests(
-    api: KubeApi, mesh: KubernetesSettings, needs: Collection[ClusterNeed], *, count: int
+    api: KubeApi, mesh: KubernetesSettings, needs: Collection[ClusterNeed]
 ) -> list[tuple[ApiResource, Manifest]]:
     """Read the manifests, check that the cluster can deploy them, and pair each with its resource type.
 
-    ``count`` is the expected number of replicas. Raises CannotRun with every reason.
+    Raises CannotRun with every reason.
     """
     manifests, namespace = await read_manifests(mesh), mesh.namespace or NAMESPACE_PLACEHOLDER
     served = {version: await api.list_resource_types(version) for version in {entry.body["apiVersion"] for entry in manifests}}
@@ -184,13 +184,12 @@ async def load_validated_manifests(
             )
         else:
             found.append((ApiResource(version, kind, resource["name"]), manifest))
-    wanted = (WORKLOADS[mesh.workload_kind].kind, mesh.workload)
-    workload = next((entry.body for entry in manifests if (entry.body["kind"], name_of(entry.body)) == wanted), None)
-    reasons += (
-        find_workload_spec_problems(workload, mesh, needs, count=count)
-        if workload
-        else [f"the manifests have no {' '.join(wanted)}"]
-    )
+    for group in mesh.groups:
+        wanted = (WORKLOADS[group.kind].kind, group.workload)
+        workload = next((entry.body for entry in manifests if (entry.body["kind"], name_of(entry.body)) == wanted), None)
+        reasons += (
+            find_workload_spec_problems(workload, group, needs) if workload else [f"the manifests have no {' '.join(wanted)}"]
+        )
     if reasons:
         raise CannotRun("; ".join(reasons))
     return found

@@ -18,9 +18,11 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, WORKLOADS, KubeObject, dig, name_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings, MemberGroup
 
 DOWN: Final = MemberState(up=False, paused=False)
+HELD_SUFFIX: Final = "#held-by-meshkit-chaos"
+"""Makes an image name invalid, so that the kubelet neither starts the container nor contacts a registry."""
 _SLOTS_FILE: Final = "slots.json"
 _OPERATORS: Final = {
     "In": "{key} in ({values})",
@@ -49,6 +51,47 @@ class MemberPod:
     def address(self) -> str:
         """The pod's IP address, or "" if it has none yet."""
         return str(dig(self.raw, "status.podIP", ""))
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """The pod's IPv4 and IPv6 addresses."""
+        return tuple(entry["ip"] for entry in dig(self.raw, "status.podIPs", ()))
+
+    @property
+    def path(self) -> str:
+        return PODS.path(self.raw["metadata"]["namespace"], self.name)
+
+    @property
+    def node(self) -> str:
+        """The name of the pod's node, or "" if the pod has not been scheduled."""
+        return str(dig(self.raw, "spec.nodeName", ""))
+
+    @property
+    def terminating(self) -> bool:
+        return bool(dig(self.raw, "metadata.deletionTimestamp"))
+
+    @property
+    def has_network(self) -> bool:
+        """Whether the pod has an address and can get a helper, even if its containers are down."""
+        return bool(self.address) and not self.terminating and dig(self.raw, "status.phase") in {"Pending", "Running"}
+
+    @property
+    def held(self) -> bool:
+        """Whether a fault keeps the member's container from starting."""
+        return str(self.spec.get("image", "")).endswith(HELD_SUFFIX)
+
+    @property
+    def image(self) -> str:
+        return str(self.spec["image"]).removesuffix(HELD_SUFFIX)
+
+    @property
+    def restarts(self) -> int:
+        return int(self.status.get("restartCount", 0))
+
+    @property
+    def temporary_volumes(self) -> list[str]:
+        """The volumes whose data survives a restart of the container, but not a replacement of the pod."""
+        return [one["name"] for one in dig(self.raw, "spec.volumes", ()) if "emptyDir" in one or "ephemeral" in one]
 
     @property
     def spec(self) -> KubeObject:
@@ -81,7 +124,7 @@ class MemberPod:
 
     @property
     def ready(self) -> bool:
-        return self.running and bool(self.status.get("ready")) and not dig(self.raw, "metadata.deletionTimestamp")
+        return self.running and bool(self.status.get("ready")) and not self.terminating
 
     @property
     def not_ready_reason(self) -> str:
@@ -89,6 +132,8 @@ class MemberPod:
         unmet = [condition for condition in dig(self.raw, "status.conditions", ()) if condition["status"] != "True"]
         cause = dig(self.status, "state.waiting") or dig(self.status, "state.terminated") or (unmet[0] if unmet else {})
         text = ": ".join(filter(None, (cause.get("reason"), cause.get("message"))))
+        if "waiting" in self.status.get("state", {}) and (last := dig(self.status, "lastState.terminated")):
+            text += f" (last exit: {last.get('reason')}, code {last['exitCode']})"
         return f"pod {self.name}: {text or dig(self.raw, 'status.phase', 'Pending')}"
 
     @property
@@ -107,46 +152,41 @@ class MemberPod:
 
 
 class WorkloadPods:
-    """The pods of one StatefulSet or Deployment, by member name.
+    """The pods of an environment's StatefulSets and Deployments, by member name.
 
     For a Deployment, the assignment of pods to members is saved in ``folder``, so that the watchdog process sees the same one.
     """
 
-    def __init__(self, api: KubeApi, mesh: KubernetesSettings, *, members: Sequence[str], folder: Path | None) -> None:
+    def __init__(self, api: KubeApi, mesh: KubernetesSettings, *, folder: Path | None) -> None:
         self.last: dict[str, MemberPod] = {}
-        self.members = tuple(members)
-        self.path = WORKLOADS[mesh.workload_kind].path(mesh.namespace, mesh.workload)
+        self.members = tuple(member for group in mesh.groups for member in group.members)
         self._api, self._mesh = api, mesh
         self._file = folder / _SLOTS_FILE if folder is not None else None
-        self._selector = ""
-        self._container = mesh.container
+        self._workloads: dict[str, KubeObject] = {}
         self._slots: dict[str, str] = {}
         with contextlib.suppress(OSError, ValueError):
             self._slots = json.loads(self._file.read_bytes()) if self._file is not None else {}
 
-    async def fetch_workload(self) -> KubeObject | None:
-        """Fetch the StatefulSet or Deployment, and note its selector and container. Return None if it does not exist."""
-        found = await self._api.find(self.path)
+    async def fetch_workload(self, group: MemberGroup | None = None) -> KubeObject | None:
+        """Fetch a StatefulSet or Deployment, by default the first one. Return None if it does not exist."""
+        group = group or self._mesh.groups[0]
+        found = await self._api.find(WORKLOADS[group.kind].path(self._mesh.namespace, group.workload))
         if found is not None:
-            template = found["spec"]["template"]
-            default = dig(template, "metadata.annotations", {}).get("kubectl.kubernetes.io/default-container")
-            self._container = self._container or default or template["spec"]["containers"][0]["name"]
-            self._selector = format_label_selector(found["spec"]["selector"])
+            self._workloads[group.label] = found
         return found
 
-    @property
-    def missing_workload_message(self) -> str:
-        """The error message that reports that the StatefulSet or Deployment does not exist."""
-        mesh, server = self._mesh, self._api.connection.context.cluster.server
-        return f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace} of {server}"
+    def describe_missing(self, group: MemberGroup) -> str:
+        """Return the error message for a StatefulSet or Deployment that does not exist."""
+        return f"there is no {group.label} in namespace {self._mesh.namespace} of {self._api.connection.context.cluster.server}"
 
     async def fetch_pods(self) -> dict[str, MemberPod]:
         """Fetch the current pod of each member from the Kubernetes API. Members without a pod are left out."""
-        if not self._selector and await self.fetch_workload() is None:
-            if self._mesh.deploy is None:
-                raise EnvironmentProblem(self.missing_workload_message)
-            return {}
-        return self._assign_to_members(await self._api.items(PODS.path(self._mesh.namespace), self._selector))
+        for group in {group.label: group for group in self._mesh.groups}.values():
+            if selector := await self._selector_of(group):
+                self._assign_to_members(group, await self._api.items(PODS.path(self._mesh.namespace), selector))
+            elif self._mesh.deploy is None:
+                raise EnvironmentProblem(self.describe_missing(group))
+        return self.last
 
     async def require_pod(self, member: str) -> MemberPod:
         """Fetch a member's current pod. Raises EnvironmentProblem if it has none."""
@@ -156,37 +196,59 @@ class WorkloadPods:
 
     async def until(self, member: str, predicate: Callable[[MemberPod | None], bool]) -> None:
         """Watch a member's pod until the predicate is true. The predicate gets None if the member has no pod."""
-        if not self._selector and await self.fetch_workload() is None:
-            raise EnvironmentProblem(self.missing_workload_message)
-        selector = {"labelSelector": self._selector}
+        group = self._mesh.group_of(member)
+        if not (selector := await self._selector_of(group)):
+            raise EnvironmentProblem(self.describe_missing(group))
         await self._api.until(
-            PODS.path(self._mesh.namespace), selector, lambda pods: predicate(self._assign_to_members(pods).get(member))
+            PODS.path(self._mesh.namespace),
+            {"labelSelector": selector},
+            lambda pods: predicate(self._assign_to_members(group, pods).get(member)),
         )
 
-    def _assign_to_members(self, listed: list[KubeObject]) -> dict[str, MemberPod]:
-        """Map the listed pods to members, and store the result in ``last``."""
-        pods = {name_of(pod): MemberPod(pod, self._container) for pod in listed if self._owns(pod)}
-        if self._mesh.workload_kind == "statefulset":
-            slots = {member: member for member in self.members}
+    async def _selector_of(self, group: MemberGroup) -> str:
+        workload = self._workloads.get(group.label) or await self.fetch_workload(group)
+        return format_label_selector(workload["spec"]["selector"]) if workload is not None else ""
+
+    def _assign_to_members(self, group: MemberGroup, listed: list[KubeObject]) -> dict[str, MemberPod]:
+        """Map the pods of one workload to members, and return ``last`` with the result."""
+        pods = {name_of(pod): MemberPod(pod, "") for pod in listed if _is_owner(group, pod)}
+        groups = [one for one in self._mesh.groups if one.label == group.label]
+        slots = groups[0].members
+        if group.kind == "statefulset":
+            names = {slot: f"{group.workload}-{number}" for number, slot in enumerate(slots)}
         else:
-            slots = self._save_slots(assign_slots(self.members, self._slots, pods))
-        self.last = {member: pods[name] for member, name in slots.items() if name in pods}
+            names = assign_slots(slots, self._slots, pods)
+            self._save_slots({slot: name for slot, name in self._slots.items() if slot not in slots} | names)
+        found = {member: pod for member, pod in self.last.items() if not any(member in one.members for one in groups)}
+        for one in groups:
+            container = one.container or default_container(self._workloads[group.label])
+            for member, slot in zip(one.members, slots, strict=True):
+                if names.get(slot) in pods:
+                    found[member] = MemberPod(pods[names[slot]].raw, container)
+        self.last = {member: found[member] for member in self.members if member in found}
         return self.last
 
-    def _owns(self, pod: KubeObject) -> bool:
-        """Return whether the workload owns a pod. Labels are not enough, because a backup job or a canary may share them."""
-        owner = ("StatefulSet", self._mesh.workload)
-        if self._mesh.workload_kind == "deployment":
-            owner = ("ReplicaSet", f"{self._mesh.workload}-{dig(pod, 'metadata.labels.pod-template-hash')}")
-        return any((reference["kind"], reference["name"]) == owner for reference in dig(pod, "metadata.ownerReferences", ()))
-
-    def _save_slots(self, slots: dict[str, str]) -> dict[str, str]:
+    def _save_slots(self, slots: dict[str, str]) -> None:
         """Remember which pod name belongs to each member, and save that assignment to disk if it changed."""
         if slots != self._slots and self._file is not None:
             with contextlib.suppress(OSError):  # faults are labelled by member, so a revert works without it
                 self._file.write_text(json.dumps(slots), encoding="utf-8")
         self._slots = slots
-        return slots
+
+
+def default_container(workload: KubeObject) -> str:
+    """Return the name of the container that ``kubectl logs`` shows for the pods of a workload."""
+    template = workload["spec"]["template"]
+    default = dig(template, "metadata.annotations", {}).get("kubectl.kubernetes.io/default-container")
+    return str(default or template["spec"]["containers"][0]["name"])
+
+
+def _is_owner(group: MemberGroup, pod: KubeObject) -> bool:
+    """Return whether a workload owns a pod. Labels are not enough, because a backup job or a canary may share them."""
+    owner = ("StatefulSet", group.workload)
+    if group.kind == "deployment":
+        owner = ("ReplicaSet", f"{group.workload}-{dig(pod, 'metadata.labels.pod-template-hash')}")
+    return any((reference["kind"], reference["name"]) == owner for reference in dig(pod, "metadata.ownerReferences", ()))
 
 
 def assign_slots(members: Sequence[str], before: Mapping[str, str], pods: Mapping[str, MemberPod]) -> dict[str, str]:

@@ -10,7 +10,9 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
-from typing import Final
+from typing import Final, TypeVar
+
+import msgspec
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
@@ -27,6 +29,7 @@ LEASE_DURATION_S: Final = 30
 _RENEW_EVERY_S: Final = 5
 _NOTE_PREFIX: Final = "undo.meshkit-chaos/"
 _MAX_ATTEMPTS: Final = 5
+T = TypeVar("T")
 CleanUp = Callable[[], Awaitable[None]]
 
 
@@ -36,6 +39,15 @@ def seconds_until_expiry(lease: KubeObject, now: float) -> float:
     if not renewed or not dig(lease, "spec.holderIdentity"):
         return 0
     return max(0, parse_timestamp(renewed) + int(dig(lease, "spec.leaseDurationSeconds", 0)) - now)
+
+
+def decode_notes(notes: Mapping[str, str], prefix: str, record_type: type[T]) -> list[T]:
+    """Decode the undo records whose keys start with ``prefix``. Raises EnvironmentProblem."""
+    try:
+        return [msgspec.json.decode(text, type=record_type) for key, text in notes.items() if key.startswith(prefix)]
+    except msgspec.MsgspecError as error:
+        hint = "revert the change that it describes by hand, then delete the Lease"
+        raise EnvironmentProblem(f"the undo record {prefix}* in the Lease cannot be read: {error}", hint=hint) from None
 
 
 class NamespaceLease:
@@ -48,6 +60,8 @@ class NamespaceLease:
         self._api, self._namespace, self._holder = api, namespace, holder
         self._path = LEASES.path(namespace, LEASE_NAME)
         self._uid = ""
+        self.taken_from = ""
+        """The other holder whose expired Lease this process took over, if any."""
         self._renewing: asyncio.Task[None] | None = None
         self._writing = asyncio.Lock()
 
@@ -70,6 +84,8 @@ class NamespaceLease:
         try:
             if (found := await self._api.find(self._path)) is not None:
                 self._raise_if_held(found)
+                if (earlier := dig(found, "spec.holderIdentity", "")) != self._holder:
+                    self.taken_from = earlier
                 self._start_renewing(await self._api.replace(self._path, {**found, "spec": self._build_spec()}))
                 await self.release(clean_up)
             self._start_renewing(
@@ -111,8 +127,9 @@ class NamespaceLease:
     async def _renew_forever(self) -> None:
         while True:
             await asyncio.sleep(_RENEW_EVERY_S)
-            with contextlib.suppress(EnvironmentProblem):  # the next action also renews, and reports errors
-                await self.renew()
+            with contextlib.suppress(EnvironmentProblem, TimeoutError):  # the next action also renews, and reports errors
+                async with asyncio.timeout(LEASE_DURATION_S / 3):  # a throttled request could wait until the Lease expires
+                    await self.renew()
 
     async def _find_own_lease(self) -> KubeObject | None:
         """Return the Lease object if this holder still has it, otherwise None."""

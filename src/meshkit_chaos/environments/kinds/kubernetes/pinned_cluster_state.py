@@ -26,7 +26,9 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     KubernetesSettings,
     PauseHelper,
     invalid_namespace_reason,
+    kubernetes_settings_of,
 )
+from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
 
 
 def resolve_settings(description: EnvironmentDescription, marker: str = "") -> KubernetesSettings:
@@ -35,7 +37,7 @@ def resolve_settings(description: EnvironmentDescription, marker: str = "") -> K
     If this tool deploys the environment, the namespace is derived from ``marker``, the environment's unique id, and is empty
     without one.
     """
-    mesh, values = description.settings_as(KubernetesSettings), environment_values(description, {})
+    mesh, values = kubernetes_settings_of(description), environment_values(description, {})
 
     def render_namespace(text: str) -> str:
         name = render(text, values)
@@ -52,6 +54,7 @@ def resolve_settings(description: EnvironmentDescription, marker: str = "") -> K
         context=render(mesh.context, values),
         namespace=render_namespace(mesh.namespace) if deploy is None else marker and namespace_for_marker(marker),
         pause_helper=helper and PauseHelper(image=render(helper.image, values), namespace=render_namespace(helper.namespace)),
+        helper_image=render(mesh.helper_image, values),
         deploy=deploy,
     )
 
@@ -74,6 +77,13 @@ def build_state(request: EnvironmentRequest) -> EnvironmentState:
         name: text for name, text in os.environ.items() if name.startswith("KUBERNETES_SERVICE_")
     }  # for kubectl
     specs = resolve_attached(description, overrides={})
+    for dependency in description.dependencies:
+        ports = {name: str(number) for name, number in mesh.dependency_ports.get(dependency.name, {}).items()}
+        location |= address_templates(dependency, dependency.name, ports)
+        own = {"member.name": dependency.name, "member.host": dependency.name}
+        own |= {f"member.port.{name}": number for name, number in ports.items()}
+        shared = {name: text for name, text in specs[0].values.items() if not name.startswith("member.")}
+        specs += (structs.replace(specs[0], name=dependency.name, values=shared | own, metrics="", dependency=True),)
     return EnvironmentState(
         id=request.id,
         marker=request.marker,

@@ -1,7 +1,7 @@
 """Connections to member pods: through the API server's proxy, by port-forward, or directly to the pod's address.
 
 ``${member.host}`` is only a name, so that it stays the same when a pod is replaced. This module resolves it to the member's
-current pod. Any other host is contacted as usual.
+current pod, and reaches Services through a client pod. Any other host is contacted as usual.
 """
 
 from __future__ import annotations
@@ -15,16 +15,18 @@ from typing import Final
 
 import httpx2
 
-from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.client.pod_proxy import PodProxy
 from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import PortForwarder
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.service_connections import ServiceConnector, service_name_of
 from meshkit_chaos.environments.network_vantage_point import HostLocation
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.network.namespace_control_client import Streams
 from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
-from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import ConnectionMethod, KubernetesSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import ConnectionMethod
 from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
 from meshkit_chaos.slo import Duration
 
@@ -35,13 +37,16 @@ _REFUSAL_WITHIN_S: Final = 1.0
 class PodConnector(HostLocation):
     """Opens connections to member pods. ``hosts`` maps each host name to its member."""
 
-    def __init__(
-        self, connection: ApiConnection, mesh: KubernetesSettings, *, pods: WorkloadPods, hosts: Mapping[str, str]
-    ) -> None:
-        self._connection, self._namespace, self._pods = connection, mesh.namespace, pods
+    def __init__(self, scope: ActionContext, launcher: HelperLauncher, *, hosts: Mapping[str, str]) -> None:
+        self._connection, self._namespace, self._pods, self._mesh = (
+            scope.api.connection,
+            scope.namespace,
+            scope.pods,
+            scope.mesh,
+        )
         self._hosts = {host.lower(): member for host, member in hosts.items()}
-        self._proxy, self._forwarder = PodProxy(connection), PortForwarder(connection)
-        self._mesh = mesh
+        self._proxy, self._forwarder = PodProxy(self._connection), PortForwarder(self._connection)
+        self.services = ServiceConnector(scope, launcher, self._forwarder)
 
     @cached_property
     def _method(self) -> ConnectionMethod:
@@ -54,6 +59,8 @@ class PodConnector(HostLocation):
         return self._method == "direct"
 
     async def connect(self, host: str, port: int) -> Streams:
+        if self._uses_client_pod(host):
+            return await self.services.connect(host, port)
         if host.lower() not in self._hosts:
             return await super().connect(host, port)
         pod = await self._pod_for_host(host)
@@ -67,7 +74,9 @@ class PodConnector(HostLocation):
 
         An open tunnel goes silent when its kubelet stalls. Opening another tunnel shows whether that has happened.
         """
-        if self.uses_tunnel(host) and (pod := self._pods.last.get(self._hosts[host.lower()])) is not None:
+        if self._uses_client_pod(host):
+            self.services.register_probe()
+        elif self.uses_tunnel(host) and (pod := self._pods.last.get(self._hosts[host.lower()])) is not None:
             register_relay(f"the port-forward to {pod.name}", lambda: self._forwarder.ping(self._namespace, pod.name, port))
 
     async def _pod_for_host(self, host: str) -> MemberPod:
@@ -86,6 +95,9 @@ class PodConnector(HostLocation):
         if not pod.address:
             raise ConnectionError(f"pod {pod.name} has no address yet")
         return pod
+
+    def _uses_client_pod(self, host: str) -> bool:
+        return bool(self._mesh.helper_image and service_name_of(host)) and not self.direct and host.lower() not in self._hosts
 
     def uses_tunnel(self, host: str) -> bool:
         """Return whether TCP connections to this host go through a port-forward."""

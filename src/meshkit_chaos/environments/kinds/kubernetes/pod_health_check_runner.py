@@ -8,16 +8,21 @@ from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.http_tcp_command_checks import command_result, run_redacted_check
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
+from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.local_ports import LocalPorts
 from meshkit_chaos.environments.kinds.kubernetes.pod_connections import (
     API_SERVER,
     ConnectOnlyConnector,
     PodConnector,
     build_pod_client,
 )
+from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger
+from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.network.pausable_request_timeout import register_relay
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 
@@ -25,13 +30,33 @@ from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpChe
 class PodChecker:
     """Runs checks and local commands for members that are pods. ``may_run`` holds the commands that the user allowed."""
 
-    def __init__(self, state: EnvironmentState, scope: ActionContext, *, secrets: Secrets, folder: Path) -> None:
+    def __init__(
+        self, state: EnvironmentState, scope: ActionContext, launcher: HelperLauncher, *, secrets: Secrets, folder: Path
+    ) -> None:
         self._document, self._pods, self._secrets, self._folder = state.description.path, scope.pods, secrets, folder
         self._specs = {spec.name: spec for spec in state.members}
         hosts = {spec.values["member.host"]: spec.name for spec in state.members}
-        self.reach = PodConnector(scope.api.connection, scope.mesh, pods=scope.pods, hosts=hosts)
+        self.reach = PodConnector(scope, launcher, hosts=hosts)
         self.client = build_pod_client(self.reach, state.description.tls, Path(self._document).parent)
         self.may_run = command_allowlist.NO_COMMANDS
+        self._local_ports = LocalPorts(self.reach)
+        # The proxy reports a broken connection like a refused one, but a workload must know whether its write was sent.
+        self._workload_client = member_client(state.description.tls, Path(self._document).parent, connect=self.reach.connect)
+        self._marker = state.marker
+
+    def workload_access(self) -> ClientAccess:
+        """Return the way from a workload's clients to the members."""
+        return ClientAccess(
+            values={name: spec.values for name, spec in self._specs.items() if spec.is_mesh_member},
+            location=lambda _: self.reach,
+            locate=lambda member: self._local_ports.locate(self._specs[member]),
+            http=self._workload_client,
+            secrets=self._secrets,
+            may_run=self.may_run,
+            folder=Path(self._document).parent,
+            env={MARKER_VARIABLE: self._marker},
+            ledger=Ledger(folder=self._folder, required=True),
+        )
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         """Run an HTTP, TCP or command check against a member's pod."""
@@ -80,5 +105,7 @@ class PodChecker:
         return {**self._specs[member].values, "member.pod": pod.name if pod is not None else member}
 
     async def close(self) -> None:
+        self._local_ports.close()
+        await self._workload_client.aclose()
         await self.client.aclose()
         await self.reach.close()

@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import gather_all
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import build_pod_selector
 from meshkit_chaos.environments.kinds.kubernetes.actions.pause import build_pause_pod
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import NO_IMAGE_MESSAGE, build_meter_pod
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
@@ -22,23 +21,28 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import (
     CHAOS_MESH_NEEDS,
+    OPTIONAL_NEEDS,
     AccessRight,
     ClusterNeed,
     rights_for,
 )
-from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import PUBLIC_HELPER_IMAGE, KubernetesSettings, MemberGroup
 
 
 async def find_cluster_problems(api: KubeApi, mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> list[str]:
     """Return a message for each needed component that is not installed, and for the rights that the user lacks."""
     reasons = []
     if any(need in needs for need in CHAOS_MESH_NEEDS) and not await api.list_resource_types(POD_CHAOS.version):
-        reasons.append("Chaos Mesh is not installed; it is needed for kill, network faults, and a stop with a hold")
+        reasons.append(
+            f"Chaos Mesh is not installed: add `helper_image: {PUBLIC_HELPER_IMAGE}` to the environment file to run without it"
+        )
     resizes = ClusterNeed.CPU in needs or ClusterNeed.MEMORY in needs
     if resizes and all(resource["name"] != "pods/resize" for resource in await api.list_resource_types(PODS.version)):
         reasons.append(
             "this cluster cannot resize pods in place (Kubernetes 1.33), which cpu-pressure and memory-pressure need"
         )
+    elif ClusterNeed.MEMORY in needs and dig(await api.find("/version"), "gitVersion", "").startswith("v1.33."):
+        reasons.append("memory-pressure needs Kubernetes 1.34, because 1.33 cannot lower a memory limit in place")
     if (
         ClusterNeed.MEMORY in needs
         and not await api.list_resource_types(POD_METRICS.version)
@@ -47,7 +51,7 @@ async def find_cluster_problems(api: KubeApi, mesh: KubernetesSettings, needs: C
         reasons.append(
             f"metrics-server is not installed, and memory-pressure needs it or the helper pod to read memory use ({reason})"
         )
-    if denied := await _describe_missing_rights(api, mesh, [need for need in needs if need is not ClusterNeed.METERING]):
+    if denied := await _describe_missing_rights(api, mesh, [need for need in needs if need not in OPTIONAL_NEEDS]):
         reasons.append(denied)
     return reasons
 
@@ -57,13 +61,13 @@ async def explain_cannot_meter(api: KubeApi, mesh: KubernetesSettings) -> str:
 
     A run starts without this helper, but cannot pass unless the member is OOM-killed.
     """
-    if mesh.pause_helper is None:
+    if not mesh.node_helper_image:
         return NO_IMAGE_MESSAGE
     if denied := await _describe_missing_rights(api, mesh, [ClusterNeed.METERING]):
         return denied
     if not mesh.helper_namespace:  # the run's own namespace does not exist yet
         return ""
-    test_pod = build_meter_pod({"name": "meshkit-chaos-trial"}, image=mesh.pause_helper.image, node="any", pod_uid="0")
+    test_pod = build_meter_pod({"name": "meshkit-chaos-trial"}, image=mesh.node_helper_image, node="any", pod_uid="0")
     return await _try_admission(api, "the helper pod that measures limits", PODS.path(mesh.helper_namespace), test_pod)
 
 
@@ -106,19 +110,11 @@ async def find_running_workload_problems(
     api: KubeApi, mesh: KubernetesSettings, pods: WorkloadPods, needs: Collection[ClusterNeed]
 ) -> list[str]:
     """Return the reasons why the needed faults cannot be injected into a workload that is already running."""
-    workload = await pods.fetch_workload()
-    if workload is None:
-        return [pods.missing_workload_message]
-    if reasons := list(find_workload_spec_problems(workload, mesh, needs, count=len(pods.members))):
-        return reasons
-    running = (await pods.fetch_pods()).values()
-    for need, resource in ((ClusterNeed.CPU, "cpu"), (ClusterNeed.MEMORY, "memory")):
-        reasons += {
-            f"{need.value}: {reason}"
-            for pod in running
-            if need in needs and (reason := explain_cannot_limit(pod.spec, resource))
-        }
-    return reasons + [
+    reasons: list[str] = []
+    for group in mesh.groups:
+        workload = await pods.fetch_workload(group)
+        reasons += find_workload_spec_problems(workload, group, needs) if workload else [pods.describe_missing(group)]
+    return list(dict.fromkeys(reasons)) or [
         reason for dry_run in _build_dry_run_objects(mesh, needs) if (reason := await _try_admission(api, *dry_run))
     ]
 
@@ -143,19 +139,17 @@ def _build_dry_run_objects(mesh: KubernetesSettings, needs: Collection[ClusterNe
         yield "the helper pod that pauses members", PODS.path(mesh.helper_namespace), helper
 
 
-def find_workload_spec_problems(
-    workload: KubeObject, mesh: KubernetesSettings, needs: Collection[ClusterNeed], *, count: int
-) -> Iterator[str]:
+def find_workload_spec_problems(workload: KubeObject, group: MemberGroup, needs: Collection[ClusterNeed]) -> Iterator[str]:
     """Yield each way in which a workload differs from the environment file, or lets a fault reach beyond its pods."""
-    label = f"{mesh.workload_kind} {mesh.workload}"
+    label, count = group.label, len(group.members)
     if (replicas := dig(workload, "spec.replicas", 1)) != count:
         yield f"{label} has {replicas} replicas, but the blast radius was planned for {count}: check `count` under `members`"
     if dig(workload, "spec.ordinals.start"):
         yield f"{label} does not number its pods from 0, which the member names require"
     containers = [str(dig(container, "name")) for container in dig(workload, "spec.template.spec.containers", ())]
-    if mesh.container and mesh.container not in containers:
-        yield f"{label} has no container {mesh.container}; it has {', '.join(containers)}"
-    if ClusterNeed.LINKS in needs and dig(workload, "spec.template.spec.hostNetwork"):
+    if group.container and group.container not in containers:
+        yield f"{label} has no container {group.container}; it has {', '.join(containers)}"
+    if {ClusterNeed.LINKS, ClusterNeed.NETWORK_HELPER} & {*needs} and dig(workload, "spec.template.spec.hostNetwork"):
         yield f"the pods of {label} use the host network, so a network fault would affect the whole node"
     if ClusterNeed.SCALING in needs and dig(workload, "spec.persistentVolumeClaimRetentionPolicy.whenScaled") == "Delete":
         yield f"{label} deletes a member's volume when it is scaled down: choose another `stop_by`"

@@ -5,19 +5,26 @@ The generated roles and the preflight check use the same table.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, POD_CHAOS, POD_METRICS, WORKLOADS
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+    BUDGETS,
+    LEASES,
+    POD_CHAOS,
+    POD_METRICS,
+    WORKLOADS,
+)
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_NAME
+from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan.step_compiler import fault_steps
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 from meshkit_chaos.scenario.model import CheckPrerequisite, Scenario
 from meshkit_chaos.slo import Check, HttpCheck, TcpCheck
-from meshkit_chaos.slo.probe import WorkloadCheck
 
 
 class ClusterNeed(Enum):
@@ -41,6 +48,15 @@ class ClusterNeed(Enum):
     MEMORY = "memory-pressure"
     METERING = "measuring cpu-pressure and memory-pressure"
     DEPLOYING = "deploy"
+    OBSERVING_CHAOS_MESH = "every run without helper_image"
+    PROCESS_HELPER = "kill and pause with helper_image"
+    NODE_HELPER = "kill and pause from the member's node"
+    NETWORK_HELPER = "network faults with helper_image"
+    IMAGE_HOLD = "keeping a member down with helper_image"
+    IMAGE_CHECK = "checking helper_image"
+    SERVICE = "querying a Service"
+    DIAGNOSING = "warnings and Kubernetes' own reasons"
+    REPLACING = "replacing a pod"
 
 
 class AccessRight(NamedTuple):
@@ -55,6 +71,17 @@ class AccessRight(NamedTuple):
 
 CHAOS_MESH_NEEDS: Final = (ClusterNeed.CRASH, ClusterNeed.HOLD, ClusterNeed.LINKS)
 LIMIT_NEEDS: Final = (ClusterNeed.CPU, ClusterNeed.MEMORY)
+EPHEMERAL_NEEDS: Final = (ClusterNeed.PROCESS_HELPER, ClusterNeed.NETWORK_HELPER)
+OPTIONAL_NEEDS: Final = (
+    ClusterNeed.METERING,
+    ClusterNeed.NODE_HELPER,
+    ClusterNeed.IMAGE_CHECK,
+    ClusterNeed.DIAGNOSING,
+    ClusterNeed.REPLACING,
+)
+"""A run starts without the rights for these."""
+_ON_NODES: Final = (ClusterNeed.PAUSE, ClusterNeed.METERING, ClusterNeed.NODE_HELPER)
+_ATTACH: Final = ("", "pods/attach", "get create")
 _CHAOS_GROUP: Final = POD_CHAOS.group
 _DELETE_PODS: Final = ("", "pods", "delete")
 """Also the fallback if Chaos Mesh cannot revert a fault."""
@@ -62,8 +89,18 @@ _RIGHTS: Final = {
     ClusterNeed.OBSERVING: [
         ("", "pods", "get list watch"),
         (LEASES.group, "leases", "create"),
-        *((_CHAOS_GROUP, resource, "list") for resource in ("podchaos", "networkchaos", "podnetworkchaos")),
     ],
+    ClusterNeed.OBSERVING_CHAOS_MESH: [
+        (_CHAOS_GROUP, name, "list") for name in ("podchaos", "networkchaos", "podnetworkchaos")
+    ],
+    ClusterNeed.PROCESS_HELPER: [("", "pods/ephemeralcontainers", "patch"), _ATTACH],
+    ClusterNeed.NODE_HELPER: [("", "pods", "create watch delete"), _ATTACH],
+    ClusterNeed.NETWORK_HELPER: [("", "pods/ephemeralcontainers", "patch"), _ATTACH, ("", "services", "list")],
+    ClusterNeed.IMAGE_HOLD: [("", "pods", "patch delete"), ("", "pods/resize", "patch")],
+    ClusterNeed.IMAGE_CHECK: [("", "pods", "create delete"), ("", "pods/log", "get")],
+    ClusterNeed.SERVICE: [("", "pods", "create delete"), ("", "pods/portforward", "get create")],
+    ClusterNeed.DIAGNOSING: [("", "events", "list"), ("", "services", "list"), (BUDGETS.group, BUDGETS.plural, "list")],
+    ClusterNeed.REPLACING: [_DELETE_PODS],
     ClusterNeed.PROXY: [("", "pods/proxy", "get")],
     ClusterNeed.PROXY_POST: [("", "pods/proxy", "create")],
     ClusterNeed.PORT_FORWARD: [("", "pods/portforward", "get create")],
@@ -90,11 +127,19 @@ _NEED_BY_LEVER: Final = {
     "limit-cpu": ClusterNeed.CPU,
     "limit-memory": ClusterNeed.MEMORY,
 }
+_BUILT_IN: Final = {
+    ClusterNeed.OBSERVING_CHAOS_MESH: (),
+    ClusterNeed.CRASH: (ClusterNeed.PROCESS_HELPER, ClusterNeed.IMAGE_HOLD, ClusterNeed.IMAGE_CHECK),
+    ClusterNeed.PAUSE: (ClusterNeed.PROCESS_HELPER, ClusterNeed.IMAGE_CHECK),
+    ClusterNeed.LINKS: (ClusterNeed.NETWORK_HELPER, ClusterNeed.IMAGE_CHECK),
+    ClusterNeed.HOLD: (ClusterNeed.IMAGE_HOLD,),
+}
+"""What the built-in injector needs instead."""
 
 
 def rights_for(need: ClusterNeed, mesh: KubernetesSettings) -> Iterator[AccessRight]:
     """Yield the RBAC rights that one Kubernetes capability, such as eviction or port-forwarding, requires."""
-    namespace = mesh.helper_namespace if need in {ClusterNeed.PAUSE, ClusterNeed.METERING} else mesh.namespace
+    namespace = mesh.helper_namespace if need in _ON_NODES else mesh.namespace
     for group, resource, verbs in _RIGHTS[need]:
         name = mesh.workload if group == "apps" else ""
         yield from (
@@ -102,29 +147,49 @@ def rights_for(need: ClusterNeed, mesh: KubernetesSettings) -> Iterator[AccessRi
         )
     if need is ClusterNeed.OBSERVING:
         yield AccessRight(mesh.helper_namespace, "", "pods", "list")
-        yield AccessRight(namespace, "apps", WORKLOADS[mesh.workload_kind].plural, "get", mesh.workload)
+        yield from (AccessRight(namespace, "apps", WORKLOADS[one.kind].plural, "get", one.workload) for one in mesh.groups)
         yield from (AccessRight(namespace, LEASES.group, "leases", verb, LEASE_NAME) for verb in ("get", "update", "delete"))
 
 
 def find_cluster_needs(
-    description: EnvironmentDescription, mesh: KubernetesSettings, scenarios: Iterable[Scenario]
+    description: EnvironmentDescription, mesh: KubernetesSettings, scenarios: Sequence[Scenario]
 ) -> list[ClusterNeed]:
     """Return the Kubernetes capabilities, such as eviction or port-forwarding, that these scenarios need.
 
     The environment's own checks are included.
     """
-    found = {ClusterNeed.OBSERVING, *((ClusterNeed.DEPLOYING,) if mesh.deploy is not None else ())}
-    checks = list(_environment_checks(description))
-    for scenario in scenarios:
-        found.update(_needs_of_faults(scenario, mesh))
-        probed = (indicator.probe.check for indicator in scenario.indicators if indicator.probe)
-        checks += [check for check in probed if not isinstance(check, WorkloadCheck)]
-        checks += [prerequisite.check for prerequisite in scenario.prerequisites if isinstance(prerequisite, CheckPrerequisite)]
-    if mesh.pause_helper is not None and found.intersection(LIMIT_NEEDS):
-        found.add(ClusterNeed.METERING)
+    found = {ClusterNeed.OBSERVING, ClusterNeed.OBSERVING_CHAOS_MESH, ClusterNeed.DIAGNOSING}
+    found.update(need for scenario in scenarios for need in _needs_of_faults(scenario, mesh))
+    if mesh.deploy is not None:
+        found.add(ClusterNeed.DEPLOYING)
+    if found.intersection(LIMIT_NEEDS):
+        found |= {ClusterNeed.REPLACING, *((ClusterNeed.METERING,) if mesh.node_helper_image else ())}
     if mesh.reach != "direct":
-        found.update(_need_of_check(check, mesh) for check in checks if isinstance(check, HttpCheck | TcpCheck))
+        found.update(_need_of_check(check, description, mesh) for check in network_checks(description, scenarios))
+        found.update(ClusterNeed.PORT_FORWARD for scenario in scenarios if scenario.workloads)
+    if mesh.helper_image:
+        found = {instead for need in found for instead in _BUILT_IN.get(need, (need,))}
+    if ClusterNeed.PROCESS_HELPER in found and mesh.pause_helper is not None:
+        found.add(ClusterNeed.NODE_HELPER)
     return [need for need in ClusterNeed if need in found]
+
+
+def network_checks(description: EnvironmentDescription, scenarios: Iterable[Scenario]) -> list[HttpCheck | TcpCheck]:
+    """Return the HTTP and TCP requests of an environment, and of the scenarios' probes, prerequisites and workloads."""
+    checks: list[object] = list(_environment_checks(description))
+    for scenario in scenarios:
+        checks += [indicator.probe.check for indicator in scenario.indicators if indicator.probe]
+        checks += [one.check for one in scenario.prerequisites if isinstance(one, CheckPrerequisite)]
+        checks += [request.check for workload in scenario.workloads for request in workload.requests.values()]
+    return [check for check in checks if isinstance(check, HttpCheck | TcpCheck)]
+
+
+def host_of(check: HttpCheck | TcpCheck, description: EnvironmentDescription) -> str:
+    """Return the host of a request, with only the environment's variables filled in."""
+    address = check.url if isinstance(check, HttpCheck) else check.address
+    for name, value in description.vars.items():
+        address = address.replace(f"${{var.{name}}}", value)
+    return re.split("[:/]", address.split("://", 1)[-1])[0]
 
 
 def _needs_of_faults(scenario: Scenario, mesh: KubernetesSettings) -> Iterator[ClusterNeed]:
@@ -138,6 +203,8 @@ def _needs_of_faults(scenario: Scenario, mesh: KubernetesSettings) -> Iterator[C
             yield ClusterNeed.EVICTION
         elif fault.momentary:
             yield ClusterNeed.DELETION
+        if len(mesh.groups) > len({group.label for group in mesh.groups}):
+            yield ClusterNeed.HOLD
         if not fault.momentary:
             yield ClusterNeed.SCALING if mesh.stop_by == "scaling" else ClusterNeed.HOLD
 
@@ -154,8 +221,10 @@ def _environment_checks(description: EnvironmentDescription) -> Iterator[Check |
         yield HttpCheck(url=description.metrics.url)
 
 
-def _need_of_check(check: HttpCheck | TcpCheck, mesh: KubernetesSettings) -> ClusterNeed:
+def _need_of_check(check: HttpCheck | TcpCheck, description: EnvironmentDescription, mesh: KubernetesSettings) -> ClusterNeed:
     """Return whether a check needs the API server's proxy or a port-forward, by the same rules as ``PodConnector``."""
+    if mesh.helper_image and service_name_of(host_of(check, description)):
+        return ClusterNeed.SERVICE
     if isinstance(check, TcpCheck) or mesh.reach == "port-forward":
         return ClusterNeed.PORT_FORWARD
     if check.url.startswith("https:") or {name.lower() for name in check.headers} & {"authorization", "host"}:

@@ -49,11 +49,6 @@ class MemberGroup(Struct, frozen=True, kw_only=True):
         """The workload's kind and name, such as ``statefulset etcd``."""
         return f"{self.kind} {self.workload}"
 
-    @property
-    def slots(self) -> tuple[str, ...]:
-        """A stable name for each replica. For a StatefulSet, these are the names of its pods."""
-        return tuple(f"{self.workload}-{number}" for number in range(len(self.members)))
-
 
 class KubernetesSettings(Struct, frozen=True, kw_only=True):
     """The workload whose pods are the members, and how to reach and stop them.

@@ -10,9 +10,11 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
+from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import PodIncidents
+from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 from meshkit_chaos.slo import Duration
@@ -32,7 +34,9 @@ class ActionContext:
     api: KubeApi
     mesh: KubernetesSettings
     pods: WorkloadPods
+    starts: PodStartTimes
     lease: NamespaceLease
+    incidents: PodIncidents
     marker: str
     action_timeout: Duration
     stop_within: Duration
@@ -74,6 +78,16 @@ class ActionContext:
             else f"{LABEL_PREFIX}namespace={self.namespace}"
         )
 
+    async def replace_pod(self, pod: MemberPod, reason: str) -> None:
+        """Delete a pod so that its workload creates a new one, and wait until it is gone. The report gives the ``reason``."""
+        for member in (member for member, one in self.pods.last.items() if one.uid == pod.uid):
+            self.starts.record_stopping(member, pod)
+        self.incidents.expect_deletion(pod)
+        await self.api.delete(pod.path, uid=pod.uid)
+        self.incidents.note(f"pod {pod.name}", f"meshkit-chaos replaced it, because {reason}")
+        async with fail_after(self.stop_within, f"pod {pod.name} was not deleted"):
+            await self.api.wait_for_object(PODS.path(self.namespace), pod.name, lambda now: dig(now, "metadata.uid") != pod.uid)
+
     def explain_not_ready(self, member: str) -> str:
         """Return the reason why a member's pod is not ready."""
         pod = self.pods.last.get(member)
@@ -94,8 +108,9 @@ async def fail_after(limit: Duration, failure: str, explain: Callable[[], str] =
     try:
         async with asyncio.timeout(limit.seconds):
             yield
-    except TimeoutError:
-        raise EnvironmentProblem(f"{failure} within {limit}: {explain()}".removesuffix(": "), hint=hint) from None
+    except TimeoutError as timeout:
+        reason = "; ".join(filter(None, (explain(), *getattr(timeout.__cause__, "__notes__", ()))))
+        raise EnvironmentProblem(f"{failure} within {limit}: {reason}".removesuffix(": "), hint=hint) from None
     except asyncio.CancelledError as error:
         error.add_note(f"{failure}: {explain()}".removesuffix(": "))
         raise

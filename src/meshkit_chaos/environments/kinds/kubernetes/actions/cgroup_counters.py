@@ -49,8 +49,12 @@ class CgroupSample:
 
     def working_set(self, container_id: str) -> int:
         """Return a container's memory use in bytes without idle cache, as metrics-server reports it."""
+        return self.memory_usage(container_id) - self.counters_of(container_id).get("inactive_file", 0)
+
+    def memory_usage(self, container_id: str) -> int:
+        """Return a container's memory use in bytes, including the page cache."""
         counters = self.counters_of(container_id)
-        return counters.get("memory.current", counters.get("memory.usage_in_bytes", 0)) - counters.get("inactive_file", 0)
+        return counters.get("memory.current", counters.get("memory.usage_in_bytes", 0))
 
     def hits_since(self, first: CgroupSample, container_id: str, resource: str) -> int:
         """Return how often a container reached its limit since the ``first`` sample.

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, read_metadata
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, ApiResource, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import ApiResource, KubeObject, dig, name_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
@@ -70,7 +70,9 @@ class ChaosObjects:
 
     async def list_faults(self, member: str = "") -> list[KubeObject]:
         """List this environment's chaos objects for one member or, without a member, those of every run in the namespace."""
-        return await self._scope.api.items(self._path, self._scope.fault_selector(member))
+        if not self._scope.mesh.helper_image:
+            return await self._scope.api.items(self._path, self._scope.fault_selector(member))
+        return []  # its role may not list them, and those of another run go with that run's Lease
 
     async def inject(self, metadata: KubeObject, spec: KubeObject) -> None:
         """Create a chaos object, and wait until Chaos Mesh has injected it.
@@ -122,7 +124,7 @@ class ChaosObjects:
         others_ready = all(other in pods and pods[other].ready for other in scope.pods.members if other != member)
         if (old := pods.get(member)) is None or old.uid != read_metadata(fault, "pod") or not others_ready:
             return False
-        await scope.api.delete(PODS.path(scope.namespace, old.name), uid=old.uid)
+        await scope.replace_pod(old, "Chaos Mesh could not revert its fault")
         async with fail_after(
             scope.stop_within + scope.ready_within,
             f"no new pod was created for {member}",

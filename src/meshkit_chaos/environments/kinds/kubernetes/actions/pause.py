@@ -1,4 +1,4 @@
-"""Freezes a member with a helper pod on its node, which runs ``pause.sh``.
+"""Freezes a member with a helper pod on its node, which runs ``pause.sh``. This serves files without ``helper_image``.
 
 A container's first process cannot be stopped from inside that container. The helper sees the node's processes, reports their
 states, and resumes them when it is deleted or expires.
@@ -94,20 +94,17 @@ class PodPauser:
 
     def __init__(self, scope: ActionContext) -> None:
         self._scope = scope
-        self._helper = scope.mesh.pause_helper
+        self._image = scope.mesh.node_helper_image
         self._path = PODS.path(scope.mesh.helper_namespace)
 
     async def pause(self, member: str, *, max_duration: Duration) -> None:
         """Freeze a member's processes for at most ``max_duration``, and wait until they are frozen."""
-        assert self._helper is not None
         scope, pod = self._scope, await self._scope.pods.require_pod(member)
         if not pod.running or await self.find_paused_members({member: pod}):
             return
         metadata = scope.helper_metadata("pause", member, container=pod.container_id)
         node, seconds = pod.raw["spec"]["nodeName"], math.ceil(max_duration.seconds)
-        manifest = build_pause_pod(
-            metadata, image=self._helper.image, node=node, container_id=pod.container_id, seconds=seconds
-        )
+        manifest = build_pause_pod(metadata, image=self._image, node=node, container_id=pod.container_id, seconds=seconds)
         helper = await scope.api.create(self._path, manifest)
         try:
             await self._wait_until_frozen(member, helper)
@@ -128,7 +125,7 @@ class PodPauser:
                 await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def find_paused_members(self, pods: Mapping[str, MemberPod]) -> frozenset[str]:
-        helpers = await self._list_helpers() if self._helper is not None else []
+        helpers = await self._list_helpers() if self._image else []
         frozen = {
             read_metadata(helper, "container") for helper in helpers if _left_frozen(helper) or await self._is_freezing(helper)
         }
@@ -162,7 +159,7 @@ class PodPauser:
         """Run a new helper pod that resumes the container which a failed helper left frozen."""
         api, spec = self._scope.api, failed["spec"]
         metadata = {"generateName": "thaw-", "labels": failed["metadata"]["labels"]}
-        image = self._helper.image if self._helper is not None else spec["containers"][0]["image"]
+        image = self._image or spec["containers"][0]["image"]
         manifest = build_pause_pod(
             metadata, image=image, node=spec["nodeName"], container_id=read_metadata(failed, "container"), seconds=0
         )

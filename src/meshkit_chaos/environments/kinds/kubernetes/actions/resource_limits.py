@@ -3,12 +3,16 @@
 A resize has no duration and no owner, so the container's original resources are first saved on the Lease. The limit in effect
 is the one that the kubelet reports, not the one that was requested. Its impact is measured from the container's cgroup
 counters, or from an OOM kill.
+
+If a limit is raised while the container is down, the kubelet leaves the low limit on the pod's cgroup, and the API does not
+show that. A pod whose container was down under a lowered limit is therefore replaced.
 """
 
 from __future__ import annotations
 
 import asyncio
 import re
+import zlib
 from collections.abc import Mapping
 from decimal import Decimal
 from typing import Final
@@ -17,14 +21,17 @@ import msgspec
 from msgspec import Struct, structs
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
+from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import MeteredSpan, PodMeter, PodMeters
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_METRICS, PODS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CpuLimit, MemoryLimit, Reading
 from meshkit_chaos.faults.measurement_names import Figure
 
 _NOTE_PREFIX: Final = "limits-"
+_UNREPLACED: Final = "a limit that the node may keep until the pod is deleted"
 _QUANTITY: Final = re.compile(r"(.*?)([numkMGTPE]|[KMGTPE]i)?")
 _FACTORS: Final = {
     **{suffix: Decimal(1000) ** power for power, suffix in enumerate(("n", "u", "m", "", *"kMGTPE"), start=-3)},
@@ -45,7 +52,9 @@ def parse_quantity(quantity: str) -> Decimal:
 class _ResizeRecord(Struct, frozen=True, kw_only=True):
     """The undo record of a pod whose CPU or memory limit was lowered by faults.
 
-    ``before`` holds the original resources. ``layers`` maps each fault's id to its resource and limit.
+    ``before`` holds the original resources. ``layers`` maps each fault's id to its resource and limit. ``container_id`` is
+    the container that ran at the first resize, or None in a record of an earlier version. A record without layers marks a pod
+    that must be replaced.
     """
 
     member: str
@@ -54,6 +63,24 @@ class _ResizeRecord(Struct, frozen=True, kw_only=True):
     container: str
     before: Resources
     layers: dict[str, tuple[str, Decimal]] = {}
+    container_id: str | None = None
+
+    @property
+    def key(self) -> str:
+        return _NOTE_PREFIX + (self.uid if self.container_id is None else container_key(self.uid, self.container))
+
+    def is_for(self, pod: MemberPod) -> bool:
+        return (self.uid, self.container) == (pod.uid, pod.container)
+
+
+def container_key(uid: str, container: str) -> str:
+    """Return an id for a pod's container that fits into the key of an annotation."""
+    return f"{uid}-{zlib.crc32(container.encode()):08x}"
+
+
+def is_limited(pod: MemberPod, notes: Mapping[str, str]) -> bool:
+    """Return whether a fault has changed the limits of a member's container."""
+    return any(record.is_for(pod) for record in decode_notes(notes, _NOTE_PREFIX, _ResizeRecord))
 
 
 def lower_resources(before: Resources, limits: Mapping[str, Decimal]) -> Resources:
@@ -102,14 +129,18 @@ class PodLimits:
             if reason := explain_cannot_limit(pod.spec, resource):
                 raise EnvironmentProblem(reason)
             before = {side: pod.spec["resources"][side] for side in ("requests", "limits")}
-            untouched = _ResizeRecord(member=member, pod=pod.name, uid=pod.uid, container=pod.container, before=before)
-            known = next((record for record in await self._read_undo_records() if record.uid == pod.uid), untouched)
+            untouched = _ResizeRecord(
+                member=member, pod=pod.name, uid=pod.uid, container=pod.container, before=before, container_id=pod.container_id
+            )
+            known = next((record for record in await self._read_undo_records() if record.is_for(pod)), untouched)
             meter = await self._meters.start(member, pod)
             limit = round(await self._compute_limit(pod, condition, meter) / _STEP[resource]) * _STEP[resource]
             if limit >= parse_quantity(original := known.before["limits"][resource]):
                 raise EnvironmentProblem(
                     f"{member} already has a {resource} limit of {original}, so a limit of {limit:f} would have no effect"
                 )
+            if resource == "memory" and meter.latest is not None:
+                _require_above_usage(member, limit, meter.latest, pod)
             resized = structs.replace(known, layers={**known.layers, layer: (resource, limit)})
             await self._write_undo_record(resized)
             await self._resize(resized)
@@ -127,13 +158,36 @@ class PodLimits:
                     remaining = structs.replace(
                         known, layers={name: limit for name, limit in known.layers.items() if layer not in {"", name}}
                     )
-                    await self._resize(remaining)
-                    await self._write_undo_record(remaining)
+                    await self._raise_limits(remaining)
+                    await self._write_undo_record(remaining, keep=await self._find_restarted_pod(remaining) is not None)
                     if remaining.layers and layer in known.layers:
                         self._reset_counters(known.member, known.uid, known.layers[layer][0])
                     still_limited |= bool(remaining.layers)
             if not still_limited:
                 await self._meters.stop(member)
+
+    async def _raise_limits(self, record: _ResizeRecord) -> None:
+        """Raise the limits before the requests, because a node that has filled up since defers a higher request."""
+        pod = MemberPod(await self._scope.api.find(PODS.path(self._scope.namespace, record.pod)) or {}, record.container)
+        requests = dig(pod.spec, "resources.requests")
+        if dig(pod.raw, "status.qosClass") == "Burstable" and requests != record.before["requests"]:
+            await self._resize(record, requests=requests)
+        await self._resize(record)
+
+    async def _find_restarted_pod(self, record: _ResizeRecord) -> MemberPod | None:
+        """Return the record's pod if its container has been down since the first resize."""
+        found = await self._scope.api.find(PODS.path(self._scope.namespace, record.pod))
+        if found is None or not record.is_for(pod := MemberPod(found, record.container)):
+            return None
+        return None if pod.running and record.container_id in {None, pod.container_id} else pod
+
+    async def replace_restarted_pods(self, member: str = "") -> None:
+        """Replace the pod of one member, or of all, if it may still have a limit that was lifted."""
+        for record in await self._read_undo_records():
+            if member in {"", record.member} and not record.layers:
+                if (pod := await self._find_restarted_pod(record)) is not None:
+                    await self._scope.replace_pod(pod, "its container was down under a lowered limit, which the node may keep")
+                await self._write_undo_record(record)
 
     async def close(self) -> None:
         await self._meters.stop_polling()
@@ -147,16 +201,17 @@ class PodLimits:
         if resource == "memory" and (pod := self._scope.pods.last.get(member)) is not None:
             self._earlier_kills[uid] = _oom_kills(pod)
 
-    async def read_limits(self, pods: Mapping[str, MemberPod]) -> dict[str, dict[str, Reading]]:
+    def read_limits(self, pods: Mapping[str, MemberPod], notes: Mapping[str, str]) -> dict[str, dict[str, Reading]]:
         """Return the measured effect of the active CPU and memory limits, by member and fault id.
 
         A pod that was replaced is left out, because it has its template's limits again.
         """
-        records = {record.uid: record for record in await self._read_undo_records()}
         return {
-            member: {layer: self._read_limit(member, pod, resource) for layer, (resource, _) in records[pod.uid].layers.items()}
+            member: {layer: self._read_limit(member, pod, resource) for layer, (resource, _) in record.layers.items()}
+            or {_UNREPLACED: self._read_limit(member, pod, "memory")}
+            for record in decode_notes(notes, _NOTE_PREFIX, _ResizeRecord)
             for member, pod in pods.items()
-            if pod.uid in records
+            if record.is_for(pod)
         }
 
     def _read_limit(self, member: str, pod: MemberPod, resource: str) -> Reading:
@@ -205,24 +260,13 @@ class PodLimits:
 
     async def _read_undo_records(self) -> list[_ResizeRecord]:
         """Return the undo records of all resized pods, which are stored on the run's Kubernetes Lease."""
-        notes = await self._scope.lease.notes()
-        try:
-            return [
-                msgspec.json.decode(text, type=_ResizeRecord) for key, text in notes.items() if key.startswith(_NOTE_PREFIX)
-            ]
-        except msgspec.MsgspecError as error:
-            hint = "restore the limits of the pods by hand, then delete the Lease"
-            raise EnvironmentProblem(
-                f"the original limits that are stored in the Lease cannot be read: {error}", hint=hint
-            ) from None
+        return decode_notes(await self._scope.lease.notes(), _NOTE_PREFIX, _ResizeRecord)
 
-    async def _write_undo_record(self, resized: _ResizeRecord) -> None:
-        """Store a resized pod's undo record on the run's Kubernetes Lease, or remove it if no limit is left."""
-        await self._scope.lease.renew(
-            {_NOTE_PREFIX + resized.uid: msgspec.json.encode(resized).decode() if resized.layers else ""}
-        )
+    async def _write_undo_record(self, resized: _ResizeRecord, *, keep: bool = False) -> None:
+        """Store a resized pod's undo record on the Lease. Without ``keep``, a record that has no limit left is removed."""
+        await self._scope.lease.renew({resized.key: msgspec.json.encode(resized).decode() if resized.layers or keep else ""})
 
-    async def _resize(self, resized: _ResizeRecord) -> None:
+    async def _resize(self, resized: _ResizeRecord, *, requests: dict[str, str] | None = None) -> None:
         """Resize a pod to the strictest CPU and memory limits of its active faults, or back to its original limits.
 
         Waits until the kubelet has applied the change.
@@ -234,6 +278,7 @@ class PodLimits:
         resources = lower_resources(
             resized.before, dict(sorted(resized.layers.values(), reverse=True))
         )  # the smallest comes last and wins
+        resources["requests"] = requests or resources["requests"]
         await api.patch(f"{path}/resize", {"spec": {"containers": [{"name": resized.container, "resources": resources}]}})
         messages: list[str] = []
 
@@ -245,8 +290,9 @@ class PodLimits:
                 condition.get("message", "") for condition in dig(obj, "status.conditions", ()) if "Resize" in condition["type"]
             ]
             return all(
-                _current_limit(pod, name) == parse_quantity(limit)
-                for name, limit in resources["limits"].items()
+                parse_quantity(dig(pod.status, f"resources.{side}.{name}", "0")) == parse_quantity(amount)
+                for side in ("limits", "requests")
+                for name, amount in resources[side].items()
                 if name in _STEP
             )
 
@@ -254,6 +300,17 @@ class PodLimits:
             self._scope.action_timeout, f"the kubelet did not resize pod {resized.pod}", lambda: "; ".join(messages)
         ):
             await api.wait_for_object(pods, resized.pod, is_resized)
+
+
+def _require_above_usage(member: str, limit: Decimal, sample: CgroupSample, pod: MemberPod) -> None:
+    """Raise EnvironmentProblem if the kubelet would reject a memory limit, which it reports only in its own log."""
+    usage, working_set = sample.memory_usage(pod.container_id), sample.working_set(pod.container_id)
+    if limit <= usage:
+        raise EnvironmentProblem(
+            f"{member} uses {usage / 1e6:.1f} MB including the page cache, and the kubelet sets no limit below that, such as "
+            f"{limit / 10**6:.1f} MB",
+            hint=f"set `left` to at least {(usage - working_set) // 10**6 + 2}mb, which exceeds the idle page cache",
+        )
 
 
 def _current_limit(pod: MemberPod, resource: str) -> Decimal:

@@ -142,12 +142,12 @@ class PodMeters:
 
     async def _create_helper(self, member: str, pod: MemberPod) -> str:
         """Create the measuring helper pod on a member's node, and return its name."""
-        if (helper := self._scope.mesh.pause_helper) is None:
+        if not (image := self._scope.mesh.node_helper_image):
             raise EnvironmentProblem(NO_IMAGE_MESSAGE)
         metadata, node = self._scope.helper_metadata(METER, member), dig(pod.raw, "spec.nodeName", "")
         if not pod.running:
             raise EnvironmentProblem(f"the effect of the limit cannot be measured, because {member} was not running")
-        manifest = build_meter_pod(metadata, image=helper.image, node=node, pod_uid=pod.uid)
+        manifest = build_meter_pod(metadata, image=image, node=node, pod_uid=pod.uid)
         return name_of(await self._scope.api.create(self._path, manifest))
 
     async def _wait_for_first_sample(self, name: str, pod: MemberPod) -> CgroupSample:

@@ -40,6 +40,9 @@ def group_path(version: str) -> str:
 
 PODS: Final = ApiResource("v1", "Pod", "pods")
 EVENTS: Final = ApiResource("v1", "Event", "events")
+SERVICES: Final = ApiResource("v1", "Service", "services")
+NODES: Final = ApiResource("v1", "Node", "nodes")
+BUDGETS: Final = ApiResource("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets")
 NAMESPACES: Final = ApiResource("v1", "Namespace", "namespaces")
 LEASES: Final = ApiResource("coordination.k8s.io/v1", "Lease", "leases")
 ACCESS_REVIEWS: Final = ApiResource("authorization.k8s.io/v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews")

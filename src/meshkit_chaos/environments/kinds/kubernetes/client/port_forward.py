@@ -7,27 +7,19 @@ caller gets one end of a socket pair, so TLS and other protocols work as on any 
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextlib
-import os
 import socket
 from http import HTTPStatus
 from typing import Final
 
-import httpcore2
-import httpx2
-from wsproto import ConnectionType
-from wsproto.connection import Connection
-from wsproto.events import BytesMessage, CloseConnection, Ping
-
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
 from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.websocket import ChannelSocket
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.namespace_control_client import Streams
 from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, report_tool_failure
 
-PROTOCOL: Final = "v4.channel.k8s.io"
 DATA_CHANNEL: Final = b"\0"
 ERROR_CHANNEL: Final = b"\1"
 _CHUNK_BYTES: Final = 65536
@@ -54,13 +46,13 @@ class PortForwarder:
         """
         try:
             with pause_stopwatch(f"the port-forward to {pod}"):
-                response = await self._upgrade(namespace, pod, port)
+                websocket = await self._upgrade(namespace, pod, port)
         except _TunnelUnavailable as error:
             report_tool_failure(str(error))
             raise
         near, far = socket.socketpair()
         far.setblocking(False)
-        tunnel = _Tunnel(response, far)
+        tunnel = _Tunnel(websocket, far)
         task = asyncio.create_task(tunnel.relay())
         self._tunnels.add(task)
         task.add_done_callback(self._tunnels.discard)
@@ -73,26 +65,15 @@ class PortForwarder:
         with contextlib.suppress(ConnectionRefusedError):
             await (await self._upgrade(namespace, pod, port)).aclose()
 
-    async def _upgrade(self, namespace: str, pod: str, port: int) -> httpx2.Response:
-        """Request a port-forward to a pod, and return the response that was upgraded to a WebSocket."""
+    async def _upgrade(self, namespace: str, pod: str, port: int) -> ChannelSocket:
         target = f"{PODS.path(namespace, pod, 'portforward')}?ports={port}"
-        headers = {
-            "Connection": "Upgrade",
-            "Upgrade": "websocket",
-            "Sec-WebSocket-Version": "13",
-            "Sec-WebSocket-Key": base64.b64encode(os.urandom(16)).decode(),
-            "Sec-WebSocket-Protocol": PROTOCOL,
-        }
         try:
-            response = await self._connection.send("GET", target, headers=headers)
-            if response.status_code == HTTPStatus.SWITCHING_PROTOCOLS:
-                return response
-            await response.aread()
-        except (httpx2.HTTPError, EnvironmentProblem) as error:
-            raise _TunnelUnavailable(f"the port-forward failed: {str(error) or type(error).__name__}") from None
-        rejection = ApiRefusal("a port-forward", response)
-        pod_is_gone = rejection.status in _POD_GONE_STATUSES or any(words in rejection.said for words in _POD_GONE_MESSAGES)
-        raise (ConnectionRefusedError if pod_is_gone else _TunnelUnavailable)(rejection.message)
+            return await ChannelSocket.open(self._connection, target, what="a port-forward")
+        except ApiRefusal as error:
+            pod_is_gone = error.status in _POD_GONE_STATUSES or any(words in error.said for words in _POD_GONE_MESSAGES)
+            raise (ConnectionRefusedError if pod_is_gone else _TunnelUnavailable)(error.message) from None
+        except EnvironmentProblem as error:
+            raise _TunnelUnavailable(error.message) from None
 
     async def close(self) -> None:
         for task in self._tunnels:
@@ -106,11 +87,8 @@ class _Tunnel:
     ``reader`` is the caller's stream, which receives any error.
     """
 
-    def __init__(self, response: httpx2.Response, far: socket.socket) -> None:
-        self._response, self._far = response, far
-        self._stream: httpcore2.AsyncNetworkStream = response.extensions["network_stream"]
-        self._frames = Connection(ConnectionType.CLIENT)
-        self._writing = asyncio.Lock()
+    def __init__(self, websocket: ChannelSocket, far: socket.socket) -> None:
+        self._websocket, self._far = websocket, far
         self._loop = asyncio.get_running_loop()
         self._started_channels: set[bytes] = set()
         self._received_data = False
@@ -126,26 +104,15 @@ class _Tunnel:
                 task.cancel()
             with self._far:
                 await asyncio.gather(*tasks, return_exceptions=True)  # on any failure, the caller sees the connection end
-            await self._response.aclose()
+            await self._websocket.aclose()
 
     async def _copy_to_pod(self) -> None:
         while chunk := await self._loop.sock_recv(self._far, _CHUNK_BYTES):
-            await self._write(self._frames.send(BytesMessage(DATA_CHANNEL + chunk)))
+            await self._websocket.send(DATA_CHANNEL, chunk)
 
     async def _copy_from_pod(self) -> None:
-        message = b""
-        while chunk := await self._stream.read(_CHUNK_BYTES):
-            self._frames.receive_data(chunk)
-            for event in self._frames.events():
-                if isinstance(event, CloseConnection):
-                    return
-                if isinstance(event, Ping):
-                    await self._write(self._frames.send(event.response()))
-                elif isinstance(event, BytesMessage):
-                    message += event.data
-                    if event.message_finished:
-                        await self._deliver(message[:1], message[1:])
-                        message = b""
+        async for channel, data in self._websocket.messages():
+            await self._deliver(channel, data)
 
     async def _deliver(self, channel: bytes, data: bytes) -> None:
         """Pass one WebSocket message to the caller: data to its socket, or an error to its reader."""
@@ -157,7 +124,3 @@ class _Tunnel:
             await self._loop.sock_sendall(self._far, data)
         elif data and not self._received_data:  # a later error would discard data that is still unread
             (await self.reader).set_exception(ConnectionRefusedError(data.decode(errors="replace")))
-
-    async def _write(self, data: bytes) -> None:
-        async with self._writing:
-            await self._stream.write(data)

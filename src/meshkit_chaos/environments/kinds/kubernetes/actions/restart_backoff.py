@@ -1,0 +1,81 @@
+"""Keeps the kubelet from delaying the restart of a container that a fault has ended.
+
+From a container's second exit on, the kubelet waits for 10 s to 5 min, so earlier runs would prolong a fault. It tracks that
+delay by the container's image and resources. Lowering the memory request by a few bytes until the container runs therefore
+skips the delay once, whereas a real crash loop still backs off.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from decimal import Decimal
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import Resources, container_key, parse_quantity
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
+
+_NOTE_PREFIX: Final = "requests-"
+
+
+class _RequestRecord(Struct, frozen=True, kw_only=True):
+    """The undo record of a container whose resources were changed to skip its back-off."""
+
+    member: str
+    path: str
+    uid: str
+    container: str
+    before: Resources
+
+
+def vary_resources(pod: MemberPod) -> Resources:
+    """Return a negligible change of a container's resources that differs with each restart. Empty if there is none."""
+    resources = pod.spec.get("resources", {})
+    for resource, step in (("memory", Decimal(pod.restarts + 1)), ("cpu", Decimal(pod.restarts % 20 + 1) / 1000)):
+        request = parse_quantity(dig(resources, f"requests.{resource}", "0"))
+        sides = ("requests", "limits") if dig(pod.raw, "status.qosClass") == "Guaranteed" else ("requests",)
+        restarts = {"resourceName": resource, "restartPolicy": "RestartContainer"} in pod.spec.get("resizePolicy", ())
+        if request > step and not restarts and (resource == "memory" or "limits" not in sides):
+            return {side: {resource: f"{request - step:f}"} for side in sides}
+    return {}
+
+
+async def skip_backoff(scope: ActionContext, member: str, pod: MemberPod) -> bool:
+    """Let a member's next start happen at once, and return whether that is possible. Call ``restore_resources`` afterwards."""
+    if not (varied := vary_resources(pod)):
+        return False
+    before = {side: {name: pod.spec["resources"][side][name] for name in amounts} for side, amounts in varied.items()}
+    record = _RequestRecord(member=member, path=pod.path, uid=pod.uid, container=pod.container, before=before)
+    if _note_key(record) in await scope.lease.notes():
+        return True
+    await scope.lease.renew({_note_key(record): msgspec.json.encode(record).decode()})
+    with contextlib.suppress(ApiRefusal):  # the cluster may be too old
+        await _resize(scope, record, varied)
+        return True
+    await scope.lease.renew({_note_key(record): ""})
+    return False
+
+
+async def restore_resources(scope: ActionContext, member: str = "") -> None:
+    """Undo ``skip_backoff`` for one member, or for all."""
+    for record in decode_notes(await scope.lease.notes(), _NOTE_PREFIX, _RequestRecord):
+        if member in {"", record.member}:
+            if dig(await scope.api.find(record.path), "metadata.uid") == record.uid:
+                await _resize(scope, record, record.before)
+            await scope.lease.renew({_note_key(record): ""})
+
+
+async def _resize(scope: ActionContext, record: _RequestRecord, resources: Resources) -> None:
+    await scope.api.patch(
+        f"{record.path}/resize", {"spec": {"containers": [{"name": record.container, "resources": resources}]}}
+    )
+
+
+def _note_key(record: _RequestRecord) -> str:
+    return _NOTE_PREFIX + container_key(record.uid, record.container)

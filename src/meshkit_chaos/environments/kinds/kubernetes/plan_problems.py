@@ -1,0 +1,129 @@
+"""Finds the reasons why one plan cannot run on the members' current pods, or would give no true verdict there."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import ONE_QUEUE_PER_LINK
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
+from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import SERVICES, KubeObject, name_of
+from meshkit_chaos.environments.kinds.kubernetes.helpers.image_check import find_image_problems, has_run_image
+from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import explain_not_admitted
+from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import (
+    as_member,
+    as_root_with,
+    build_network_helper,
+    build_process_helper,
+)
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import HELD_SUFFIX, MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed, host_of, network_checks
+from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
+from meshkit_chaos.environments.kinds.kubernetes.service_routes import services_of
+from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import QDISCS_BY_FAULT
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.plan import InjectNode, Plan
+from meshkit_chaos.plan.overlapping_faults import certain_targets, certainly_active_before
+from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import PUBLIC_HELPER_IMAGE, KubernetesSettings
+from meshkit_chaos.scenario.model import FaultStep
+
+LIMITED_RESOURCE: Final = {"cpu-pressure": "cpu", "memory-pressure": "memory"}
+_USE_BUILT_IN: Final = f"add `helper_image: {PUBLIC_HELPER_IMAGE}` to the environment file"
+_QUEUED_BY_CHAOS_MESH: Final = frozenset({*QDISCS_BY_FAULT, "packet-loss"})
+
+
+def possible_targets(step: FaultStep, plan: Plan, pods: Mapping[str, MemberPod]) -> dict[str, MemberPod]:
+    """Return the pods of the members that a step may target."""
+    names = (step.target.dependency,) if step.target.dependency else step.target.names or plan.capabilities.members
+    return {name: pods[name] for name in names if name in pods}
+
+
+async def list_if_allowed(api: KubeApi, path: str) -> list[KubeObject] | None:
+    """List objects, or return None if the user may not. Roles from earlier versions lack some rights to read."""
+    try:
+        return await api.items(path)
+    except ApiRefusal:
+        return None
+
+
+async def find_plan_problems(
+    api: KubeApi,
+    mesh: KubernetesSettings,
+    pods: Mapping[str, MemberPod],
+    plan: Plan,
+    needs: Collection[ClusterNeed],
+    *,
+    starting: bool = True,
+) -> list[str]:
+    """Return the reasons why a plan cannot run. Unless a run is ``starting``, the image is tried only to check the kernel."""
+    steps, services = list(fault_steps(plan.scenario.steps)), await list_if_allowed(api, SERVICES.path(mesh.namespace))
+    reasons = [
+        f"{step.fault}: {reason}"
+        for step in steps
+        for pod in possible_targets(step, plan, pods).values()
+        if step.fault in LIMITED_RESOURCE and (reason := explain_cannot_limit(pod.spec, LIMITED_RESOURCE[step.fault]))
+    ]
+    if ClusterNeed.LINKS in needs:
+        reasons += _find_chaos_mesh_gaps(plan, pods.values(), services or ())
+    if ClusterNeed.SERVICE in needs and services is not None:
+        reasons += _find_unknown_services(plan, mesh, services)
+    for pod in {mesh.group_of(member): pod for member, pod in pods.items() if pod.running}.values():
+        reasons += [reason async for reason in _try_admission(api, mesh, pod, needs)]
+    faults = list(dict.fromkeys(step.fault for step in steps))
+    untried = starting and not any(has_run_image(pod, mesh.helper_image) for pod in pods.values())
+    if ClusterNeed.IMAGE_CHECK in needs and not reasons and (untried or QDISCS_BY_FAULT.keys() & faults):
+        reasons += await find_image_problems(api, mesh, pods.values(), faults)
+    return list(dict.fromkeys(reasons))
+
+
+async def _try_admission(
+    api: KubeApi, mesh: KubernetesSettings, pod: MemberPod, needs: Collection[ClusterNeed]
+) -> AsyncIterator[str]:
+    """Yield the reasons why the cluster would reject the built-in injector's changes to a pod."""
+    image = mesh.helper_image
+    if ClusterNeed.NETWORK_HELPER in needs and (reason := await explain_not_admitted(api, pod, build_network_helper(image))):
+        if "violates PodSecurity" in reason:
+            level = reason.partition("violates PodSecurity ")[2].partition(": ")[0]
+            reason = (
+                f"the Pod Security level {level} rejects NET_ADMIN (namespace {mesh.namespace} needs the level `privileged`)"
+            )
+        yield f"the cluster does not admit the helper for network faults: {reason}"
+    if ClusterNeed.PROCESS_HELPER in needs and ClusterNeed.NODE_HELPER not in needs:
+        helpers = [build_process_helper(image, pod, context) for context in (as_root_with("SYS_PTRACE"), as_member(pod))]
+        if await explain_not_admitted(api, pod, helpers[0]) and (reason := await explain_not_admitted(api, pod, helpers[1])):
+            yield f"the cluster does not admit the helper that kills or freezes members: {reason}"
+    if ClusterNeed.IMAGE_HOLD in needs:
+        try:
+            await api.patch(
+                pod.path, {"spec": {"containers": [{"name": pod.container, "image": pod.image + HELD_SUFFIX}]}}, DRY_RUN
+            )
+        except ApiRefusal as error:
+            yield f"the cluster does not admit the change of image that keeps a member down: {error.said}"
+
+
+def _find_unknown_services(plan: Plan, mesh: KubernetesSettings, services: Sequence[KubeObject]) -> Iterator[str]:
+    known = [f"{name_of(service)}.{mesh.namespace}.svc" for service in services]
+    for check in network_checks(plan.environment, [plan.scenario]):
+        host = service_name_of(host_of(check, plan.environment).replace("${member.namespace}", mesh.namespace))
+        if host and "${" not in host and not any(f".{host}".endswith(f".{name}") for name in known):
+            yield f"{host} is not a Service in namespace {mesh.namespace}, which has {', '.join(known) or 'none'}"
+
+
+def _find_chaos_mesh_gaps(plan: Plan, pods: Collection[MemberPod], services: Sequence[KubeObject]) -> Iterator[str]:
+    """Yield the ways in which traffic would escape a fault that Chaos Mesh reports as injected."""
+    if any(":" in address for pod in pods for address in pod.addresses):
+        yield f"the members have IPv6 addresses, and IPv6 traffic escapes Chaos Mesh: {_USE_BUILT_IN}"
+    nodes = [node for node in plan.nodes if isinstance(node, InjectNode) and "shape" in CATALOGUE[node.step.fault].pulls]
+    queued = {node.id: node for node in nodes if node.step.fault in _QUEUED_BY_CHAOS_MESH}
+    if queued and (names := sorted({name_of(service) for pod in pods for service in services_of(pod.raw, services)})):
+        yield f"traffic through the Service {names[0]} escapes all faults of Chaos Mesh but a partition: {_USE_BUILT_IN}"
+    members = plan.capabilities.members
+    for name, earlier in certainly_active_before(plan.nodes).items():
+        for other in (queued[one] for one in earlier if one in queued and name in queued):
+            one = queued[name]
+            same_links = all(one.step.parameters.get(key) == other.step.parameters.get(key) for key in ("way", "peers"))
+            same_role = one.step.target.role is not None and one.step.target == other.step.target
+            if same_links and (same_role or certain_targets(one, members) & certain_targets(other, members)):
+                yield f"{ONE_QUEUE_PER_LINK}, but {other.id} and {name} overlap: {_USE_BUILT_IN}"

@@ -1,0 +1,132 @@
+"""The warnings and notes of ``plan``: what in the members' pods may distort a run, and which faults do not expire."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import parse_quantity
+from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import vary_resources
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import BUDGETS, PODS, SERVICES, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, format_label_selector
+from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import host_of, network_checks
+from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.scenario.model import FaultStep
+from meshkit_chaos.slo import Ratio
+
+MAX_EPHEMERAL_CONTAINERS: Final = 20
+"""Each adds about 6 kB to its pod, which every controller and kubelet then has to process."""
+
+
+def describe_lasting_faults(mesh: KubernetesSettings, plans: Sequence[Plan]) -> Iterator[str]:
+    """Yield a note that names the faults which stay if the runner's machine is lost."""
+    lasting = {"limit-cpu", "limit-memory", "named-lever", "drain-node"}
+    lasting |= {"kill", "stop"} if mesh.helper_image else {"stop"} if mesh.stop_by == "scaling" else set()
+    faults = [CATALOGUE[step.fault].given(step.parameters) for plan in plans for step in fault_steps(plan.scenario.steps)]
+    if names := sorted({fault.kind for fault in faults if lasting & {*fault.pulls} and not fault.momentary}):
+        yield (
+            f"these faults do not expire by themselves: {', '.join(names)}. If this machine is lost during one of them, run "
+            "`meshkit-chaos recover --env FILE` on another."
+        )
+
+
+async def find_pod_warnings(
+    api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod], plans: Sequence[Plan]
+) -> list[str]:
+    """Return warnings about the members' current pods, their disruption budgets and their Services."""
+    warnings = []
+    for member in (member for group in mesh.groups for member in group.members):
+        if (pod := pods.get(member)) is None:
+            warnings.append(f"{member} has no pod, and counts against the blast radius")
+        elif not pod.ready:
+            state = "Pending" if dig(pod.raw, "status.phase") == "Pending" else "not ready"
+            warnings.append(f"{member} is {state}, so the run may not start ({pod.not_ready_reason})")
+        elif (count := len(dig(pod.raw, "spec.ephemeralContainers", ()))) > MAX_EPHEMERAL_CONTAINERS:
+            warnings.append(
+                f"pod {pod.name} has {count} ephemeral containers (more than {MAX_EPHEMERAL_CONTAINERS}), and each crash adds "
+                f"one: "
+                "replace the pod to remove them"
+            )
+    for plan in plans:
+        for step in fault_steps(plan.scenario.steps):
+            for pod in possible_targets(step, plan, pods).values():
+                warnings += (f"{plan.scenario.id}: {line}" for line in _warn_about_step(step, pod, mesh))
+    actions = {one for plan in plans for step in fault_steps(plan.scenario.steps) for one in CATALOGUE[step.fault].pulls}
+    if actions & {"stop", "drain-node"}:
+        warnings += await _warn_about_budgets(api, mesh, pods)
+    if "shape" in actions and (shared := [name for name in pods if mesh.slot_of(name) != name]):
+        warnings.append(
+            f"a network fault affects all members in a pod, such as {mesh.slot_of(shared[0])} and {shared[0]}, but not the "
+            "traffic between them"
+        )
+    return list(dict.fromkeys([*warnings, *await _warn_about_services(api, mesh, plans, shapes="shape" in actions)]))
+
+
+def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) -> Iterator[str]:
+    actions, container = CATALOGUE[step.fault].pulls, f"the container {pod.container}"
+    if (probe := pod.spec.get("livenessProbe")) and {"pause", "limit-cpu", "shape"} & {*actions}:
+        period, timeout = probe.get("periodSeconds", 10), probe.get("timeoutSeconds", 1)
+        patience = (probe.get("failureThreshold", 3) - 1) * max(period, timeout) + timeout
+        if step.hold is None or step.hold.seconds >= patience:
+            yield (
+                f"the liveness probe of {container} can fail after {patience}s, which is within the hold of {step.fault}, so "
+                f"the "
+                "kubelet may restart the member"
+            )
+    if resource := LIMITED_RESOURCE.get(step.fault):
+        request = dig(pod.spec, f"resources.requests.{resource}", "0")
+        shares = [step.parameters.get("share"), step.ramp.to if step.ramp else None] if resource == "cpu" else []
+        below = any(Ratio.parse(str(share)).value < float(parse_quantity(request)) for share in shares if share)
+        if below or resource == "memory":
+            yield (
+                f"{step.fault} {'sets' if below else 'may set'} a limit below the request of {container} ({request}), and "
+                f"lowers "
+                "the request too; if other pods take that capacity meanwhile, the request cannot be restored"
+            )
+    if (resource or step.fault == "rolling-restart" or "drain-node" in actions) and (volumes := pod.temporary_volumes):
+        when = " if the member restarts under the limit" if resource else ""
+        yield f"{step.fault} replaces the pod{when}, which empties its volumes {', '.join(volumes)}"
+    if mesh.helper_image and step.fault in {"kill", "stop", "restart"} and pod.restarts and not vary_resources(pod):
+        yield f"{container} has restarted before, so the kubelet's back-off may prolong the fault: give it a memory request"
+
+
+async def _warn_about_budgets(api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod]) -> list[str]:
+    warnings, names = [], {pod.name for pod in pods.values()}
+    for budget in await list_if_allowed(api, BUDGETS.path(mesh.namespace)) or ():
+        if (selector := dig(budget, "spec.selector")) is None:
+            continue
+        if names.isdisjoint(map(name_of, await api.items(PODS.path(mesh.namespace), format_label_selector(selector)))):
+            continue
+        allowed = dig(budget, "status.disruptionsAllowed", 0)
+        label = f"the disruption budget {name_of(budget)} allows {allowed or 'no'} eviction{'s' if allowed > 1 else ''}"
+        if mesh.stop_by != "eviction":
+            warnings.append(f"{label}, but only `stop_by: eviction` and drain-node respect it")
+        elif not allowed:
+            warnings.append(f"{label}, so no member can be stopped")
+    return warnings
+
+
+async def _warn_about_services(api: KubeApi, mesh: KubernetesSettings, plans: Sequence[Plan], *, shapes: bool) -> list[str]:
+    services, description = await list_if_allowed(api, SERVICES.path(mesh.namespace)), plans[0].environment
+    warnings = []
+    if shapes and services is None:
+        warnings.append("this user may not list Services, so traffic through a Service could escape a network fault unnoticed")
+    if mesh.with_reach_resolved(inside=api.connection.context.in_cluster).reach == "direct":
+        return warnings
+    names = {name_of(service) for service in services or ()} - {name for group in mesh.groups for name in group.members}
+    for host in (host_of(check, description) for check in network_checks(description, [plan.scenario for plan in plans])):
+        if (name := host.removesuffix(f".{mesh.namespace}")) in names:
+            warnings.append(
+                f"the host {host} does not lead to the Service from outside the cluster: write {name}.{mesh.namespace}.svc"
+            )
+        elif service_name_of(host) and not mesh.helper_image:
+            warnings.append(
+                f"the host {host} does not lead to the Service from outside the cluster, unless you set `helper_image`"
+            )
+    return warnings

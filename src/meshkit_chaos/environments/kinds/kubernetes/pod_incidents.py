@@ -1,0 +1,99 @@
+"""Collects Kubernetes' own reasons for what happened to the members' pods during a run, for the report."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import EVENTS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.run_journal.events import ProblemNoted
+
+_CHECK_EVERY_S: Final = 1
+
+
+class PodIncidents:
+    """Notices OOM kills, other exits, failed liveness probes, evictions and back-off, in the members' pods."""
+
+    def __init__(self, api: KubeApi, namespace: str, pods: WorkloadPods) -> None:
+        self._api, self._namespace, self._pods = api, namespace, pods
+        self._notes: dict[tuple[str, str], None] = {}
+        self._explained: set[str] = set()
+        """The ids of containers and pods whose end needs no report, or has had one."""
+        self._own_exits: set[str] = set()
+        self._places: dict[str, MemberPod] = {}
+
+    def note(self, where: str, message: str) -> None:
+        self._notes[where, message] = None
+
+    def expect_exit(self, pod: MemberPod) -> None:
+        """Record that a fault ends a member's container on purpose."""
+        self._own_exits.add(pod.status.get("containerID", ""))
+
+    def expect_deletion(self, pod: MemberPod) -> None:
+        self._explained.add(pod.uid)
+
+    def take(self) -> list[ProblemNoted]:
+        """Return the incidents since the last call."""
+        notes, self._notes = self._notes, {}
+        return [ProblemNoted(where=where, message=message) for where, message in notes]
+
+    async def watch(self) -> None:
+        """Collect incidents until this call is cancelled."""
+        await asyncio.gather(self._watch_pods(), self._watch_events())
+
+    async def _watch_pods(self) -> None:
+        """Check the pods as they were last fetched, which a run does at least once a second."""
+        for pod in self._pods.last.values():
+            self._explained.update(end.get("containerID", "") for status in _statuses(pod) for end in _exits(status))
+        while True:
+            current = {pod.uid: pod for pod in self._pods.last.values()}
+            self._places |= current
+            for uid, pod in self._places.items():
+                self._check_pod(pod, gone=uid not in current)
+            await asyncio.sleep(_CHECK_EVERY_S / 4)
+
+    def _check_pod(self, pod: MemberPod, *, gone: bool) -> None:
+        if pod.uid in self._explained:
+            return
+        conditions = (one for one in dig(pod.raw, "status.conditions", ()) if one["status"] == "True")
+        disruption = next((one for one in conditions if one["type"] == "DisruptionTarget"), None)
+        if disruption or gone or pod.terminating:
+            self._explained.add(pod.uid)
+            how = f"evicted ({disruption.get('reason')}: {disruption.get('message')})" if disruption else "deleted"
+            self.note(f"pod {pod.name}", f"it was {how}, but not by this run")
+            return
+        for status in _statuses(pod):
+            where = f"pod {pod.name}, container {status['name']}"
+            exits = [end for end in _exits(status) if end.get("containerID", "") not in self._own_exits]
+            for end in (end for end in exits if end.get("containerID", "") not in self._explained):
+                self._explained.add(end.get("containerID", ""))
+                self.note(where, f"it exited with code {end['exitCode']} ({end.get('reason')})")
+            if exits and dig(status, "state.waiting.reason") == "CrashLoopBackOff":
+                self.note(where, "the kubelet delayed its restart (CrashLoopBackOff)")
+
+    async def _watch_events(self) -> None:
+        """Report restarts by probes, which only events show. Roles from earlier versions may not list events."""
+        earlier: set[str] | None = None
+        while True:
+            with contextlib.suppress(EnvironmentProblem):
+                listed = await self._api.get(EVENTS.path(self._namespace), {"fieldSelector": "reason=Killing"})
+                events = {event["metadata"]["resourceVersion"]: event for event in dig(listed, "items", ())}
+                for event in (event for version, event in events.items() if earlier is not None and version not in earlier):
+                    if (pod := self._places.get(dig(event, "involvedObject.uid"))) and " probe" in event.get("message", ""):
+                        self.note(f"pod {pod.name}", f"the kubelet reported: {event['message']}")
+                earlier = set(events)
+            await asyncio.sleep(_CHECK_EVERY_S)
+
+
+def _statuses(pod: MemberPod) -> list[KubeObject]:
+    """Return the statuses of a pod's containers, and of the init containers that were restarted."""
+    restarted = (one for one in dig(pod.raw, "status.initContainerStatuses", ()) if one.get("restartCount"))
+    return [*dig(pod.raw, "status.containerStatuses", ()), *restarted]
+
+
+def _exits(status: KubeObject) -> list[KubeObject]:
+    return [end for when in ("lastState", "state") if (end := dig(status, f"{when}.terminated"))]

@@ -1,0 +1,95 @@
+"""Connections to Services from outside the cluster, through a client pod.
+
+The API server's proxy would choose an endpoint itself. A pod's connections take the same path through DNS and kube-proxy as
+those of real clients, so they also meet endpoints that are added or removed late.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
+from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import PortForwarder
+from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import (
+    HELPER_PREFIX,
+    SERVICE_CLIENT_PORT,
+    build_service_client,
+)
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.network.namespace_control_client import Streams
+from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
+
+_SERVICE_HOST: Final = re.compile(r"(.+\.svc)(\..+)?")
+_CLIENT_POD: Final = "the client pod"
+
+
+def service_name_of(host: str) -> str:
+    """Return a host such as ``etcd.mesh.svc.cluster.local`` without the cluster's domain, or "" if it names no Service."""
+    found = _SERVICE_HOST.fullmatch(host.lower())
+    return found[1] if found else ""
+
+
+class ServiceConnector:
+    """Opens TCP connections to the Services of the members' namespace."""
+
+    def __init__(self, scope: ActionContext, launcher: HelperLauncher, forwarder: PortForwarder) -> None:
+        self._scope, self._launcher, self._forwarder = scope, launcher, forwarder
+        self._pod = ""
+
+    async def start(self) -> None:
+        """Start the client pod, and wait until it listens. Raises EnvironmentProblem."""
+        scope = self._scope
+        beside = next((pod for pod in (await scope.pods.fetch_pods()).values() if pod.running), None)
+        if beside is None:
+            raise EnvironmentProblem("no member is running")
+        metadata = scope.metadata(f"{HELPER_PREFIX}client", "")
+        manifest = build_service_client(metadata, scope.mesh.helper_image, beside, scope.namespace)
+        self._pod = await self._launcher.create_pod(scope.namespace, manifest)
+        async with fail_after(scope.action_timeout, f"{_CLIENT_POD} {self._pod} did not respond"):
+            while True:
+                try:
+                    return await self._ping()
+                except OSError:
+                    await asyncio.sleep(0.1)
+
+    def register_probe(self) -> None:
+        """Register a way to test the client pod, so that its delays are not blamed on the members."""
+        register_relay(_CLIENT_POD, self._ping)
+
+    async def connect(self, host: str, port: int) -> Streams:
+        """Open a connection to a Service. Raises OSError."""
+        self.register_probe()
+        try:
+            with pause_stopwatch(_CLIENT_POD):
+                reader, writer = await self._open()
+        except OSError as error:
+            report_tool_failure(f"{_CLIENT_POD} failed: {error}")
+            raise
+        writer.write(f"{service_name_of(host)} {port}\n".encode())
+        await _expect_empty_line((reader, writer), f"{host}:{port}")
+        return reader, writer
+
+    async def _open(self) -> Streams:
+        if not self._pod:
+            raise ConnectionError("it runs only during a run with `.svc` in the address of a probe or workload")
+        streams = await self._forwarder.connect(self._scope.namespace, self._pod, SERVICE_CLIENT_PORT)
+        await _expect_empty_line(streams, f"pod {self._pod}")
+        return streams
+
+    async def _ping(self) -> None:
+        (await self._open())[1].close()
+
+
+async def _expect_empty_line(streams: Streams, what: str) -> None:
+    """Read the client pod's confirmation. Otherwise close the connection, and raise OSError."""
+    line = b""
+    try:
+        line = await streams[0].readline()
+    finally:
+        if line != b"\n":
+            streams[1].close()
+    if line != b"\n":
+        raise ConnectionRefusedError(f"{what}: {line.decode(errors='replace').strip() or 'the connection was closed'}")
