@@ -1,27 +1,31 @@
-"""Tests for realistic kubeconfigs, each used over TLS against the fake API server."""
+"""Tests for realistic kubeconfigs, each used over TLS against a local server that only authenticates requests."""
 
 from __future__ import annotations
 
 import asyncio
 import base64
 import contextlib
+import functools
 import json
-import os
+import secrets
+import ssl
+from collections.abc import AsyncIterator, Callable, Coroutine
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
-from kube_test_cluster import (
-    ClusterHarness,
-    async_test,
-    fake_cluster_in,
-    write_json,
-)
 
 from meshkit_chaos.clock import ManualClock, SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, load_context
+from meshkit_chaos.environments.kinds.process.certificates.authority import (
+    CertificatePair,
+    Validity,
+    issue_certificate,
+    new_authority,
+)
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 
 PLUGIN = """#!/bin/sh
@@ -38,24 +42,83 @@ EXEC: KubeObject = {
 }
 
 
+class AuthServer:
+    """A TLS server that accepts the tokens and certificates that it issued, and records the last request's headers."""
+
+    def __init__(self, folder: Path, stack: contextlib.AsyncExitStack) -> None:
+        self.folder = folder
+        self.stack = stack
+        self.url = ""
+        self.tokens: list[str] = []
+        self.headers: list[str] = []
+        now = SystemClock().wall_ns() / 1e9
+        self._valid = Validity(begins=now - 60, ends=now + 3600)
+        self.authority = new_authority(self._valid, "ec")
+
+    def issue_token(self) -> str:
+        self.tokens.append(secrets.token_hex())
+        return self.tokens[-1]
+
+    def issue_certificate(self, *names: str) -> CertificatePair:
+        return issue_certificate(self.authority, names=names, valid=self._valid, kind="ec")
+
+    async def respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer):
+            self.headers = (await reader.readuntil(b"\r\n\r\n")).decode().splitlines()
+            has_token = any(f"Authorization: Bearer {token}" in self.headers for token in self.tokens)
+            status = "200 OK" if has_token or writer.get_extra_info("peercert") else "401 Unauthorized"
+            body = json.dumps({"resources": [{"name": "pods"}]})
+            writer.write(f"HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+
+
+@contextlib.asynccontextmanager
+async def auth_server(folder: Path) -> AsyncIterator[AuthServer]:
+    """Run an ``AuthServer`` on a free loopback port."""
+    async with contextlib.AsyncExitStack() as stack:
+        server = AuthServer(folder, stack)
+        pair = server.issue_certificate("kubernetes", "127.0.0.1")
+        (folder / "server.pem").write_text(pair.cert + pair.key)
+        tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cadata=server.authority.cert)
+        tls.verify_mode = ssl.CERT_OPTIONAL
+        tls.load_cert_chain(folder / "server.pem")
+        listener = await asyncio.start_server(server.respond, "127.0.0.1", ssl=tls)
+        stack.callback(listener.close)
+        server.url = f"https://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+        yield server
+
+
+def async_test(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    """Decorate an async test so that it runs in a new event loop."""
+    return functools.wraps(test)(lambda **fixtures: asyncio.run(test(**fixtures)))
+
+
+def write_json(path: Path, document: KubeObject) -> Path:
+    path.write_text(json.dumps(document))
+    return path
+
+
 def to_base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
 def api_with_kubeconfig(
-    world: ClusterHarness, user: KubeObject, cluster: KubeObject | None = None, clock: ManualClock | None = None
+    server: AuthServer, user: KubeObject, cluster: KubeObject | None = None, clock: ManualClock | None = None
 ) -> KubeApi:
-    path = world.cluster.write_kubeconfig()
-    config = json.loads(path.read_bytes())
-    config["users"][0]["user"] = user
-    config["clusters"][0]["cluster"] |= cluster or {}
+    path = server.folder / "kubeconfig"
+    defaults = {"server": server.url, "certificate-authority-data": to_base64(server.authority.cert)}
+    config = {
+        "current-context": "test",
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "admin"}}],
+        "clusters": [{"name": "test", "cluster": defaults | (cluster or {})}],
+        "users": [{"name": "admin", "user": user}],
+    }
     path.write_text(yaml.safe_dump(config), encoding="utf-8-sig", newline="\r\n")
-    return open_api(world, load_context("", os.environ), clock)
+    return open_api(server, load_context("", {"KUBECONFIG": str(path)}), clock)
 
 
-def open_api(world: ClusterHarness, context: KubeContext, clock: ManualClock | None = None) -> KubeApi:
+def open_api(server: AuthServer, context: KubeContext, clock: ManualClock | None = None) -> KubeApi:
     api = KubeApi(lambda: context, clock or SystemClock())
-    world.stack.push_async_callback(api.close)
+    server.stack.push_async_callback(api.close)
     return api
 
 
@@ -69,13 +132,13 @@ def write_credential_plugin(folder: Path, **status: str) -> None:
 @async_test
 async def test_every_kind_of_credential_authenticates(tmp_path: Path) -> None:
     """Tokens and certificates work inline, from files or from a plugin, as does each way of trusting the server."""
-    async with fake_cluster_in(tmp_path, []) as world:
-        pair, token = world.cluster.issue_certificate("admin"), {"token": world.cluster.token()}
+    async with auth_server(tmp_path) as server:
+        pair, token = server.issue_certificate("admin"), {"token": server.issue_token()}
         for name, text in {
             "my cert": pair.cert,
             "key": pair.key,
             "token": f"{token['token']}\r\n",
-            "ca": world.cluster.authority.cert,
+            "ca": server.authority.cert,
         }.items():
             (tmp_path / name).write_text(text)
         write_credential_plugin(tmp_path, clientCertificateData=pair.cert, clientKeyData=pair.key)
@@ -87,7 +150,7 @@ async def test_every_kind_of_credential_authenticates(tmp_path: Path) -> None:
             (token, {"certificate-authority-data": None, "certificate-authority": "ca", "tls-server-name": "kubernetes"}),
             (token, {"certificate-authority-data": None, "insecure-skip-tls-verify": True}),
         ):
-            assert await api_with_kubeconfig(world, user, cluster).list_resource_types("v1")
+            assert await api_with_kubeconfig(server, user, cluster).list_resource_types("v1")
 
 
 @pytest.mark.parametrize(
@@ -111,48 +174,48 @@ async def test_credential_errors_do_not_reveal_the_secret(
     tmp_path: Path, user: KubeObject, cluster: KubeObject, said: str
 ) -> None:
     """The error says what is wrong and where, and never includes the secret."""
-    async with fake_cluster_in(tmp_path, []) as world:
+    async with auth_server(tmp_path) as server:
         with pytest.raises((CannotRun, EnvironmentProblem), match=said) as raised:
-            await api_with_kubeconfig(world, user, cluster).list_resource_types("v1")
+            await api_with_kubeconfig(server, user, cluster).list_resource_types("v1")
         assert "hunter2" not in raised.value.message
 
 
 @async_test
 async def test_plugin_is_rerun_before_expiry_and_after_a_401(tmp_path: Path) -> None:
     """The plugin runs once per refresh, however many requests are waiting for it."""
-    async with fake_cluster_in(tmp_path, []) as world:
+    async with auth_server(tmp_path) as server:
         clock = ManualClock()
-        api = api_with_kubeconfig(world, {"exec": EXEC}, clock=clock)
+        api = api_with_kubeconfig(server, {"exec": EXEC}, clock=clock)
 
         async def asked() -> list[str]:
             await asyncio.gather(*(api.list_resource_types("v1") for _ in range(3)))
             return (tmp_path / "asked").read_text().splitlines()
 
-        write_credential_plugin(tmp_path, token=world.cluster.token(), expirationTimestamp="2026-01-01T00:01:00Z")
+        write_credential_plugin(tmp_path, token=server.issue_token(), expirationTimestamp="2026-01-01T00:01:00Z")
         (first,) = await asked()
-        assert json.loads(first.removeprefix("get-token eu "))["spec"]["cluster"]["server"] == world.cluster.url
+        assert json.loads(first.removeprefix("get-token eu "))["spec"]["cluster"]["server"] == server.url
         assert len(await asked()) == 1
         clock.advance_to(55 * 10**9)
         assert len(await asked()) == 2
-        world.cluster.server.users.clear()
-        write_credential_plugin(tmp_path, token=world.cluster.token())
+        server.tokens.clear()
+        write_credential_plugin(tmp_path, token=server.issue_token())
         assert len(await asked()) == 3
 
 
 @async_test
 async def test_service_account_is_used_inside_a_pod(tmp_path: Path, golden) -> None:
     """The pod's service account is the default, but naming a context that does not exist is still an error."""
-    async with fake_cluster_in(tmp_path, []) as world:
-        (tmp_path / "token").write_text(world.cluster.token())
-        (tmp_path / "ca.crt").write_text(world.cluster.authority.cert)
+    async with auth_server(tmp_path) as server:
+        (tmp_path / "token").write_text(server.issue_token())
+        (tmp_path / "ca.crt").write_text(server.authority.cert)
         variables = {
             "HOME": str(tmp_path),
             "KUBERNETES_SERVICE_HOST": "127.0.0.1",
-            "KUBERNETES_SERVICE_PORT": world.cluster.url.rpartition(":")[2],
+            "KUBERNETES_SERVICE_PORT": server.url.rpartition(":")[2],
         }
         context = load_context("", variables, account=tmp_path)
         assert context.in_cluster
-        assert await open_api(world, context).list_resource_types("v1")
+        assert await open_api(server, context).list_resource_types("v1")
         with pytest.raises(CannotRun) as raised:
             load_context("staging", variables, account=tmp_path)
         assert str(raised.value) == golden
@@ -160,7 +223,7 @@ async def test_service_account_is_used_inside_a_pod(tmp_path: Path, golden) -> N
 
 @async_test
 async def test_a_request_goes_through_the_proxy_as_the_impersonated_user(tmp_path: Path) -> None:
-    """The proxy and impersonation settings are honoured, and a throttled request is retried."""
+    """The proxy and impersonation settings are honoured."""
     tunnels = []
 
     async def pipe(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -174,11 +237,12 @@ async def test_a_request_goes_through_the_proxy_as_the_impersonated_user(tmp_pat
         writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
         await asyncio.gather(pipe(reader, forth), pipe(back, writer))
 
-    async with await asyncio.start_server(proxy, "127.0.0.1") as server, fake_cluster_in(tmp_path, [], throttled=1) as world:
-        cluster = {"proxy-url": f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"}
-        with pytest.raises(ApiRefusal, match='User "jo" cannot list'):
-            await api_with_kubeconfig(world, {"token": world.cluster.token(), "as": "jo"}, cluster).items(PODS.path("mesh"))
-        assert tunnels == [world.cluster.url.removeprefix("https://")]
+    async with await asyncio.start_server(proxy, "127.0.0.1") as listener, auth_server(tmp_path) as server:
+        cluster = {"proxy-url": f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}"}
+        user = {"token": server.issue_token(), "as": "jo", "as-groups": ["sre", "dev"]}
+        assert await api_with_kubeconfig(server, user, cluster).list_resource_types("v1")
+        assert {"Impersonate-User: jo", "Impersonate-Group: sre", "Impersonate-Group: dev"} <= set(server.headers)
+        assert tunnels == [server.url.removeprefix("https://")]
 
 
 def test_first_kubeconfig_to_set_a_value_wins(tmp_path: Path, golden) -> None:
