@@ -8,7 +8,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from collections.abc import AsyncGenerator, Callable, Mapping
+import re
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Final
@@ -27,18 +28,22 @@ from meshkit_chaos.retry_after import retry_after_seconds
 DRY_RUN: Final = {"dryRun": "All"}
 _MAX_ATTEMPTS: Final = 3
 _RETRY_DELAY_S: Final = 0.1
-_MAX_RETRY_AFTER_S: Final = 4
+_MIN_RETRY_AFTER_S: Final = 1
+_MAX_TOTAL_WAIT_S: Final = 120
+"""Ends the retries of a caller that has no timeout. An overloaded API server requests delays of up to 32 s each."""
+_DISRUPTION_BUDGET: Final = "disruption budget"
 _WATCH_TIMEOUT_S: Final = 5
 """After this time the objects are listed again, so a proxy that buffers a watch only causes a delay."""
 _HINTS: Final = {
     "Unauthorized": "the cluster rejected these credentials: log in again",
     "is forbidden: User": "`meshkit-chaos env rbac` prints the required roles",
-    "vauth.kb.io": "Chaos Mesh recognises only roles that are bound in the cluster, not cloud IAM roles: bind a Kubernetes "
-    "role",
+    r"vauth\.kb\.io": "Chaos Mesh recognises only roles that are bound in the cluster, not cloud IAM roles: bind a "
+    "Kubernetes role",
     "failed calling webhook": "check the pods behind that webhook; for Chaos Mesh, they are chaos-controller-manager",
-    "violates PodSecurity": "give `pause_helper` a `namespace` whose Pod Security level is `privileged`",
-    "disruption budget": "wait until all members are healthy, or set `stop_by: deletion`",
+    "violates PodSecurity.*host(PID|Path)": "give `pause_helper` a `namespace` whose Pod Security level is `privileged`",
+    _DISRUPTION_BUDGET: "wait until all members are healthy, or set `stop_by: deletion`",
 }
+"""Hints, keyed by a regular expression for the server's message."""
 
 
 class ApiRefusal(EnvironmentProblem):
@@ -47,7 +52,7 @@ class ApiRefusal(EnvironmentProblem):
     def __init__(self, request: str, response: httpx2.Response) -> None:
         self.status = response.status_code
         self.said = parse_status_message(response.content) or " ".join(response.text.split())[:200] or response.reason_phrase
-        hint = next((hint for words, hint in _HINTS.items() if words in self.said), "")
+        hint = next((hint for pattern, hint in _HINTS.items() if re.search(pattern, self.said)), "")
         super().__init__(f"the cluster rejected {request} ({self.status}): {self.said}", hint=hint)
 
 
@@ -62,6 +67,16 @@ def parse_status_message(body: bytes) -> str:
     message = str(found.get("message", ""))
     causes = [str(cause.get("message", "")) for cause in dig(found, "details.causes", ())]
     return " ".join((message, *(cause for cause in causes if cause not in message))).strip()
+
+
+@contextlib.contextmanager
+def _note_throttling(request: str, status: int, delay_s: float) -> Iterator[None]:
+    """Add a note to a cancellation of the block, so that the caller's timeout can report why the request was delayed."""
+    try:
+        yield
+    except asyncio.CancelledError as error:
+        error.add_note(f"the API server was throttling {request} ({status}, retry after {delay_s:.0f} s)")
+        raise
 
 
 class KubeApi:
@@ -155,6 +170,10 @@ class KubeApi:
         target = f"{path}?{urlencode({**query, 'watch': 'true', 'timeoutSeconds': _WATCH_TIMEOUT_S})}"
         with contextlib.suppress(httpx2.HTTPError, msgspec.DecodeError):
             async with contextlib.aclosing(await self.connection.send("GET", target, headers={})) as response:
+                if (delay_s := self._retry_delay(response)) is not None:
+                    with _note_throttling(f"the watch of {path}", response.status_code, delay_s):
+                        await asyncio.sleep(min(delay_s, _MAX_TOTAL_WAIT_S))
+                    return
                 async for line in response.aiter_lines():
                     event = msgspec.json.decode(line)
                     if dig(event, "type") not in {"ADDED", "MODIFIED", "DELETED"}:
@@ -178,24 +197,45 @@ class KubeApi:
     ) -> bytes:
         """Send a request to the API server, and return the response body.
 
-        The request is retried after ``Retry-After``, and after a broken connection unless it is a POST.
+        The request is retried after ``Retry-After``, until the caller cancels it or the delays would exceed two minutes in
+        total. A cancellation gets a note about the throttling. Errors other than 429 get at most three attempts.
         """
         target = f"{path}?{urlencode(query)}" if query else path
-        for retries_left in reversed(range(_MAX_ATTEMPTS)):
+        response = await self._send_reconnecting(method, target, body)
+        waited_s, failures = 0.0, 0
+        while not response.is_success:
+            refusal = ApiRefusal(f"{method} {path}", response)
+            delay_s = self._retry_delay(response)
+            if refusal.status != HTTPStatus.TOO_MANY_REQUESTS:
+                failures += 1
+            # A disruption budget also rejects an eviction with 429, and adds Retry-After while its status is out of date.
+            if delay_s is None or failures == _MAX_ATTEMPTS or _DISRUPTION_BUDGET in refusal.said:
+                raise refusal
+            waited_s += delay_s
+            if waited_s > _MAX_TOTAL_WAIT_S:
+                refusal.hint = f"the API server is throttling requests for more than {_MAX_TOTAL_WAIT_S} s: try again later"
+                raise refusal
+            with _note_throttling(f"{method} {path}", refusal.status, delay_s):
+                await asyncio.sleep(delay_s)
+                response = await self._send_reconnecting(method, target, body)
+        return response.content
+
+    def _retry_delay(self, response: httpx2.Response) -> float | None:
+        """Return the seconds to wait before a retry, or None unless the response is an error with a valid ``Retry-After``."""
+        delay_s = retry_after_seconds(response.headers.get("retry-after", ""), self._clock)
+        return None if delay_s is None or response.is_success else max(delay_s, _MIN_RETRY_AFTER_S)
+
+    async def _send_reconnecting(self, method: str, target: str, body: KubeObject | None) -> httpx2.Response:
+        """Send a request, and repeat it after a broken connection unless it is a POST."""
+        attempts_left = 1 if method == "POST" else _MAX_ATTEMPTS
+        while True:
             try:
-                response = await self._send_once(method, target, body)
+                return await self._send_once(method, target, body)
             except (httpx2.HTTPError, OSError) as error:
-                if not retries_left or method == "POST" or isinstance(error, httpx2.TimeoutException):
+                attempts_left -= 1
+                if not attempts_left or isinstance(error, httpx2.TimeoutException):
                     raise self._unreachable_error(error) from None
-                await asyncio.sleep(_RETRY_DELAY_S)
-                continue
-            if response.is_success:
-                return response.content
-            retry_after = retry_after_seconds(response.headers.get("retry-after", ""), self._clock)
-            if not retries_left or retry_after is None or retry_after > _MAX_RETRY_AFTER_S:
-                break
-            await asyncio.sleep(retry_after)
-        raise ApiRefusal(f"{method} {path}", response)
+            await asyncio.sleep(_RETRY_DELAY_S)
 
     async def _send_once(self, method: str, target: str, body: KubeObject | None) -> httpx2.Response:
         """Send one request without retries, read the response, and note the server's clock offset."""
