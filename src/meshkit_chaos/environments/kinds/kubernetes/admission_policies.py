@@ -42,7 +42,7 @@ _ADDED_CAPABILITIES: Final = "c.?securityContext.?capabilities.?add.orValue([])"
 _POD_UPDATE_VALIDATIONS: Final = {
     "a container's image may only be marked as held down": (
         "object.spec.containers.all(c, oldObject.spec.containers.exists(old, old.name == c.name "
-        f"&& (c.image in [old.image, old.image + '{HELD_SUFFIX}'] || c.image + '{HELD_SUFFIX}' == old.image)))"
+        f"&& (c.image == old.image || c.image == old.image + '{HELD_SUFFIX}' || c.image + '{HELD_SUFFIX}' == old.image)))"
     ),
     "nothing else in a pod may be changed": " && ".join(
         f"object.{field} == oldObject.{field}"

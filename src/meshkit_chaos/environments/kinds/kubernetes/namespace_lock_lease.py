@@ -23,6 +23,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     parse_timestamp,
 )
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem
+from meshkit_chaos.json_codec import decode
 
 LEASE_NAME: Final = "meshkit-chaos"
 LEASE_DURATION_S: Final = 30
@@ -44,7 +45,7 @@ def seconds_until_expiry(lease: KubeObject, now: float) -> float:
 def decode_notes(notes: Mapping[str, str], prefix: str, record_type: type[T]) -> list[T]:
     """Decode the undo records whose keys start with ``prefix``. Raises EnvironmentProblem."""
     try:
-        return [msgspec.json.decode(text, type=record_type) for key, text in notes.items() if key.startswith(prefix)]
+        return [decode(text, record_type) for key, text in notes.items() if key.startswith(prefix)]
     except msgspec.MsgspecError as error:
         hint = "revert the change that it describes by hand, then delete the Lease"
         raise EnvironmentProblem(f"the undo record {prefix}* in the Lease cannot be read: {error}", hint=hint) from None

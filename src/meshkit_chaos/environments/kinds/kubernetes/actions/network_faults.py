@@ -11,7 +11,6 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
-import msgspec
 from msgspec import Struct, structs
 
 from meshkit_chaos.clock import SystemClock
@@ -35,6 +34,7 @@ from meshkit_chaos.environments.link_rules.packet_counters import count_packets,
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import PacketCounts, Shape
 from meshkit_chaos.faults.link_impairment_spec import container_policy_limitation
+from meshkit_chaos.json_codec import encode
 
 LINKS_NOTE: Final = "links"
 _KILLED_EXIT_CODE: Final = 137
@@ -223,7 +223,7 @@ class PodLinks:
         return records[0] if records else _LinkRecord(image=self._scope.mesh.helper_image)
 
     async def _write_record(self, record: _LinkRecord) -> None:
-        await self._scope.lease.renew({LINKS_NOTE: msgspec.json.encode(record).decode() if record.layers else ""})
+        await self._scope.lease.renew({LINKS_NOTE: encode(record).decode() if record.layers else ""})
 
 
 def _ends(layer: LinkLayer) -> Collection[str]:

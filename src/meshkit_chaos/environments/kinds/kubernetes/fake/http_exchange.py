@@ -15,7 +15,8 @@ from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, BytesMessage, CloseConnection
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
-from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import DATA_CHANNEL, ERROR_CHANNEL, PROTOCOL
+from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import DATA_CHANNEL, ERROR_CHANNEL
+from meshkit_chaos.environments.kinds.kubernetes.client.websocket import PROTOCOL
 from meshkit_chaos.network.namespace_control_client import Streams
 
 T = TypeVar("T")

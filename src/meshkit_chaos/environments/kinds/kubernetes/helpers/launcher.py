@@ -148,7 +148,7 @@ class HelperLauncher:
                     await scope.api.until(path, {"labelSelector": selector}, lambda pods: not pods)
 
     def require_responsive(self) -> None:
-        """Raise EnvironmentProblem if a helper is late with a response, because it may start or end a fault at the wrong time."""
+        """Raise EnvironmentProblem if a helper responds late, because it may start or end a fault at the wrong time."""
         for session in self._sessions.values():
             if session.silent_for_s > _SILENT_AFTER_S:
                 raise EnvironmentProblem(
