@@ -88,7 +88,7 @@ class EchoSystem:
         environment |= {"helper_image": HELPER, "ports": {"http": 8000, "udp": 9000}, "lever_timeout": "20s"}
         environment["ready"] = {"http": {"url": URL}, "within": "1m"}
         trial = {"id": "trial", "title": "Trial", "steps": steps, "rollback": {"within": "90s"}, "timeout": "30m"}
-        trial["steady_state"] = {"for": "1s", "within": "1m", "indicators": ["up"]}
+        trial["steady_state"] = {"for": "1500ms", "within": "1m", "indicators": ["up"]}
         trial["objectives"] = [{"recover": "up", "within": "20s", "disturbance": "optional"}]
         up = {"probe": {"http": {"url": URL}, "every": "500ms", "timeout": "1s", "need": "all"}}
         scenarios = {

@@ -1,0 +1,92 @@
+"""CPU and memory limits reach the cgroups on the nodes, and are really gone when a run reports a clean end."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+from echo_system import EchoSystem, container, step, workload
+
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import (
+    CpuLimit,
+    Impose,
+    Lift,
+    MemoryLimit,
+    Start,
+    Stop,
+)
+from meshkit_chaos.slo import Duration
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
+nightly = pytest.mark.nightly
+LONG = Duration.parse("5m")
+
+
+def fetch(namespace, path):
+    with contextlib.suppress(OSError), namespace.cluster.connect(namespace.addresses("echo-0")[0], 8000) as connection:
+        connection.sendall(f"GET {path} HTTP/1.1\r\n\r\n".encode())
+        connection.recv(1)
+
+
+def test_a_pod_that_was_down_under_a_memory_limit_is_replaced(namespace):
+    """The member is OOM-killed and backs off, so the kubelet would keep the limit. The summary names both reasons."""
+    member = container()
+    member["command"][-1] = f"import os\nballast = b'1' * 40_000_000 * os.path.exists('/data/events')\n{member['command'][-1]}"
+    system = EchoSystem(namespace, workload(member, replicas=1)).describe(step("memory-pressure", "10s", left="8mb"))
+    run = system.start("run", "--out", "out")
+    system.wait_for_event("effect.observed")
+    assert namespace.pod_cgroup("echo-0").limits().memory < 2**25
+    fetch(namespace, "/keep/50000000")
+    assert run.wait() == 0, system.output
+    assert all(words in system.output for words in ("OOMKilled", "CrashLoopBackOff", "replaced it")), system.output
+    system.assert_nothing_left()
+
+
+@nightly
+@pytest.mark.parametrize("calls", [(), (Stop("echo-0"),), (Stop("echo-0"), Start("echo-0"))], ids=["up", "down", "restarted"])
+def test_a_cpu_limit_is_lifted_on_the_node(namespace, calls):
+    """The pod stays only if its container ran all the time."""
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("cpu-pressure", share="30%"), step("stop"))
+    uid = namespace.get("pod", "echo-0")["metadata"]["uid"]
+    with system.claimed():
+        system.pull(Impose(member="echo-0", condition=CpuLimit(share=0.3), layer="cpu", lasting=LONG))
+        assert namespace.container_cgroup("echo-0").limits().cpu == 0.3
+        for call in calls:
+            system.pull(call)
+        system.pull(Lift(member="echo-0", condition="limit-cpu", layer="cpu"))
+        assert bool(system.observe()["echo-0"].conditions) == bool(calls)
+        system.pull(Start("echo-0"))
+        assert not system.observe()["echo-0"].conditions
+        assert (namespace.get("pod", "echo-0")["metadata"]["uid"] != uid) == bool(calls)
+
+
+@nightly
+def test_the_limit_is_lifted_even_if_the_node_has_no_room_for_the_request(namespace):
+    """Another pod takes the CPU that the fault gave away. The revert fails with the kubelet's reason, but the member is fast."""
+    room = int(namespace.get("node", "n3")["status"]["allocatable"]["cpu"]) * 510
+    member = container(resources={"requests": {"cpu": f"{room}m"}, "limits": {"cpu": f"{room * 2}m"}})
+    system = EchoSystem(namespace, workload(member, replicas=1, nodeName="n3"))
+    lift = Lift(member="echo-0", condition="limit-cpu", layer="cpu")
+    with system.describe(step("cpu-pressure", share="10%"), lever_timeout="8s").claimed():
+        system.pull(Impose(member="echo-0", condition=CpuLimit(share=0.1), layer="cpu", lasting=LONG))
+        namespace.apply(workload(member, name="other", replicas=1, nodeName="n3"))
+        namespace.wait_ready("statefulset/other")
+        with pytest.raises(EnvironmentProblem, match="enough resource"):
+            system.pull(lift)
+        assert namespace.container_cgroup("echo-0").limits().cpu == room / 500
+        namespace.kubectl("delete", "statefulset", "other", "--cascade=foreground")
+        system.pull(lift)
+
+
+@nightly
+def test_page_cache_is_named_as_the_reason_for_a_rejected_limit(namespace):
+    """The kubelet gives no reason. The size in the hint works."""
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("memory-pressure", left="4mb"))
+    namespace.kubectl("exec", "echo-0", "--", "dd", "if=/dev/zero", "of=/data/file", "bs=1M", "count=50")
+    with system.claimed():
+        with pytest.raises(EnvironmentProblem, match="page cache") as caught:
+            system.pull(Impose(member="echo-0", condition=MemoryLimit(more=4 * 10**6), layer="memory", lasting=LONG))
+        left = int(caught.value.hint.partition("at least ")[2].partition("mb")[0]) * 10**6
+        system.pull(Impose(member="echo-0", condition=MemoryLimit(more=left), layer="memory", lasting=LONG))
+        assert namespace.container_cgroup("echo-0").limits().memory < 2**27

@@ -1,0 +1,102 @@
+"""``plan`` reads the pods, and the account from ``env rbac`` can do no more than the scenarios need."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+
+import pytest
+from cluster_access import eventually
+from echo_system import HELPER, EchoSystem, budget, container, service, step, workload
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import load_context
+from meshkit_chaos.environments.kinds.kubernetes.client.websocket import ChannelSocket
+from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
+from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import explain_not_admitted
+from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import as_root_with, build_network_helper
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
+nightly = pytest.mark.nightly
+
+
+def test_plan_warns_about_the_pods_and_names_what_pod_security_rules_out(namespace):
+    """It names a liveness probe, a budget, a Pending member, a limit below the request, and faults that do not expire."""
+    live = container(livenessProbe={"httpGet": {"port": 8000}, "periodSeconds": 2, "initialDelaySeconds": 60})
+    system = EchoSystem(namespace, workload(live, replicas=1), service(), budget(0), level="baseline")
+    steps = (step("pause", "8s"), step("cpu-pressure", share="1%"), step("stop"), step("partition"))
+    up = {"probe": {"http": {"url": "http://echo/"}}}
+    members = [{"statefulset": "echo", "count": 1}, {"statefulset": "stuck", "count": 1}]
+    namespace.apply(workload(name="stuck", replicas=1, nodeSelector={"no": "node"}))
+    system.describe(*steps, members=members, file={"indicators": {"up": up}})
+    assert system.run("plan") == 2
+    for words in (
+        "can fail after 5s, which is within the hold of pause",
+        "budget echo allows no eviction",
+        "stuck-0 is Pending",
+        "sets a limit below the request",
+        "do not expire by themselves: cpu-pressure, stop.",
+        '"baseline:latest" rejects NET_ADMIN',
+        f"write echo.{namespace.name}.svc",
+    ):
+        assert words in system.output
+    assert "hold of cpu-pressure" not in system.output
+    assert "ephemeralContainers" not in namespace.get("pod", "echo-0")["spec"]
+
+
+@nightly
+def test_plan_knows_whether_the_kernel_has_netem(namespace):
+    """It agrees with ``tc`` on the node, and leaves nothing behind."""
+    system = EchoSystem(namespace).describe(step("latency", delay="50ms"), step("bandwidth", rate="1mbit"))
+    script = "tc qdisc add dev lo root netem && tc qdisc del dev lo root && echo yes"
+    has_netem = namespace.in_pod_network("echo-0", "sh", "-c", script, check=False)
+    problems = DRIVER.find_unsupported_faults(system.plan)
+    assert [problem.partition(",")[0] for problem in problems] == ([] if has_netem else ["the fault latency needs netem"])
+    system.assert_nothing_left()
+
+
+@nightly
+def test_plan_warns_about_many_ephemeral_containers(namespace):
+    """The warning starts above twenty."""
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("kill"))
+    for count in (20, 21):
+        added = [{"name": f"old-{number}", "image": "localhost/none:1", "imagePullPolicy": "Never"} for number in range(count)]
+        patch = json.dumps({"spec": {"ephemeralContainers": added}})
+        namespace.kubectl("patch", "pod", "echo-0", "--subresource=ephemeralcontainers", f"--patch={patch}")
+        assert len(DRIVER.find_plan_warnings([system.plan])) == count - 20
+
+
+def test_the_account_may_add_only_the_helpers_and_only_to_members(namespace):
+    """The policies reject other commands, images, capabilities, mounts and pods."""
+    system = EchoSystem(namespace, workload(replicas=1), workload(name="echo-other", replicas=1))
+    system.describe(step("kill"), step("dns-failure"), members={"statefulset": "echo", "count": 2})
+    helper, api = build_network_helper(HELPER), KubeApi(lambda: load_context("", os.environ), SystemClock())
+    pod, other = (MemberPod(namespace.get("pod", name), "main") for name in ("echo-0", "echo-other-0"))
+    changes = (
+        {"command": ["sh", "-c", "id"]},
+        {"image": "localhost/busybox:1"},
+        {"securityContext": as_root_with("SYS_ADMIN")},
+        {"volumeMounts": [{"name": "data", "mountPath": "/data"}]},
+        {"targetContainerName": "main"},
+    )
+    with asyncio.Runner() as runner:
+        eventually(lambda: runner.run(explain_not_admitted(api, other, helper)), what="the policies apply", within=20)
+        assert not runner.run(explain_not_admitted(api, pod, helper))
+        for change in changes:
+            assert "only the helpers" in runner.run(explain_not_admitted(api, pod, helper | change))
+        for request in (
+            lambda: api.patch(pod.path, {"spec": {"containers": [{"name": "main", "image": "localhost/busybox:1"}]}}),
+            lambda: api.patch(pod.path, {"metadata": {"labels": {"app": "other"}}}),
+            lambda: api.delete(other.path),
+            lambda: api.create(
+                PODS.path(namespace.name), PODS.new({"name": "own"}, spec=workload()["spec"]["template"]["spec"])
+            ),
+            lambda: ChannelSocket.open(api.connection, f"{pod.path}/attach?container=main&stdout=true", what="attaching"),
+        ):
+            with pytest.raises(ApiRefusal, match="ValidatingAdmissionPolicy"):
+                runner.run(request())
+        runner.run(api.close())

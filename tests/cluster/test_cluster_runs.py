@@ -1,0 +1,80 @@
+"""Whole runs on the cluster give the verdict and the reason that the system's behaviour calls for."""
+
+from __future__ import annotations
+
+import pytest
+from echo_system import EchoSystem, container, service, step, workload
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
+nightly = pytest.mark.nightly
+THROUGH_SERVICE = "http://echo.${member.namespace}.svc/"
+
+
+@nightly
+@pytest.mark.parametrize(("stopped", "code"), [("echo-0", 1), ("echo-1", 0)])
+def test_a_probe_through_a_service_sees_what_its_clients_see(namespace, stopped, code):
+    """The Service selects only one of the two members by mistake, so it is down exactly while that member is."""
+    up = {"probe": {"http": {"url": THROUGH_SERVICE}, "every": "500ms", "timeout": "1s", "need": "any"}}
+    scenario = {"objectives": [{"stay": "up", "during": "hold", "tolerate": "2s"}]}
+    system = EchoSystem(namespace, workload(), service(pod="echo-0"))
+    system.describe(step("stop", "6s", on=stopped), scenario=scenario, file={"indicators": {"up": up}})
+    assert system.run("run") == code, system.output
+    system.assert_nothing_left()
+
+
+@nightly
+def test_a_workload_through_a_service_finds_lost_writes(namespace):
+    """Redis without persistence loses its set in a crash."""
+    redis = container(
+        image="localhost/redis:1", command=["redis-server", "--port", "8000", "--protected-mode", "no", "--save", ""]
+    )
+    tcp = {"address": "echo.${member.namespace}.svc.cluster.local:80", "until": "+PONG\r\n"}
+    ping = {"tcp": {"address": "${member.host}:8000", "send": "PING\r\n", "expect": "+PONG"}}
+    operations = {
+        "add": {"tcp": tcp | {"send": "SADD ${key} ${value}\r\nPING\r\n", "expect": ":1"}},
+        "read": {
+            "tcp": tcp | {"send": "SMEMBERS ${key}\r\nPING\r\n", "expect": "*"},
+            "value": {"pattern": r"(?m)^([0-9]+)\r$"},
+        },
+    }
+    numbers = {"model": "set", "clients": 1, "every": "200ms", "operations": operations}
+    file = {"indicators": {"up": {"probe": ping | {"every": "500ms", "timeout": "1s"}}}, "workloads": {"numbers": numbers}}
+    system = EchoSystem(namespace, workload(redis, replicas=1), service())
+    system.describe(step("restart"), scenario={"objectives": [{"consistent": "numbers"}]}, file=file, ready=ping)
+    assert system.run("run", "--allow-writes") == 1, system.output
+    assert "lost" in system.output
+    system.assert_nothing_left()
+
+
+@nightly
+@pytest.mark.parametrize("grace", [1, 30])
+def test_a_restart_by_the_liveness_probe_is_named(namespace, grace):
+    """The kubelet kills the frozen member during the hold, or its SIGTERM arrives after the hold."""
+    probe = {"httpGet": {"port": 8000}, "periodSeconds": 1, "failureThreshold": 2, "initialDelaySeconds": 5}
+    system = EchoSystem(namespace, workload(container(livenessProbe=probe), replicas=1, terminationGracePeriodSeconds=grace))
+    code = system.describe(step("pause", "10s")).run("run")
+    assert "failed liveness probe" in system.output
+    assert f"exited with code {137 if grace == 1 else 0}" in system.output
+    assert code == 2 or grace > 1, system.output
+    system.assert_nothing_left()
+
+
+@nightly
+def test_an_eviction_by_someone_else_is_named(namespace):
+    """The run does not pass, and gives Kubernetes' reason."""
+    system = EchoSystem(namespace).describe(step("pause", "6s"))
+    run = system.start("run", "--out", "out")
+    system.wait_for_event("fault.injected")
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "echo-1"}}
+    namespace.cluster.request("POST", f"/api/v1/namespaces/{namespace.name}/pods/echo-1/eviction", eviction)
+    assert run.wait() in {1, 2}, system.output
+    assert "EvictionByEvictionAPI" in system.output
+
+
+@nightly
+@pytest.mark.parametrize("fault", ["rolling-restart", "restart", "stop"])
+def test_a_slow_start_counts_as_recovery_time(namespace, fault):
+    """The member needs eight seconds, and the limit is three."""
+    system = EchoSystem(namespace, workload(container(env=[{"name": "START_DELAY", "value": "8"}]), replicas=1))
+    system.describe(step(fault), scenario={"objectives": [{"recover": "up", "within": "3s"}]})
+    assert system.run("run") == 1, system.output
