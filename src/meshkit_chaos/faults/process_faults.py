@@ -133,8 +133,8 @@ PAUSE: Final = Fault(
 )
 RESTART: Final = Fault(
     kind="restart",
-    summary="Kill the member and restart it immediately with its data.",
-    inject=for_each_target(Kill, Start),
+    summary="Kill the member and restart it immediately with its data. Several targets are down at the same time.",
+    inject=lambda aim: (*map(Kill, aim.targets), *map(Start, aim.targets)),
     revert=for_each_target(Start),
     pulls=("kill", "start"),
     undone_by=("start",),

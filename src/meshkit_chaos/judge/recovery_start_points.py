@@ -187,12 +187,12 @@ def _revert_origin(windows: Sequence[FaultWindow]) -> Origin | str:
         failed = f": {pending[0].revert_failed}" if pending[0].revert_failed else ""
         return f"{pending[0].node} was never reverted" + failed
     last = max(windows, key=lambda window: window.reverted or 0)
-    assert last.revert_intended is not None
-    assert last.undone is not None
-    name, begun, acknowledged = f"{last.node} was reverted", last.revert_intended, last.undone
-    if last.restarts and last.acted is not None:
-        name, begun, acknowledged = f"{last.node} started the new process", last.intended, last.acted
-    begun = max(begun, last.starting or 0)
+    name = f"{last.node} started the new process" if last.restarts and last.acted is not None else f"{last.node} was reverted"
+    # Reverts that overlap count as one, because the order in which the tool got to them must not decide the verdict.
+    requested, done = _revert_span(last)
+    together = [one for one in windows if one is last or (_revert_span(one)[0] < done and _revert_span(one)[1] > requested)]
+    begun = min(max(_revert_span(one)[0], one.starting or 0) for one in together)
+    acknowledged = max(_revert_span(one)[1] for one in together)
     return Origin(
         name=name,
         node=last.node,
@@ -202,6 +202,15 @@ def _revert_origin(windows: Sequence[FaultWindow]) -> Origin | str:
         seqs=last.seqs,
         ready=last.reverted or 0,
     )
+
+
+def _revert_span(window: FaultWindow) -> tuple[int, int]:
+    """Return when a fault's revert, or a restart itself, was requested and when it had acted."""
+    assert window.revert_intended is not None
+    assert window.undone is not None
+    if window.restarts and window.acted is not None:
+        return window.intended, window.acted
+    return window.revert_intended, window.undone
 
 
 def build_recovery_query(record: Record, objective: Objective, indicator: Indicator, origin: Origin) -> RecoveryQuery:

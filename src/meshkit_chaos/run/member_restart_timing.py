@@ -20,7 +20,7 @@ _SLOW_START_S: Final = 1
 
 
 class StartTimeBounds:
-    """The interval in which restarted members' processes started, or that of the last of them if there are several.
+    """The interval in which restarted members' processes started, from the first of them to the last.
 
     It lasts from ``not_before`` to ``since``, in monotonic ns. A bound is None if it was not observed.
     """
@@ -61,7 +61,7 @@ async def detect_start(
             start_times = [since for member in members if (since := environment.running_since(member)) is not None]
             bounds.since = max(start_times) if len(start_times) == len(members) else None
             if isinstance(environment, BoundsStarts) and bounds.since is not None:
-                bounds.not_before = max(environment.started_after(member) or 0 for member in members) or None
+                bounds.not_before = min(environment.started_after(member) or 0 for member in members) or None
         return
     began, completed = clock.monotonic_ns(), False
 
@@ -92,15 +92,14 @@ def _identities(members: set[str], states: Mapping[str, MemberState] | None) -> 
 async def _poll_until_started(environment: Environment, clock: Clock, bounds: StartTimeBounds, before: dict[str, str]) -> None:
     """Poll until every member has a running process with another identity than in ``before``.
 
-    ``bounds`` receives the times of the last poll before that and of the first poll after it.
+    ``bounds`` receives the times of the last poll before any start and of the first poll after all.
     """
     while bounds.since is None:
         await asyncio.sleep(_POLL_INTERVAL_S)
         with contextlib.suppress(EnvironmentProblem):
             polled_at, states = clock.monotonic_ns(), await environment.observe()
-            if all(
-                name in states and states[name].up and states[name].identity != identity for name, identity in before.items()
-            ):
+            started = [name in states and states[name].up and states[name].identity != old for name, old in before.items()]
+            if all(started):
                 bounds.since = clock.monotonic_ns()
-            else:
+            elif not any(started):
                 bounds.not_before = polled_at
