@@ -43,6 +43,7 @@ from meshkit_chaos.input_files import (
 )
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.logs import add_redactor, logger
+from meshkit_chaos.plan.cordon_permission import find_cordoning_scenarios
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, undo_run
 from meshkit_chaos.run.signals import latch_signals
@@ -106,6 +107,11 @@ class CommitRunner:
                     for binary in binaries
                     if binary.build
                 ]
+            )
+        if names := find_cordoning_scenarios(scenarios):
+            raise CannotRun(
+                f"{', '.join(names)} would cordon nodes, which bisect and compare do not allow",
+                hint="test each build with `meshkit-chaos run --allow-cordon`",
             )
         with closing(DeployedRunTarget(self.environment, self.options.variables, RunObservers())) as run_target:
             run_target.authorize_commands(scenarios, allow=self.options.allow_commands)

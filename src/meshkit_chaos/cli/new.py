@@ -37,8 +37,8 @@ _MIN_DEFAULT_HOLD: Final = "4s"
     required=True,
     multiple=True,
     metavar="KEY=VALUE",
-    help="The members to inject the fault into: role=leader, count=1, share=30%, names=a,b, not_role=leader or "
-    "dependency=store. Can be repeated.",
+    help="The members to inject the fault into: role=leader, count=1, share=30%, names=a,b, not_role=leader, "
+    "node=worker-2, zone=z1, labels=app=redis or dependency=store. Can be repeated.",
 )
 @click.option(
     "--slo",

@@ -71,6 +71,13 @@ ALLOW_WRITES = click.option(
     show_envvar=True,
     help="Allow workloads to write to a system that meshkit-chaos did not deploy. They use keys that are unique to each run.",
 )
+ALLOW_CORDON = click.option(
+    "--allow-cordon",
+    is_flag=True,
+    envvar="MESHKIT_CHAOS_ALLOW_CORDON",
+    show_envvar=True,
+    help="Allow drain-node and zone-outage to cordon Kubernetes nodes, which affects the scheduling of other workloads too.",
+)
 FORMAT = click.option(
     "--format", "form", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
 )

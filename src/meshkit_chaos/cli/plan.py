@@ -37,6 +37,7 @@ def plan_command(
     from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.kinds.driver import DeploymentReview, load_driver  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.plan.cordon_permission import CORDON_RISK, find_cordoning_scenarios  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.plan_timeline import format_timeline  # noqa: PLC0415  # start-up time
 
     scenarios, described = load_for_plan(file, environment, selection_filter(selection, tags))
@@ -50,11 +51,14 @@ def plan_command(
         except CannotRun as error:
             refusals.append(error.message)
     refusals += driver.find_deployment_problems(described) if plans else ()
-    refusals += dict.fromkeys(reason for plan in plans for reason in driver.find_unsupported_faults(plan))
+    refusals += _name_scenarios({plan.scenario.id: tuple(driver.find_unsupported_faults(plan)) for plan in plans})
     is_up = environment is not None and not Path(environment).exists()  # it would conflict with itself
     review = driver.review_deployment(plans) if plans and not is_up else DeploymentReview()
     refusals += review.problems
     warnings = [*(driver.find_plan_warnings(plans) if plans else ()), *review.warnings]
+    notes = list(review.notes)
+    if cordoning := find_cordoning_scenarios(plan.scenario for plan in plans):
+        notes.append(f"--allow-cordon is needed to run {', '.join(cordoning)}: {CORDON_RISK}")
     for warning in warnings:
         logger.warning(f"warning: {warning}")
     if form == "json":
@@ -64,7 +68,7 @@ def plan_command(
                     "plans": [to_plain_data(plan) for plan in plans],
                     "cannot_run": refusals,
                     "warnings": warnings,
-                    "notes": review.notes,
+                    "notes": notes,
                 }
             )
         )
@@ -72,13 +76,19 @@ def plan_command(
         click.echo("\n\n".join(format_timeline(plan) for plan in plans))
         if plans and driver.local:
             click.echo(f"\n{_describe_machine_capacity(len(plans[0].capabilities.members))}")
-        for note in review.notes:
+        for note in notes:
             click.echo(f"note: {note}")
         for refusal in refusals:
             click.echo(f"cannot run: {refusal}", file=sys.stdout)
     if not chosen:
         logger.warning("no scenario was selected")
     return EXIT_CANNOT_RUN if refusals or not chosen else 0
+
+
+def _name_scenarios(reasons: dict[str, tuple[str, ...]]) -> list[str]:
+    """Return each distinct reason once, after the ids of the scenarios to which it applies."""
+    distinct = dict.fromkeys(reason for several in reasons.values() for reason in several)
+    return [f"{', '.join(name for name in reasons if reason in reasons[name])}: {reason}" for reason in distinct]
 
 
 def _describe_machine_capacity(member_count: int) -> str:

@@ -10,6 +10,7 @@ from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
+    ALLOW_CORDON,
     ALLOW_WRITES,
     BUILT,
     ENVIRONMENT,
@@ -87,6 +88,7 @@ from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, RunOpt
 @BUILT
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_CORDON
 @FORMAT
 def run_command(
     selection: tuple[str, ...],
@@ -109,6 +111,7 @@ def run_command(
     built: Path | None,
     allow: bool,
     allow_writes: bool,
+    allow_cordon: bool,
     form: str,
 ) -> int:
     """Run the SELECTION of scenarios and evaluate their objectives. SELECTION is a list of ids or globs, by default all
@@ -123,6 +126,7 @@ def run_command(
         variables=parse_key_values(given, option="--var"),
         allow_commands=allow,
         allow_writes=allow_writes,
+        allow_cordon=allow_cordon,
         built=built,
         wait=parse_duration_option(wait, option="--wait"),
         history=history,

@@ -9,7 +9,16 @@ from typing import TYPE_CHECKING
 import click
 
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, ALLOW_WRITES, FORMAT, VARS, format_json, parse_duration_option, parse_key_values
+from meshkit_chaos.cli.options import (
+    ALLOW,
+    ALLOW_CORDON,
+    ALLOW_WRITES,
+    FORMAT,
+    VARS,
+    format_json,
+    parse_duration_option,
+    parse_key_values,
+)
 from meshkit_chaos.execution.scenario_shrink_runner import (
     FailedRun,
     ShrinkOptions,
@@ -70,6 +79,7 @@ FOUND, NOT_SURE, DIRTY = 0, 2, 3
 @HISTORY
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_CORDON
 @FORMAT
 def shrink_command(
     place: Path,
@@ -86,6 +96,7 @@ def shrink_command(
     history: str,
     allow: bool,
     allow_writes: bool,
+    allow_cordon: bool,
     form: str,
 ) -> int:
     """Reduce a failed RUN to the fewest and mildest faults that still miss the same objective. RUN is the directory of the run.
@@ -106,6 +117,7 @@ def shrink_command(
         variables=parse_key_values(given, option="--var"),
         allow_commands=allow,
         allow_writes=allow_writes,
+        allow_cordon=allow_cordon,
         history=history,
         error_rate=error,
         first=first,

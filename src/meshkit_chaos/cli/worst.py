@@ -13,6 +13,7 @@ from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch, find_w
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
+    ALLOW_CORDON,
     ALLOW_WRITES,
     ENVIRONMENT,
     FILE,
@@ -58,6 +59,7 @@ _MAX_RUNS: Final = 1000
 @HISTORY
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_CORDON
 @FORMAT
 def worst_command(
     name: str,
@@ -72,6 +74,7 @@ def worst_command(
     history: str,
     allow: bool,
     allow_writes: bool,
+    allow_cordon: bool,
     form: str,
 ) -> int:
     """Try different injection times to find the one at which the fault of SCENARIO causes the longest recovery.
@@ -94,6 +97,7 @@ def worst_command(
         variables=variables,
         allow_commands=allow,
         allow_writes=allow_writes,
+        allow_cordon=allow_cordon,
         history=history,
     )
     with search_worst_offset(

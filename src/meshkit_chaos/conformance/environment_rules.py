@@ -31,6 +31,7 @@ from meshkit_chaos.faults import (
     MemoryLimit,
     MovedClock,
     NamedLever,
+    NodeDrain,
     OtherCertificate,
     Pause,
     ProcessHit,
@@ -84,11 +85,13 @@ def _mild_condition_calls(member: str) -> Iterator[tuple[Impose, Lift]]:
 
 
 def _system_specific_calls(member: str) -> Iterator[tuple[Impose, Lift]]:
-    """Yield example calls that apply and remove the faults that need a specific program or custom action on a member.
+    """Yield example calls that apply and remove the faults that need a specific program, a custom action or a node.
 
     The names in them are placeholders. Only a conformance case with that specific fault can really inject these.
     """
-    return _impose_and_lift_calls(member, ProcessHit(act="pause", program="no-such-program"), NamedLever(name="no-such-lever"))
+    return _impose_and_lift_calls(
+        member, ProcessHit(act="pause", program="no-such-program"), NamedLever(name="no-such-lever"), NodeDrain(scope="node")
+    )
 
 
 def _impose_and_lift_calls(member: str, *conditions: Condition) -> Iterator[tuple[Impose, Lift]]:

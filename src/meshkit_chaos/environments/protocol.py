@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState, Shape, Start
-from meshkit_chaos.plan import Capabilities, Plan
+from meshkit_chaos.plan import Capabilities, Placement, Plan
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, Duration
@@ -204,6 +204,18 @@ class PreparesFaults(Protocol):
 
     async def prepare_fault(self, step: FaultStep) -> None:
         """Get ready to inject a step's fault, without affecting any member. Raises EnvironmentProblem."""
+        ...
+
+
+@runtime_checkable
+class PlacesMembers(Protocol):
+    """An environment whose members are scheduled on nodes, so that faults can select them by node, zone or label."""
+
+    async def placements(self, *, zones: bool) -> dict[str, Placement]:
+        """Return where each member is now, omitting those without a pod. Raises EnvironmentProblem.
+
+        Zones are needed only if ``zones`` is true. Reading them takes more permissions.
+        """
         ...
 
 

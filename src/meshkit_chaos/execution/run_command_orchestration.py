@@ -43,6 +43,7 @@ from meshkit_chaos.input_files import load_scenarios_and_environment, load_scena
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps, seed_of_night
+from meshkit_chaos.plan.cordon_permission import require_cordon_permission
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -65,6 +66,7 @@ class TargetOptions:
     variables: dict[str, str] = field(default_factory=dict)
     allow_commands: bool = False
     allow_writes: bool = False
+    allow_cordon: bool = False
     built: Path | None = None
     wait: Duration = ZERO_DURATION
     history: str = DEFAULT_HISTORY
@@ -94,6 +96,8 @@ class TargetOptions:
             yield "--allow-commands"
         if self.allow_writes:
             yield "--allow-writes"
+        if self.allow_cordon:
+            yield "--allow-cordon"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,6 +149,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     known = ", ".join(scenario.id for scenario in scenarios.scenarios)
                     raise CannotRun(f"nothing was run: the selection matches none of {known}")
                 chosen = options.shard.part(chosen) if options.shard else chosen
+                require_cordon_permission(chosen, allowed=target.allow_cordon)
                 run_target.authorize_commands(chosen, allow=target.allow_commands)
                 redact_text = run_target.redactor.text
                 add_redactor(redact_text)

@@ -16,6 +16,7 @@ from meshkit_chaos.execution.environment_per_run import RunTarget
 from meshkit_chaos.execution.run_command_orchestration import hold_environment_lease
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.logs import add_redactor, logger
+from meshkit_chaos.plan.cordon_permission import require_cordon_permission
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
@@ -50,6 +51,7 @@ class ShrinkOptions:
     variables: dict[str, str]
     allow_commands: bool
     allow_writes: bool = False
+    allow_cordon: bool = False
     history: str
     error_rate: float
     first: int
@@ -71,6 +73,7 @@ def shrink_run(
     ):
         add_redactor(run_target.redactor.text)
         scenario = _restrict_to_objective(failed, run_target.description)
+        require_cordon_permission([scenario], allowed=options.allow_cordon)
         run_target.authorize_commands([scenario], allow=options.allow_commands)
         attempts = _open_attempts(
             failed,

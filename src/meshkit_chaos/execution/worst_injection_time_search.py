@@ -26,6 +26,7 @@ from meshkit_chaos.execution.run_command_orchestration import (
 from meshkit_chaos.execution.run_progress_output import live_progress
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps
+from meshkit_chaos.plan.cordon_permission import require_cordon_permission
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.model import Repeats, Scenario
 from meshkit_chaos.slo import Duration
@@ -45,6 +46,7 @@ def search_worst_offset(
             run_target, scenarios = target.open(progress.build_observers(), selection_filter([name]))
             with closing(run_target), hold_environment_lease(run_target, target.history, None, wait=ZERO_DURATION) as lease:
                 scenario = _prepare_scenario(scenarios.scenarios, name, spread, search.runs)
+                require_cordon_permission([scenario], allowed=target.allow_cordon)
                 run_target.authorize_commands([scenario], allow=target.allow_commands)
                 add_redactor(run_target.redactor.text)
                 _warn_if_already_running(run_target)

@@ -19,6 +19,7 @@ from meshkit_chaos.faults.clocks import CLOCK_FAULTS
 from meshkit_chaos.faults.custom_actions import NAMED_FAULTS
 from meshkit_chaos.faults.kind_definition_type import Fault
 from meshkit_chaos.faults.network import NETWORK_FAULTS
+from meshkit_chaos.faults.node_drains import DRAIN_FAULTS
 from meshkit_chaos.faults.parameters import ParameterType
 from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
 from meshkit_chaos.faults.process_faults import PROCESS_FAULTS
@@ -27,7 +28,15 @@ from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
 BUILT_IN_FAULTS: Final[Mapping[str, Fault]] = MappingProxyType(
     {
         fault.kind: fault
-        for several in (PROCESS_FAULTS, NETWORK_FAULTS, PRESSURE_FAULTS, CLOCK_FAULTS, CERTIFICATE_FAULTS, NAMED_FAULTS)
+        for several in (
+            PROCESS_FAULTS,
+            NETWORK_FAULTS,
+            PRESSURE_FAULTS,
+            CLOCK_FAULTS,
+            CERTIFICATE_FAULTS,
+            NAMED_FAULTS,
+            DRAIN_FAULTS,
+        )
         for fault in several
     }
 )

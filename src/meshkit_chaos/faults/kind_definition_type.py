@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from meshkit_chaos.faults.member_action_types import LeverCall, LeverName, MemberState
+from meshkit_chaos.faults.member_impairment_types import DrainScope
 from meshkit_chaos.faults.parameters import Parameter, ParameterValue, names_in, parse_rate, parse_size
 from meshkit_chaos.slo import Duration, Ratio
 
@@ -133,6 +134,7 @@ class Fault:
     * ``instead``: the fault to use in place of this one if a given parameter is set, such as for a single process.
     * ``may_end``: the fault may be combined with others, but may still crash its targets or make them unresponsive.
     * ``strains``: the fault slows a member more often than it crashes it, so a timeout does not show that the member is down.
+    * ``drains``: the fault cordons its targets' nodes or zones, so all other members there become targets too.
     * ``only_members``: the reason why the fault cannot target a dependency. Empty if it can.
     """
 
@@ -159,6 +161,7 @@ class Fault:
     strains: bool = False
     only_members: str = ""
     instead: tuple[tuple[str, Fault], ...] = ()
+    drains: DrainScope | None = None
 
     @property
     def levers(self) -> frozenset[LeverName]:
@@ -178,11 +181,12 @@ class Fault:
         return self.silences or self.may_end
 
     def excludes(self, other: Fault) -> bool:
-        """Return whether the two faults cannot be active on one member at the same time.
+        """Return whether this fault cannot be injected into a member on which ``other`` is active.
 
         A member can be taken down only once, and can present only one certificate.
         """
-        return (self.silences and other.silences) or "replace-certificate" in {*self.pulls} & {*other.pulls}
+        takes_down = self.silences or self.drains is not None
+        return (takes_down and other.silences) or "replace-certificate" in {*self.pulls} & {*other.pulls}
 
     def completed(self, given: Mapping[str, ParameterValue]) -> dict[str, ParameterValue]:
         """Return the ``given`` parameter values for this fault, with its defaults added for the missing ones."""

@@ -43,3 +43,4 @@ class Figure(StrEnum):
     UNOBSERVABLE = "unobservable"
     """The reading is evidence neither for nor against the condition, for example because its check got no response."""
     PROCESSES_STILL_RUNNING = "of them still run"
+    PODS_ON_DRAINED_NODES = "pods on drained nodes"

@@ -148,7 +148,7 @@ def lever_name(call: LeverCall) -> LeverName:
     return condition_name(call.condition) if isinstance(call, Impose) else _NAMES[type(call)]
 
 
-LEVER_NAMES: Final[tuple[LeverName, ...]] = (*_NAMES.values(), *CONDITION_NAMES)
+LEVER_NAMES: Final[tuple[LeverName, ...]] = (*_NAMES.values(), *CONDITION_NAMES, "drain-node")
 """The names of all actions."""
 FIRST_LEVERS: Final = tuple(name for name in _NAMES.values() if name != "lift")
 """The names of the actions that neither apply nor remove a condition."""

@@ -24,7 +24,9 @@ ConditionName = Literal[
     "replace-certificate",
     "hit-process",
     "named-lever",
+    "drain-node",
 ]
+DrainScope = Literal["node", "zone"]
 ProcessAction = Literal["kill", "stop", "pause"]
 
 
@@ -114,11 +116,27 @@ class NamedLever(Struct, frozen=True, kw_only=True, tag_field="condition", tag="
     name: str
 
 
+class NodeDrain(Struct, frozen=True, kw_only=True, tag_field="condition", tag="drain-node"):
+    """Cordons a member's node, or all nodes of its zone, and evicts the member's pod. Other pods stay."""
+
+    scope: DrainScope
+
+
 Condition = (
-    DescriptorLimit | CpuLimit | MemoryLimit | DiskFill | IoLimit | MovedClock | OtherCertificate | ProcessHit | NamedLever
+    DescriptorLimit
+    | CpuLimit
+    | MemoryLimit
+    | DiskFill
+    | IoLimit
+    | MovedClock
+    | OtherCertificate
+    | ProcessHit
+    | NamedLever
+    | NodeDrain
 )
 
-CONDITION_NAMES: Final[tuple[ConditionName, ...]] = get_args(ConditionName)
+CONDITION_NAMES: Final[tuple[ConditionName, ...]] = tuple(name for name in get_args(ConditionName) if name != "drain-node")
+"""The conditions that apply to a member alone. ``drain-node`` is not among them, because it needs a cluster's scheduler."""
 
 
 def condition_name(condition: Condition) -> ConditionName:
@@ -143,7 +161,7 @@ def may_be_stricter(other: Condition, limit: Condition) -> bool:
             return isinstance(other, MemoryLimit) and (other.more < limit.more or other.growth < limit.growth)
         case IoLimit():
             return isinstance(other, IoLimit) and (other.size < limit.size or other.operations < limit.operations)
-        case MovedClock() | OtherCertificate() | ProcessHit() | NamedLever():
+        case MovedClock() | OtherCertificate() | ProcessHit() | NamedLever() | NodeDrain():
             return False
         case _:
             assert_never(limit)

@@ -28,5 +28,7 @@ def _can_select_the_same(new: Target, old: Target, members: tuple[str, ...]) -> 
     """Return whether a target, however it is written, may select all the members that another one selected."""
     if (new.role, new.not_role, new.dependency) != (old.role, old.not_role, old.dependency) or not members:
         return False
+    if new.placement != old.placement:
+        return False
     before, after = set(old.names or members), set(new.names or members)
     return min(requested_target_count(new, len(after)), len(before & after)) >= requested_target_count(old, len(before))

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from msgspec import Struct, structs
+from msgspec import UNSET, Struct, structs
 
 from meshkit_chaos.faults import CATALOGUE, ParameterValue
 from meshkit_chaos.scenario import model as m
@@ -326,7 +326,7 @@ def _format_value(value: Any) -> str:
     """Format a scenario value for a human-readable description of a change."""
     if isinstance(value, Duration):
         return format_duration(value.ns)
-    if value is None or value == ():
+    if value is None or value is UNSET or value == ():
         return "none"
     if isinstance(value, tuple):
         return ", ".join(map(_format_value, value))
@@ -408,7 +408,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "may_exit": lambda old, new: ", ".join(f"also {name}" for name in new or () if name not in (old or ())),
     },
     m.Target: {
-        **dict.fromkeys(("names", "role", "not_role", "same", "dependency"), _any_change),
+        **dict.fromkeys(("names", "role", "not_role", "node", "zone", "labels", "same", "dependency"), _any_change),
         **dict.fromkeys(("count", "share"), _if_fewer_targets),
     },
     m.WaitStep: {"id": _ignore_change, "wait": _any_change, "jitter": _any_change},

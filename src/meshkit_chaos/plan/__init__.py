@@ -14,6 +14,7 @@ from meshkit_chaos.plan.graph_node_types import (
     UntilNode,
 )
 from meshkit_chaos.plan.injection_to_slo_mapping import injections_evaluated_by
+from meshkit_chaos.plan.member_placement import Placement
 from meshkit_chaos.plan.planner import STEADY_STATE_TIMEOUT, capabilities_of, make_plan
 from meshkit_chaos.plan.seeded_injection_offset import seed_of_night, seeded_injection_offset
 from meshkit_chaos.plan.step_compiler import compile_steps, fault_steps, seeded_jitter, step_of
@@ -35,6 +36,7 @@ __all__ = [
     "InjectNode",
     "Node",
     "OmittedFaultNode",
+    "Placement",
     "Plan",
     "RevertNode",
     "UntilNode",

@@ -96,7 +96,11 @@ def _check_fault_steps(
             yield PlanRejection(step=step.id, key="fault", reason=f"there is no fault {step.fault!r}")
             continue
         fault = fault.given(step.parameters)
-        if missing := sorted(fault.levers - capabilities.all_levers):
+        if fault.drains and not kind_of(environment).places_members:
+            reason = f"{step.fault} drains nodes, which an environment of kind {environment.kind} does not have"
+            hint = "use an environment of kind `kubernetes`, or the fault stop"
+            yield PlanRejection(step=step.id, key="fault", reason=reason, hint=hint)
+        elif missing := sorted(fault.levers - capabilities.all_levers):
             reason = (
                 f"fault {step.fault} needs the actions {', '.join(missing)}, which this {environment.kind} environment does "
                 "not support"
@@ -148,6 +152,11 @@ def _check_target(step: FaultStep, environment: EnvironmentDescription, capabili
     """Yield a rejection for an unsupported target, and for each role, dependency or member that does not exist."""
     if reason := kind_of(environment).unsupported_target_reason(environment, step):
         yield PlanRejection(step=step.id, key="target", reason=reason)
+    if step.target.placement and not kind_of(environment).places_members:
+        keys = " or ".join(f"`{key}`" for key in step.target.placement)
+        reason = f"an environment of kind {environment.kind} cannot select members by {keys}"
+        hint = "use an environment of kind `kubernetes`, or select the targets with `names` or `role`"
+        yield PlanRejection(step=step.id, key="target", reason=reason, hint=hint)
     for role in (step.target.role, step.target.not_role):
         if role is not None and role not in capabilities.roles:
             reason = f"the environment has no role {role!r}" + _did_you_mean(role, capabilities.roles)

@@ -61,7 +61,7 @@ def certainly_down(node: InjectNode, members: tuple[str, ...]) -> frozenset[str]
 def certain_targets(node: InjectNode, members: tuple[str, ...]) -> frozenset[str]:
     """Return an injection's targets if they do not depend on the seed or on roles, or else an empty set."""
     target = node.step.target
-    if target.role is not None or target.not_role is not None:
+    if target.matches_at_injection or target.not_role is not None:
         return frozenset()
     if target.dependency is not None:
         return frozenset({target.dependency})
@@ -74,6 +74,6 @@ def min_targets_at_once(step: FaultStep, fault: Fault, members: int) -> int:
     target = step.target
     if target.dependency is not None:
         return 0
-    if fault.in_turn or (target.role is not None and target.count is None):
+    if fault.in_turn or (target.matches_at_injection and target.count is None):
         return 1
     return requested_target_count(target, len(target.names) or members)

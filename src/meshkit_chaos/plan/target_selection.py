@@ -52,7 +52,7 @@ def requested_target_count(target: Target, candidates: int) -> int:
         return target.count
     if target.share is not None:
         return math.ceil(target.share.value * candidates - 1e-9)
-    return candidates if target.names or target.role or target.dependency else min(1, candidates)
+    return candidates if target.names or target.matches_at_injection or target.dependency else min(1, candidates)
 
 
 def choose_targets(candidates: tuple[str, ...], *, count: int, seed: int, node: str) -> tuple[str, ...]:
@@ -87,10 +87,14 @@ def describe_target(node: InjectNode) -> str:
     if target.share is not None:
         words.append(f"{target.share} of")
     words.append(", ".join(target.names) if target.names else f"role {target.role}" if target.role else "all members")
+    if target.placement:
+        words.append("with " + " and ".join(f"{key} {value}" for key, value in target.placement.items()))
     if target.not_role:
         words.append(f"without role {target.not_role}")
     if excluded := excluded_from_targets(node.step):
         words.append(f"other than {', '.join(excluded)}")
+    if node.step.fault in CATALOGUE and (scope := CATALOGUE[node.step.fault].drains):
+        words.append(f"and all members that share their {scope}")
     if target.same:
         words.append("(the same each time)")
     return " ".join(words)

@@ -76,7 +76,7 @@ def describe_targets(plan: Plan) -> dict[str, str]:
 
 
 def _describe_target(step: FaultStep) -> str:
-    """Describe a fault step's target role and its non-default link parameters, or return "" if it has neither."""
+    """Describe a fault step's target role and placement and its non-default link parameters, or return ""."""
     fault = CATALOGUE.get(step.fault)
     defaults = {parameter.name: parameter.default for parameter in fault.parameters} if fault is not None else {}
     given = {
@@ -84,6 +84,7 @@ def _describe_target(step: FaultStep) -> str:
         for name in _LINK_PARAMETERS
         if step.parameters.get(name, defaults.get(name)) != defaults.get(name)
     }
+    given = {**step.target.placement, **given}
     return ", ".join((*filter(None, (step.target.role,)), *(f"{name} {_format_value(value)}" for name, value in given.items())))
 
 

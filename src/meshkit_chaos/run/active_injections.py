@@ -112,7 +112,7 @@ class ActiveInjections:
                 name for call in cuts if call.member == member and call.policy.only == "all" for name in call.towards
             }
             is_cut_off = member in proof.members and unreachable and unreachable >= set(proof.aim.members) - set(proof.members)
-            if is_cut_off or (self.only_reverts_remain and (cuts or proof.fault.silences)):
+            if is_cut_off or (self.only_reverts_remain and (cuts or proof.fault.silences or proof.fault.drains)):
                 return True
         return False
 

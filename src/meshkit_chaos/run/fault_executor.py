@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.protocol import Environment, PreparesFaults, PullsTogether, ShapesTogether
+from meshkit_chaos.environments.protocol import Environment, PlacesMembers, PreparesFaults, PullsTogether, ShapesTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, Shape, Start
 from meshkit_chaos.faults.effect_evidence import InjectionProof
@@ -31,6 +31,7 @@ from meshkit_chaos.plan import (
     names_in_parameters,
     requested_target_count,
 )
+from meshkit_chaos.plan.member_placement import Placement, describe_existing_placements, find_colocated, matches_placement
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.active_injections import ActiveInjections
 from meshkit_chaos.run.fault_rollback_verification import (
@@ -225,12 +226,13 @@ class FaultExecutor:
         until = self._clock.monotonic_ns() + _ROLE_LOOKUP_TIMEOUT_NS
         while True:
             roles = {role: await self._environment.holders(role) for role in role_names}
+            placements = await self._read_placements(node.step, target)
             all_members = self._plan.capabilities.members
             others = {name for one in excluded for name in roles.get(one, (one,))}
             candidates = tuple(
                 member
                 for member in candidates_of(target, members=all_members, roles=roles)
-                if member not in command.held and member not in others
+                if member not in command.held and member not in others and matches_placement(target, placements.get(member))
             )
             if candidates and all(roles.values()):
                 break
@@ -241,16 +243,39 @@ class FaultExecutor:
                     if all(roles.values())
                     else await self._describe_role_checks([role for role in role_names if not roles[role]])
                 )
+                answers += describe_existing_placements(target, placements.values())
                 raise EnvironmentProblem(f"no member matches the target {describe_target(node)}{held}{answers}")
             await asyncio.sleep(_RETRY_INTERVAL_S)
         count = requested_target_count(target, len(candidates))
         members = choose_targets(candidates, count=count, seed=self._plan.seed, node=node.id)
+        self._first_targets.setdefault(node.step.id, members)
+        members = self._add_colocated(node.step, members, placements, held=command.held)
         if target.dependency is None:
             newly_affected = len(set(members) - command.under - down)
             self._check_target_size(node, count, len(candidates), newly_affected=newly_affected, free=command.free, down=down)
-        self._first_targets.setdefault(node.step.id, members)
         self._emit(ev.TargetResolved(node=node.id, candidates=candidates, members=members, reason=describe_target(node)))
         return members, roles
+
+    async def _read_placements(self, step: FaultStep, target: Target) -> dict[str, Placement]:
+        """Return where the members run, or nothing if neither the fault nor its target depends on that."""
+        scope = CATALOGUE[step.fault].drains
+        if not scope and not target.placement:
+            return {}
+        if not isinstance(self._environment, PlacesMembers):
+            raise EnvironmentProblem("this environment does not report the nodes, zones and labels of its members")
+        found = await self._environment.placements(zones=scope == "zone" or bool(target.zone))
+        return {name: found[name] for name in self._plan.capabilities.members if name in found}
+
+    def _add_colocated(
+        self, step: FaultStep, chosen: tuple[str, ...], placements: Mapping[str, Placement], *, held: frozenset[str]
+    ) -> tuple[str, ...]:
+        """Return the chosen members, and for a drain also the other members on their nodes or in their zones."""
+        if (scope := CATALOGUE[step.fault].drains) is None:
+            return chosen
+        members = find_colocated(chosen, placements, scope)
+        if stopped := ", ".join(sorted(members & held)):
+            raise EnvironmentProblem(f"{step.fault} would also evict {stopped}, which another fault keeps down or frozen")
+        return tuple(name for name in self._plan.capabilities.members if name in members)
 
     async def _describe_role_checks(self, missing: list[str]) -> str:
         """Describe how the first member responds to the checks for the ``missing`` roles, which no member holds.
@@ -278,6 +303,8 @@ class FaultExecutor:
             raise EnvironmentProblem(f"the target needs {count} members, but only {available} match {describe_target(node)}")
         if newly_affected > free - len(down):
             already = f"; already down: {', '.join(sorted(down))}" if down else ""
+            if scope := CATALOGUE[node.step.fault].drains:
+                already += f"; {node.step.fault} evicts all members that share a {scope} with its target"
             raise EnvironmentProblem(
                 f"{newly_affected} more members would exceed the blast radius of {self._plan.blast_radius} "
                 f"({max(0, free - len(down))} left{already})"

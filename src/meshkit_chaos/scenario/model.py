@@ -20,7 +20,8 @@ class Target(Struct, frozen=True, kw_only=True):
 
     Without ``count`` or ``share``, it selects all named members or role holders, or one member if no names or role are set. A
     share is rounded up, and the plan's seed makes the choice. With ``same``, a repeated step targets the same members each
-    time. ``dependency`` targets a service instead of members, and excludes the other fields.
+    time. ``dependency`` targets a service instead of members, and excludes the other fields. ``node``, ``zone`` and ``labels``
+    narrow the candidates as ``role`` does.
     """
 
     names: tuple[str, ...] = ()
@@ -30,6 +31,20 @@ class Target(Struct, frozen=True, kw_only=True):
     share: Ratio | None = None
     same: bool = False
     dependency: str | None = None
+    node: str | UnsetType = UNSET  # not None, which would change the digests of recorded plans
+    zone: str | UnsetType = UNSET
+    labels: dict[str, str] | UnsetType = UNSET
+
+    @property
+    def placement(self) -> dict[str, str]:
+        """Those of the keys ``node``, ``zone`` and ``labels`` that are set, with their values as text."""
+        labels = ",".join(f"{key}={value}" for key, value in sorted((self.labels or {}).items()))
+        return {key: value for key, value in (("node", self.node), ("zone", self.zone), ("labels", labels)) if value}
+
+    @property
+    def matches_at_injection(self) -> bool:
+        """Whether the target selects by role or placement, so that the number of matches is unknown before the run."""
+        return self.role is not None or bool(self.placement)
 
 
 class Ramp(Struct, frozen=True, kw_only=True):

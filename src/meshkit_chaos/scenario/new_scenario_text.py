@@ -32,8 +32,10 @@ _QUERY_WITH_THRESHOLD: Final = re.compile(
 _OBJECTIVE_EXPECTED: Final = "expected 'QUERY THRESHOLD within DURATION', such as 'sum(etcd_server_is_leader) == 1 within 5s'"
 DEFAULT_SPREAD: Final = "10s"
 """An injection window that covers the periodic cycles of most systems, such as lease renewal."""
-_TARGET_KEYS: Final = ("role", "not_role", "names", "count", "share", "dependency")
-_TARGET_EXPECTED: Final = "expected role=NAME, not_role=NAME, names=A,B, count=N, share=N% or dependency=NAME"
+_TARGET_KEYS: Final = ("role", "not_role", "names", "count", "share", "node", "zone", "labels", "dependency")
+_TARGET_EXPECTED: Final = (
+    "expected role=NAME, not_role=NAME, names=A,B, count=N, share=N%, node=NAME, zone=NAME, labels=K=V or dependency=NAME"
+)
 
 
 class ObjectiveSketch(Struct, frozen=True, kw_only=True):
@@ -174,6 +176,11 @@ def _format_target_value(key: str, value: str) -> str:
             return str(int(value))
         case "share":
             return str(Ratio.parse(value))
+        case "labels":
+            pairs = [[part.strip() for part in pair.split("=")] for pair in value.split(",")]
+            if not all(len(pair) == 2 and pair[0] for pair in pairs):
+                raise ValueError(f"labels={value} is not a list of labels; expected labels=KEY=VALUE,KEY=VALUE")
+            return "{" + ", ".join(": ".join(map(quote_if_needed, pair)) for pair in pairs) + "}"
         case "names":
             return "[" + ", ".join(quote_if_needed(name.strip()) for name in value.split(",")) + "]"
         case _:

@@ -44,6 +44,8 @@ class EnvironmentKind:
     """
     runs_workloads = False
     """Whether the driver's environments implement ``RunsWorkloads``."""
+    places_members = False
+    """Whether the driver's environments implement ``PlacesMembers``."""
     look_every_s = 0.5
     """The interval in seconds between checks for members that exited unexpectedly."""
     teardown_within = Duration(10 * 10**9)

@@ -58,6 +58,12 @@ def lint_rolling_fault(step: FaultStep, fault: Fault, at: Location) -> None:
                 "move to another member during the fault"
             )
             at.child("target", key).report("MC118", message, hint="select the targets with `names`, `count` or `share`")
+    for key in step.target.placement:
+        message = (
+            f"{step.fault} targets members one at a time, so it cannot select them with `{key}`: its targets are chosen "
+            "before the run"
+        )
+        at.child("target", key).report("MC118", message, hint="select the targets with `names`, `count` or `share`")
 
 
 def lint_step_count(steps: tuple[Step, ...], at: Location) -> None:

@@ -197,9 +197,9 @@ def min_target_count(target: Target, members: int | None) -> int:
     if target.count is not None:
         return target.count
     candidates = len(set(target.names)) or members
-    if target.share is not None and target.role is None and candidates is not None:
+    if target.share is not None and not target.matches_at_injection and candidates is not None:
         return math.ceil(target.share.value * candidates - 1e-9)
-    return 1 if target.role is not None or not target.names else len(set(target.names))
+    return 1 if target.matches_at_injection or not target.names else len(set(target.names))
 
 
 def min_simultaneous_targets(step: FaultStep, members: int | None) -> int:

@@ -133,6 +133,15 @@ class TargetText(StrictModel):
         "Target the members that have this role at the time of the injection.", Target.role, examples=["leader"]
     )
     not_role: Line | None = optional_key("Exclude the members that have this role.", Target.not_role, examples=["leader"])
+    node: Line | None = optional_key(
+        "Target the members on this Kubernetes node at the time of the injection.", examples=["worker-2"]
+    )
+    zone: Line | None = optional_key(
+        "Target the members whose Kubernetes node is in this zone at the time of the injection.", examples=["eu-west-1a"]
+    )
+    labels: Annotated[dict[Line, Text], Field(min_length=1)] | None = optional_key(
+        "Target the members whose pods have all these labels at the time of the injection.", examples=[{"app": "sentinel"}]
+    )
     count: PositiveCount | None = optional_key(
         "Target this many of the matching members, chosen at random from the run's seed.", Target.count, examples=[1]
     )

@@ -221,7 +221,13 @@ class _StepBuilder(Struct, frozen=True):
                 return FaultStep(
                     id=text.id or f"fault-{number}",
                     fault=text.fault,
-                    target=build_value(Target, text.target),
+                    target=build_value(
+                        Target,
+                        text.target,
+                        node=text.target.node or UNSET,
+                        zone=text.target.zone or UNSET,
+                        labels=text.target.labels or UNSET,
+                    ),
                     hold=text.hold,
                     parameters=parameters,
                     when=_build_until_step(text.when, name="when") if text.when is not None else None,

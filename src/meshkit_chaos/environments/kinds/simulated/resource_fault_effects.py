@@ -19,6 +19,7 @@ from meshkit_chaos.faults import (
     MemoryLimit,
     MovedClock,
     NamedLever,
+    NodeDrain,
     OtherCertificate,
     ProcessHit,
     Reading,
@@ -78,7 +79,7 @@ def simulated_figures(condition: Condition) -> Mapping[Figure, float]:
             }
         case OtherCertificate():
             return handshake_figures(condition)
-        case ProcessHit() | NamedLever():
+        case ProcessHit() | NamedLever() | NodeDrain():
             return {}
         case _:
             assert_never(condition)
