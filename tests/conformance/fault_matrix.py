@@ -84,6 +84,8 @@ class Variant:
 def variants() -> Iterator[Variant]:
     """Yield each kind of fault, and its variant that targets a single process."""
     for kind, fault in CATALOGUE.items():
+        if fault.drains:  # only Kubernetes has nodes
+            continue
         yield Variant(kind, PARAMETERS.get(kind, yaml.safe_load(fault.example)[0].get("with", {})))
         if fault.instead:
             yield Variant(kind, {"process": "sleep"})

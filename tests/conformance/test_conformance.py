@@ -96,7 +96,7 @@ def test_simulated_mesh_passes_conformance_checks(check: kit.Check) -> None:
     [
         pytest.param(kind, check, id=f"{kind}: {check}")
         for kind in CATALOGUE
-        if kind not in NOT_SIMULATED
+        if kind not in NOT_SIMULATED and not CATALOGUE[kind].drains
         for check in kit.checks(simulated_case(kind))
     ],
 )

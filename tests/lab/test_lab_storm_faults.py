@@ -32,7 +32,9 @@ DEPENDENCY_STEPS = {
     for kind in ("kill", "pause", "partition")
 }
 SCOPE = DisruptionScope(
-    scenarios=(*(f"under-{kind}" for kind in CATALOGUE), *CHILD_PROCESS_STEPS, *DEPENDENCY_STEPS), whole_s=7.0, lines=50
+    scenarios=(*(f"under-{kind}" for kind in CATALOGUE if not CATALOGUE[kind].drains), *CHILD_PROCESS_STEPS, *DEPENDENCY_STEPS),
+    whole_s=7.0,
+    lines=50,
 )
 BUS = 'dependencies: [{name: bus, command: [sleep, "300"]}]\n'
 CUSTOM_ACTIONS = """
@@ -53,7 +55,11 @@ SUPERVISOR_COMMAND = """command:
 
 def build_fault_scenarios() -> str:
     """Return one scenario per kind of fault, built from its own example so that new kinds are covered too."""
-    examples = {f"under-{kind}": re.sub(r"hold: [0-9]+s", "hold: 1500ms", fault.example) for kind, fault in CATALOGUE.items()}
+    examples = {
+        f"under-{kind}": re.sub(r"hold: [0-9]+s", "hold: 1500ms", fault.example)
+        for kind, fault in CATALOGUE.items()
+        if not fault.drains
+    }
     return "".join(
         f"  - id: {name}\n    title: Struck while it is {name.replace('-', ' ')}\n    timeout: 60s\n"
         f"    blast_radius: {{members: 3}}\n    steps:\n{_indented(step)}"

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.campaign.simulated_injection_time_sweep import (
     OffsetSweep,
@@ -27,6 +27,7 @@ from meshkit_chaos.environments.kinds.simulated.scenario_test_environment import
 )
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.judge.run_evaluation import judge, not_run_verdict
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler, unique_probes
@@ -37,7 +38,7 @@ from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal.events import SignalReceived
 from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.model import Repeats, Scenario
+from meshkit_chaos.scenario.model import FaultStep, ParallelStep, Repeats, RepeatStep, Scenario, Step
 from meshkit_chaos.scenario.scenario_test_model import ExpectedResult, ScenarioTest, World, WorldWindow
 from meshkit_chaos.slo import Duration
 
@@ -134,7 +135,7 @@ def simulate_scenario(
     environment = ScriptedEnvironment(
         mesh, adapt_world_to_roles(world, scenario), clock, marker=_RUN, probes=unique_probes(scenario.indicators)
     )
-    once = structs.replace(scenario, repeats=Repeats())
+    once = structs.replace(scenario, repeats=Repeats(), steps=tuple(map(_without_nodes, scenario.steps)))
     try:
         plan = make_plan(once, mesh, environment.capabilities(), seed=_SEED, moment=moment)
     except CannotRun as error:
@@ -146,6 +147,22 @@ def simulate_scenario(
     for _, received in record.of(SignalReceived):  # meant for the command; simulations send no signals
         signal.raise_signal(signal.Signals[received.signal])
     return judge(record)
+
+
+def _without_nodes(step: Step) -> Step:
+    """Adapt a step to the simulation, which has no nodes: a drain stops its targets, and a placement matches one member."""
+    match step:
+        case ParallelStep():
+            return structs.replace(step, branches=tuple(tuple(map(_without_nodes, branch)) for branch in step.branches))
+        case RepeatStep():
+            return structs.replace(step, steps=tuple(map(_without_nodes, step.steps)))
+        case FaultStep(target=target):
+            if target.placement:
+                target = structs.replace(target, node=UNSET, zone=UNSET, labels=UNSET, share=None, count=target.count or 1)
+            is_drain = step.fault in CATALOGUE and CATALOGUE[step.fault].drains
+            return structs.replace(step, fault="stop" if is_drain else step.fault, target=target)
+        case _:
+            return step
 
 
 def adapt_world_to_roles(world: World, scenario: Scenario) -> World:

@@ -44,3 +44,5 @@ class Figure(StrEnum):
     """The reading is evidence neither for nor against the condition, for example because its check got no response."""
     PROCESSES_STILL_RUNNING = "of them still run"
     PODS_ON_DRAINED_NODES = "pods on drained nodes"
+    PODS_NOT_READY = "pods not ready"
+    """1 while the pod that replaces an evicted one is not ready."""

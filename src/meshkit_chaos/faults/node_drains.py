@@ -21,6 +21,13 @@ def _check_evicted(aim: Aim, member: str, _before: States, after: States) -> str
     return "the member still has a pod on a drained node" if pods else None
 
 
+def has_moved(aim: Aim, member: str, states: States) -> bool:
+    """Return whether an evicted member runs in a ready pod on another node."""
+    if member not in states or not states[member].up or _check_evicted(aim, member, {}, states):
+        return False
+    return not states[member].conditions[aim.node].measured.get(Figure.PODS_NOT_READY)
+
+
 def _define_drain(kind: str, scope: DrainScope, *, summary: str) -> Fault:
     return Fault(
         kind=kind,

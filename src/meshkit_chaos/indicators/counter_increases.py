@@ -176,7 +176,9 @@ class CounterTracker:
         last, end = self._last[labels], later.round.end
         ended = (one for one in facts.windows if one.reverted is not None and last.read.earliest < one.reverted <= end)
         unnoticed = tuple(
-            one for one in ended if last.unbroken_since < one.intended and (one.starts or _always_stops_members(one))
+            one
+            for one in ended
+            if last.unbroken_since < one.intended and (one.starts or one.moved or _always_stops_members(one))
         )
         return not last.value or label(labels, "member") not in restarted_during(unnoticed, last.since, end)
 

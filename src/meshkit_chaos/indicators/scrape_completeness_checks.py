@@ -28,7 +28,10 @@ def unavailable_during(windows: tuple[FaultWindow, ...], start: int, end: int) -
     Network faults do not count, because sampling bypasses them. A member that does not respond under one is still unknown.
     """
     return frozenset(
-        member for window in windows if window.silences and is_active_during(window, start, end) for member in window.members
+        member
+        for window in windows
+        if window.silences and is_active_during(window, start, end)
+        for member in window.affected_at(start)
     )
 
 

@@ -59,6 +59,10 @@ class ActiveInjections:
             others = [other for other in self.proofs.values() if other is not proof]
             proof.observe(states, now=now, others=others, changing=changing)
 
+    def has_changed(self, member: str, revision: int) -> bool:
+        """Return whether an action on the member is in progress, or has finished since ``revision``."""
+        return member in self._changing or self._changed_at.get(member, 0) > revision
+
     def faults_on(self, member: str) -> list[Fault]:
         """Return the active faults on a member, except momentary ones, which have no lasting effect."""
         return [proof.fault for proof in self.proofs.values() if member in proof.members and not proof.fault.momentary]

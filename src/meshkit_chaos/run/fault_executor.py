@@ -19,6 +19,7 @@ from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, Shape, 
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_call
+from meshkit_chaos.faults.node_drains import has_moved
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
 from meshkit_chaos.plan import (
     AdjustNode,
@@ -50,6 +51,7 @@ from meshkit_chaos.slo import Duration
 BASE_LEVER_TIMEOUT: Final = Duration(5 * 10**9)
 _ROLE_LOOKUP_TIMEOUT_NS: Final = 3 * 10**9
 _ROLE_CHECK_TIMEOUT: Final = Duration(500 * 10**6)
+_READY_CHECK_TIMEOUT: Final = Duration(10**9)
 _EFFECT_TIMEOUT_NS: Final = 10**9
 _EFFECT_POLL_INTERVAL_S: Final = 0.02
 _RETRY_INTERVAL_S: Final = 0.2
@@ -85,6 +87,8 @@ class FaultExecutor:
         self._unconfirmed: set[str] = set()
         self._first_targets: dict[str, tuple[str, ...]] = {}
         self._in_effect: set[str] = set()
+        self.moved_members: set[str] = set()
+        """The evicted members that are ready on another node, and that no fault can have taken down since."""
         self.stalls = StallDetector(clock)
         self._active = ActiveInjections(environment)
 
@@ -351,6 +355,7 @@ class FaultExecutor:
         )
         injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
         self._unconfirmed.add(node.id)
+        self.moved_members.difference_update(members if fault.excuses else ())
         self._active.only_reverts_remain = all(
             one.id in self._injections for one in self._plan.nodes if isinstance(one, InjectNode)
         )
@@ -391,6 +396,26 @@ class FaultExecutor:
             if lost := _format_member_problems(updates):
                 self._in_effect.discard(node)
                 self._notify(do.InjectionResult(node, f"the fault {proof.fault.kind} ended early ({lost})"))
+
+    async def record_moved_members(self, revision: int, states: Mapping[str, MemberState]) -> None:
+        """Record the evicted members that are ready on another node. From then on, a drain does not excuse their silence."""
+        drains = [proof for node in sorted(self._in_effect) if (proof := self._active.proofs[node]).fault.drains]
+        for member in sorted({member for proof in drains for member in proof.members} - self.moved_members):
+            own = [proof.aim for proof in drains if member in proof.members]
+            if not all(has_moved(aim, member, states) for aim in own) or not await self._is_ready(member):
+                continue
+            only_drained = sum(fault.excuses for fault in self._active.faults_on(member)) == len(own)
+            if only_drained and not self._active.has_changed(member, revision):
+                self.moved_members.add(member)
+                for aim in own:
+                    self._record_effect(aim.node, {member: ""}, ev.MOVED)
+
+    async def _is_ready(self, member: str) -> bool:
+        """Return whether a member passes the environment's readiness check, if there is one."""
+        ready = self._plan.environment.ready
+        with contextlib.suppress(EnvironmentProblem):
+            return ready is None or (await self._environment.check(member, ready.check, _READY_CHECK_TIMEOUT)).ok
+        return False
 
     def _record_effect(self, node: str, missing: Mapping[str, str], effect: str) -> None:
         """Record for each member whether the fault took effect.
@@ -454,6 +479,7 @@ class FaultExecutor:
             not states[name].up for name in members if name in states
         )
         on_start = partial(self._record_start, node) if was_down else None
+        timed = () if command.at_once else _without_early_starts(injection, calls, states)
         began, first_start = self._clock.monotonic_ns(), None
         with self._active.changing(members):
             while time_left:  # time in which the runner was stalled does not count against the limit
@@ -461,9 +487,7 @@ class FaultExecutor:
                 self._emit(ev.RevertIntended(node=node, members=members, calls=calls, deadline=until), sync=True)
                 while True:
                     tries += 1
-                    async with detect_start(
-                        self._environment, self._clock, () if command.at_once else calls, on_slow_start=on_start
-                    ) as running:
+                    async with detect_start(self._environment, self._clock, timed, on_slow_start=on_start) as running:
                         problem = await self._try_undo(injection, calls, until=until, last_error=problem)
                     if tries > 1:  # an earlier try may have started the members
                         running.not_before = None
@@ -569,6 +593,15 @@ class _Injection:
     proof: InjectionProof
     intent: ev.FaultIntended
     before: dict[str, MemberState]
+
+
+def _without_early_starts(
+    injection: _Injection, calls: tuple[LeverCall, ...], states: Mapping[str, MemberState]
+) -> tuple[LeverCall, ...]:
+    """Omit the calls on drained members that may run elsewhere already. Their start would date the revert back."""
+    if not injection.proof.fault.drains:
+        return calls
+    return tuple(call for call in calls if call.member in states and not states[call.member].up)
 
 
 def _format_member_problems(problems: Mapping[str, str]) -> str:

@@ -314,7 +314,7 @@ class Engine:
         This includes the targets of injections that the state machine has not yet been notified of, because their actions may
         already have run.
         """
-        return expected_unavailable(self._state).union(*self._pending_intents.values())
+        return expected_unavailable(self._state).union(*self._pending_intents.values()) - self._executor.moved_members
 
     def _on_indicator_changed(self, reading: IndicatorReading) -> None:
         """Record in the journal that an indicator has become good, bad or unknown."""
@@ -488,6 +488,7 @@ class Engine:
         if states:
             self._executor.add_observation(revision, states)
         self._record_deaths(states, under_fault | self._expected_unavailable())
+        await self._executor.record_moved_members(revision, states)
 
     def _record_deaths(self, states: dict[str, MemberState], under_fault: frozenset[str]) -> bool:
         """Record the members that died, and return whether one of them was in fact redeployed from outside.

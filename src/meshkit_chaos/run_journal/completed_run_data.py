@@ -136,6 +136,8 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     started_unready: int | None = None
     """When the members were running, if the injection or the revert started them and then failed or had to wait."""
     may_exit: tuple[str, ...] = ()
+    moved: tuple[tuple[str, int], ...] = ()
+    """The members that a drain evicted and that became ready on another node, each with the time when that was seen."""
     seqs: tuple[int, ...] = ()
 
     @property
@@ -147,6 +149,13 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     def silences(self) -> bool:
         """Whether the fault may stop or pause its members, so that they need not respond. True for an unknown fault."""
         return self.fault not in CATALOGUE or CATALOGUE[self.fault].excuses
+
+    def affected_at(self, time: int) -> tuple[str, ...]:
+        """Return the fault's members, except those that were ready on another node by ``time``."""
+        if not self.moved:
+            return self.members
+        back = {member for member, since in self.moved if since <= time}
+        return tuple(member for member in self.members if member not in back)
 
 
 def fault_windows(record: Record) -> tuple[FaultWindow, ...]:
@@ -174,6 +183,8 @@ def update_fault_windows(windows: dict[str, FaultWindow], entry: ev.Entry) -> bo
             event.node in windows
         ):
             windows[event.node] = _apply_event(windows[event.node], event, entry.t)
+        case ev.EffectObserved(detail=ev.MOVED) as move if move.node in windows:
+            windows[move.node] = replace(windows[move.node], moved=(*windows[move.node].moved, (move.member, entry.t)))
         case ev.MembersStarted() as start if start.node in windows:
             windows[start.node] = replace(
                 windows[start.node], started_unready=windows[start.node].started_unready or start.running

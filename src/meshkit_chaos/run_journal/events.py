@@ -281,6 +281,8 @@ class AbortDecided(Event, frozen=True, kw_only=True, tag="abort.decided"):
 
 NOT_SUPERVISED: Final = "its supervisor did not restart the process, so the revert restarted the whole member"
 """The ``detail`` of a ``member.died`` event after a fault on a single process."""
+MOVED: Final = "the member is ready on another node"
+"""The ``detail`` of the ``effect.observed`` event after which a drain no longer explains that a member does not respond."""
 REDEPLOYED: Final = "somebody deployed it anew"
 """The prefix of the ``detail`` of a ``member.died`` event if the member was redeployed from outside the run."""
 
