@@ -42,11 +42,9 @@ def hold_environment(caller: Caller, file: Path, variables: dict[str, str], allo
     description = load_environment_file(file)
     names = tuple(member.name for member in description.members)
     if not is_deployed(description):
-        # The id must be the name: the lock and the dirty mark that protect the system are stored under it.
-        attach_environment(
-            description, variables, environment_id=description.name, allow_commands=allow_commands, wait=ZERO_DURATION
-        )
-        caller.send(Environment(id=description.name, members=names, addresses={}))
+        # The id must be the default one: the lock and the dirty mark that protect the system are stored under it.
+        state = attach_environment(description, variables, allow_commands=allow_commands, wait=ZERO_DURATION)
+        caller.send(Environment(id=state.id, members=names, addresses={}))
         return
     environment_id = f"{description.name[:40]}-{ulid(SystemClock())[-8:].lower()}"
     try:

@@ -51,7 +51,7 @@ def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path
         state = attach_environment(
             described,
             parse_key_values(given, option="--var"),
-            environment_id=environment_id,
+            environment_id=name,
             allow_commands=allow,
             wait=Duration(0),
         )

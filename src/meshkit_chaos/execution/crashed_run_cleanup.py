@@ -18,6 +18,7 @@ from meshkit_chaos.environments.state_directory import (
     STATE,
     OpenRun,
     Quarantine,
+    is_held,
     load_open_run,
     load_owned_state,
     load_quarantine,
@@ -32,6 +33,7 @@ from meshkit_chaos.errors import (
     JournalDamaged,
     UsageError,
 )
+from meshkit_chaos.execution.environment_ids import choose_environment_id, find_namesakes, identify_system, registered_system
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment, retry_while_busy
 from meshkit_chaos.judge.final_environment_state import determine_environment_state
 from meshkit_chaos.logs import logger
@@ -91,8 +93,11 @@ def recover(
     ``target`` is a run directory, a results directory or an environment id. By default, every registered environment is
     recovered.
     """
+    if options.description is not None and target == options.description.name and not Path(target).exists():
+        # The file shows which of the systems with this name is meant.
+        target = None if identify_system(options.description, options.variables) else target
     if target is None and options.description is not None:
-        targets = _find_runs_for_environment(options.description)
+        targets = _find_runs_for_environment(options.description, options.variables)
         if is_deployed(options.description):
             options = replace(options, description=None)  # the saved state has the commands that started its members
     else:
@@ -212,7 +217,7 @@ def _recover_run(
 def _roll_back(run: Path, environment: Path | None, options: RecoverCommandOptions, *, known_dirty: bool) -> RecoveryResult:
     """Roll back a run from its journal. If the journal is missing, inspect the environment's current state instead."""
     if options.description is not None:
-        _reregister_environment(options.description, environment, options)
+        _reregister_environment(options.description, run, environment, options)
     if environment is not None and not _has_matching_journal(run, environment):
         if options.accept:
             return asyncio.run(accept_current_state(environment))
@@ -226,10 +231,13 @@ def _roll_back(run: Path, environment: Path | None, options: RecoverCommandOptio
 
 
 def _reregister_environment(
-    description: EnvironmentDescription, state_dir: Path | None, options: RecoverCommandOptions
+    description: EnvironmentDescription, run: Path, state_dir: Path | None, options: RecoverCommandOptions
 ) -> None:
     """Register the environment again with updated actions or addresses, keeping its pending rollback state."""
-    name = state_dir.name if state_dir is not None else description.name
+    name = state_dir.name if state_dir is not None else None
+    if name is None and identify_system(description, options.variables):
+        started = read_events(run).started  # the rollback looks for the state under the id that the run had
+        name = started.environment_id if started is not None and not started.deployed else None
     attach_environment(
         description,
         options.variables,
@@ -252,6 +260,8 @@ def _register_from_journal(run: Path, options: RecoverCommandOptions) -> None:
         return
     folder = environment_folder(started.environment_id)
     if (folder / STATE).exists():
+        if options.description is None:
+            _require_same_system(started)
         return
     description = started.plan.environment
     if is_deployed(description):
@@ -278,6 +288,18 @@ def _register_from_journal(run: Path, options: RecoverCommandOptions) -> None:
         allow_dirty=True,
     )
     save_open_run(folder, OpenRun(run=str(run.absolute()), id=started.run))
+
+
+def _require_same_system(started: ev.RunStarted) -> None:
+    """Raise CannotRun if a run's environment id belongs to another system here, as it may after a run on another machine."""
+    name = started.environment_id
+    if any(marker.id == started.run for marker in _read_recovery_markers(environment_folder(name))):
+        return
+    if (here := registered_system(name)) and here != (system := identify_system(started.plan.environment, {})):
+        raise CannotRun(
+            f"the run's environment describes {system or 'another system'}, but {name} is the id of {here} here",
+            hint="recover by the environment file instead: meshkit-chaos recover --env FILE",
+        )
 
 
 def _format_member_pids(fingerprint: tuple[ev.Entry, ev.FingerprintTaken] | None) -> str:
@@ -310,20 +332,24 @@ def _find_runs_for_target(target: str | None) -> list[tuple[Path, Path | None]]:
         return [(path, None)]
     if (path / LOG).is_file() or (path / RUNS).is_dir():
         return [(run, None) for run in find_runs_to_recover(path)]
-    if environment_folder(target).is_dir():
-        return _find_unfinished_run(target)
+    namesakes = list(find_namesakes(target))
+    if environment_folder(target).is_dir() or namesakes:
+        idle = (name for name in namesakes if not is_held(environment_folder(name), by="`recover`"))
+        return [found for name in (target, *idle) for found in _find_unfinished_run(name)]
     raise UsageError(
         f"{target} is not a run, an invocation or an environment", hint="`meshkit-chaos env status` lists the environments"
     )
 
 
-def _find_runs_for_environment(environment: EnvironmentDescription) -> list[tuple[Path, Path | None]]:
+def _find_runs_for_environment(
+    environment: EnvironmentDescription, variables: dict[str, str]
+) -> list[tuple[Path, Path | None]]:
     """Return the runs to roll back for an environment file, each with the environment's state directory.
 
     A system that is managed elsewhere (attached) is inspected even if no unfinished run is known.
     """
-    folder = environment_folder(environment.name)
-    return _find_unfinished_run(environment.name) or ([] if is_deployed(environment) else [(folder, folder)])
+    folder = environment_folder(choose_environment_id(environment.name, identify_system(environment, variables)))
+    return _find_unfinished_run(folder.name) or ([] if is_deployed(environment) else [(folder, folder)])
 
 
 def _find_unfinished_run(environment_id: str) -> list[tuple[Path, Path | None]]:

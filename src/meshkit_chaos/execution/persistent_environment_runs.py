@@ -28,6 +28,7 @@ from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.state_directory import EnvironmentState, OpenRun, Quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
+from meshkit_chaos.execution.environment_ids import choose_environment_id, identify_system, lock_registry, registered_system
 from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_request, grant_commands
 from meshkit_chaos.logs import logger
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
@@ -204,7 +205,7 @@ def attach_environment(
     description: EnvironmentDescription,
     variables: dict[str, str],
     *,
-    environment_id: str,
+    environment_id: str | None = None,
     allow_commands: bool,
     wait: Duration,
     allow_dirty: bool = False,
@@ -213,10 +214,41 @@ def attach_environment(
 
     Raises CannotRun if its commands are not allowed. The same file with the same values need not be allowed again. Raises
     EnvironmentDirty if the environment is dirty, unless ``allow_dirty`` is set, in which case its rollback state is kept.
+    By default, the id is the environment's name, with a suffix if another system has that name.
     """
+    system = identify_system(description, variables)
+
+    def register() -> EnvironmentState:
+        with lock_registry() if system else contextlib.nullcontext():
+            chosen = environment_id or choose_environment_id(description.name, system)
+            return _register(
+                description, variables, chosen, system=system, allow_commands=allow_commands, allow_dirty=allow_dirty
+            )
+
+    state = retry_while_busy(register, wait)
+    if environment_id is None and state.id != description.name:
+        logger.info(f"several systems have had the name {description.name}; the id of {system} is {state.id}")
+    return state
+
+
+def _register(
+    description: EnvironmentDescription,
+    variables: dict[str, str],
+    environment_id: str,
+    *,
+    system: str,
+    allow_commands: bool,
+    allow_dirty: bool,
+) -> EnvironmentState:
+    """Save the state of an existing system under an id, unless that belongs to another system. Raises EnvironmentBusy."""
     folder = environment_folder(environment_id)
-    lock_fd = _lock_environment(folder, wait)
+    lock_fd = _lock_environment(folder, Duration(0))
     try:
+        if (other := registered_system(environment_id)) not in ("", system):
+            raise CannotRun(
+                f"{environment_id} is the id of {other}, but {description.path} describes {system or 'another system'}",
+                hint=f"use another name, or unregister the first system: meshkit-chaos env down {environment_id}",
+            )
         if not allow_dirty:
             _require_clean(folder, environment_id)
         known = env_state.load_owned_state(folder)

@@ -304,9 +304,7 @@ def open_run_target(
     if is_virtual(description):
         return SimulatedRunTarget(description, variables, observers), scenarios
     if not is_deployed(description):
-        state = attach_environment(
-            description, variables, environment_id=description.name, allow_commands=allow_commands, wait=wait
-        )
+        state = attach_environment(description, variables, allow_commands=allow_commands, wait=wait)
         return PersistentRunTarget(state.id, observers, wait=wait, allow_writes=allow_writes), scenarios
     build_error = None
     try:

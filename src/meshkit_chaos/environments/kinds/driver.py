@@ -116,6 +116,18 @@ class Driver:
         """
         raise CannotRun(f"an environment of kind {request.description.kind} cannot be attached to")
 
+    def identify_system(self, description: EnvironmentDescription) -> str:
+        """Return a stable, readable name of the existing system that a file refers to, such as its namespace and cluster.
+
+        Files with the same ``name`` share their lock and saved state unless this differs. It is empty if only ``name``
+        identifies the system. ``description`` has the ``--var`` overrides applied. Nothing is contacted. Raises CannotRun.
+        """
+        return ""
+
+    def identify_registered_system(self, state: EnvironmentState) -> str:
+        """Return what ``identify_system`` returned at registration. Override this if that depends on more than the file."""
+        return self.identify_system(state.description)
+
     def create_simulation(self, request: EnvironmentRequest, clock: Clock) -> Environment:
         """Return an environment that runs in virtual time on ``clock``. Raises CannotRun if this kind cannot do that."""
         raise CannotRun(f"an environment of kind {request.description.kind} does not run in virtual time")
