@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import importlib.resources
+import re
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -16,7 +17,14 @@ from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.file_editor import EMPTY_PROJECT, set_keys
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import PUBLIC_HELPER_IMAGE
 
+if TYPE_CHECKING:
+    from meshkit_chaos.authoring.from_compose.draft import Draft
+
+_KUBERNETES_OBJECT: Final = re.compile(
+    r"(?i)(sts|deploy|ds|rs|po|svc|(statefulset|deployment|daemonset|replicaset|pod|service)s?)(\.apps)?/[^/]+"
+)
 _README: Final = "README.md"
 _LAB_ENVIRONMENT: Final = "etcd-lab.yaml"
 _SIMULATED_ENVIRONMENT: Final = "simulated-mesh.yaml"
@@ -28,7 +36,8 @@ _STARTER_FILES: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
 @click.command(
     "init",
     epilog="Example: meshkit-chaos init chaos && cd chaos && meshkit-chaos test\n\n"
-    "Example: meshkit-chaos init chaos --from compose.yaml --mesh etcd",
+    "Example: meshkit-chaos init chaos --from compose.yaml --mesh etcd\n\n"
+    "Example: meshkit-chaos init chaos --from statefulset/etcd -n mesh --mesh etcd",
 )
 @click.argument("folder", metavar="[DIR]", required=False, type=click.Path(path_type=Path), default=Path())
 @click.option(
@@ -44,22 +53,35 @@ _STARTER_FILES: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
 )
 @click.option(
     "--from",
-    "compose_files",
-    metavar="FILE",
+    "sources",
+    metavar="FILE|KIND/NAME",
     multiple=True,
     type=click.Path(path_type=Path),
-    help="Create the environment from this Docker Compose file. Can be repeated; later files override earlier ones.",
+    help="Create the environment from this Docker Compose file, or from statefulset/NAME or deployment/NAME in a "
+    "Kubernetes cluster. Can be repeated; later files override earlier ones, and further workloads add members.",
 )
 @click.option(
     "--member",
     "members",
     metavar="SERVICE",
     multiple=True,
-    help="With --from, use this service as a member instead of guessing the members. Can be repeated.",
+    help="With --from, use this service or container as a member instead of guessing the members. Can be repeated.",
+)
+@click.option("-n", "--namespace", metavar="NAME", help="The namespace of the workload.  [default: that of the context]")
+@click.option("--context", metavar="NAME", help="The kubeconfig context of the workload.  [default: the current context]")
+@click.option(
+    "--helper-image", metavar="IMAGE", help=f"The image that injects faults into pods.  [default: {PUBLIC_HELPER_IMAGE}]"
 )
 @FORMAT
 def init_command(
-    *, folder: Path, simulated: bool, mesh: str | None, compose_files: tuple[Path, ...], members: tuple[str, ...], form: str
+    *,
+    folder: Path,
+    simulated: bool,
+    mesh: str | None,
+    sources: tuple[Path, ...],
+    members: tuple[str, ...],
+    form: str,
+    **cluster: str | None,
 ) -> int:
     """Create an example scenario file, its tests, an environment, a gate policy and a project file in DIR (default: the
     current directory).
@@ -67,20 +89,29 @@ def init_command(
     The environment is a three-member etcd cluster if the `lab` extra is installed, and a simulated cluster otherwise. With
     --mesh, the command writes a pack for a known system instead: its environment, scenarios, tests, a gate policy and a README.
 
-    With --from, the environment describes the containers of your Compose file, and the command reports what it guessed. The
-    scenarios are starter scenarios, or those of the pack that --mesh names.
+    With --from, the environment describes the containers of your Compose file or the pods of your Kubernetes workload, and
+    the command reports what it guessed. The cluster is only read. The scenarios are starter scenarios, or those of the pack
+    that --mesh names.
 
     No file is overwritten. If one already exists, the command names it and exits with code 4. An existing README or project
     file is kept, and so is a policy, unless the pack has its own.
     """
     if mesh == "":
         return _print_packs(form)
-    if simulated and (mesh or compose_files):
+    if simulated and (mesh or sources):
         raise UsageError(
             f"--simulated and {'--mesh' if mesh else '--from'} cannot be used together", hint="use only one of them"
         )
-    if compose_files:
-        return _create_from_compose(compose_files, members, find_pack(mesh) if mesh else None, folder, form)
+    given = {option: value for option, value in cluster.items() if value is not None}
+    if any(map(_is_kubernetes_object, sources)):
+        return _create_from_cluster(sources, members, find_pack(mesh) if mesh else None, folder, form=form, options=given)
+    if given:
+        raise UsageError(
+            f"--{next(iter(given)).replace('_', '-')} needs a Kubernetes workload",
+            hint="use --from statefulset/NAME or --from deployment/NAME",
+        )
+    if sources:
+        return _create_from_compose(sources, members, find_pack(mesh) if mesh else None, folder, form)
     if members:
         raise UsageError("--member needs a Compose file", hint="add --from compose.yaml")
     if mesh is not None:
@@ -122,6 +153,34 @@ def _create_from_compose(
     from meshkit_chaos.authoring.from_compose import generator  # noqa: PLC0415  # start-up time
 
     draft = generator.generate_files(compose_files, folder, pack=pack, members=members)
+    return _write_draft(draft, folder, output_format, "meshkit-chaos run --tag smoke")
+
+
+def _is_kubernetes_object(source: Path) -> bool:
+    """Return whether a value of --from is KIND/NAME. A path such as deploy/compose.yaml is a file, even if it is missing."""
+    is_file = source.suffix in {".yaml", ".yml", ".json"} or source.is_file()
+    return bool(_KUBERNETES_OBJECT.fullmatch(source.as_posix())) and not is_file
+
+
+def _create_from_cluster(
+    sources: tuple[Path, ...], members: tuple[str, ...], pack: Pack | None, folder: Path, *, form: str, options: dict[str, str]
+) -> int:
+    """Write an environment and scenarios for Kubernetes workloads, print their paths and what was guessed, and return 0."""
+    from meshkit_chaos.authoring.from_kubernetes import cluster_reader, generator  # noqa: PLC0415  # start-up time
+
+    if empty := [option for option, value in options.items() if not value.strip()]:
+        raise UsageError(f"--{empty[0].replace('_', '-')} is empty", hint="give it a value, or omit it to use the default")
+    snapshot = cluster_reader.read_cluster(
+        [source.as_posix() for source in sources], namespace=options.get("namespace", ""), context=options.get("context", "")
+    )
+    image = options.get("helper_image", PUBLIC_HELPER_IMAGE)
+    draft = generator.generate_files(snapshot, pack=pack, members=members, helper_image=image)
+    return _write_draft(draft, folder, form, generator.first_command(draft))
+
+
+def _write_draft(draft: Draft, folder: Path, output_format: str, next_command: str) -> int:
+    from meshkit_chaos.authoring.from_compose import generator  # noqa: PLC0415  # start-up time
+
     written = _write_project(folder, draft.files)
     if output_format == "json":
         click.echo(format_json({"files": written, **generator.guesses_as_json(draft)}))
@@ -129,7 +188,7 @@ def _create_from_compose(
         click.echo("\n".join(written))
         for line in generator.describe_guesses(draft):
             logger.info(line)
-    _suggest_command(folder, "meshkit-chaos run --tag smoke")
+    _suggest_command(folder, next_command)
     return 0
 
 

@@ -68,7 +68,12 @@ def format_environment(draft: Draft, project: UserProject, folder: Path) -> str:
         **draft.keys,
     }
     header = "# The containers of your Compose project. `meshkit-chaos init --from` guessed these values, so check them.\n"
-    return header + "".join(_format_key(key, value) for key, value in keys.items() if value)
+    return header + format_keys(keys)
+
+
+def format_keys(keys: dict[str, Any]) -> str:
+    """Format the keys that have a value as the top level of a YAML file."""
+    return "".join(_format_key(key, value) for key, value in keys.items() if value)
 
 
 def _member_entry(service: Service, ports: dict[str, int], common: dict[str, int]) -> object:

@@ -30,13 +30,13 @@ def generate_files(compose_files: Sequence[Path], folder: Path, *, pack: Pack | 
         add_pack(draft, pack)
     else:
         add_starter_scenarios(draft)
-        fitting = _find_fitting_packs(layout.members)
+        fitting = find_fitting_packs(layout.members)
         draft.notes += (f"for ready-made scenarios, run `init` in another directory with --mesh {name}" for name in fitting)
     draft.files = {ENVIRONMENT_FILE: format_environment(draft, project, folder), **draft.files}
     return draft
 
 
-def _find_fitting_packs(members: Sequence[Service]) -> list[str]:
+def find_fitting_packs(members: Sequence[Service]) -> list[str]:
     """Return the packs for the cluster that these members form. A single server or a Redis without cluster mode has none."""
     servers = set(map(server_of, members))
     plain_redis = servers == {"redis"} and not any("cluster" in f"{one.image_name} {one.settings}".lower() for one in members)

@@ -79,7 +79,7 @@ def server_of(service: Service) -> str:
 
     The command is the best evidence, because one image often contains several servers.
     """
-    if (started := started_server(service)) or is_tool(service):
+    if (started := service.server or started_server(service)) or is_tool(service):
         return started
     if service.setting("PATRONI_NAME"):
         return "patroni"

@@ -39,25 +39,33 @@ class PackAdapter:
 
 def add_pack(draft: Draft, pack: Pack) -> None:
     """Add the members' ports, and a pack's base file and scenarios. Its tests describe its own members, and are left out."""
-    adapter, files = ADAPTERS[pack.name], pack.read_files()
+    adapter = ADAPTERS[pack.name]
     for member in draft.layout.members:
         server = server_of(member)
         draft.ports[member.name] = ports_as(member, server if server in adapter.servers else adapter.servers[0])
+    add_pack_files(draft, pack, adapter.adapt)
+
+
+def add_pack_files(draft: Draft, pack: Pack, adapt: Callable[[Draft], None]) -> None:
+    """Add a pack's base file, and its scenarios as changed by ``adapt``."""
+    files = pack.read_files()
     draft.base = f"{pack.name}-base.yaml"
     draft.files = {name: text for name, text in files.items() if re.fullmatch(r"chaos-scenarios[\w-]*\.yaml", name)}
-    _rewrite(draft, r"^environment: .*", f"environment: {ENVIRONMENT_FILE}")
-    _rewrite(draft, r" +needs root, or user namespaces$", "")
+    rewrite(draft, r"^environment: .*", f"environment: {ENVIRONMENT_FILE}")
+    rewrite(draft, r" +needs root, or user namespaces$", "")
     draft.notes.append(f"the roles and the readiness check are those of the pack, in {draft.base}")
-    adapter.adapt(draft)
+    adapt(draft)
     draft.files[draft.base] = files[draft.base]
 
 
-def _rewrite(draft: Draft, pattern: str, replacement: str | Callable[[re.Match[str]], str]) -> None:
+def rewrite(draft: Draft, pattern: str, replacement: str | Callable[[re.Match[str]], str]) -> None:
+    """Replace a multi-line pattern in all files of the draft."""
     draft.files = {name: re.sub(pattern, replacement, text, flags=re.MULTILINE) for name, text in draft.files.items()}
 
 
-def _set_threshold(draft: Draft, indicator: str, good: str) -> None:
-    _rewrite(draft, rf"^(  {indicator}:\n(?:    .*\n)*?    good: ).*", rf'\1"{good}"')
+def set_threshold(draft: Draft, indicator: str, good: str) -> None:
+    """Set the ``good`` key of an indicator in all files of the draft."""
+    rewrite(draft, rf"^(  {indicator}:\n(?:    .*\n)*?    good: ).*", rf'\1"{good}"')
 
 
 def _first_setting(services: Sequence[Service], names: str) -> str:
@@ -117,8 +125,8 @@ def _adapt_nats(draft: Draft) -> None:
 def _adapt_patroni(draft: Draft) -> None:
     layout = draft.layout
     draft.files = {SCENARIOS: draft.files[SCENARIOS]}
-    _set_threshold(draft, "replicas", f"== {len(container_names(layout.members)) - 1}")
-    _rewrite(draft, r"^      tcp: # PostgreSQL.*\n(?:        .*\n)+", _PATRONI_PROBE)
+    set_threshold(draft, "replicas", f"== {len(container_names(layout.members)) - 1}")
+    rewrite(draft, r"^      tcp: # PostgreSQL.*\n(?:        .*\n)+", _PATRONI_PROBE)
     draft.notes.append(
         "`writes` queries Patroni's REST API, and the data and operator scenarios are left out, because they cannot log in"
     )
@@ -129,7 +137,7 @@ def _adapt_patroni(draft: Draft) -> None:
             layout.others.remove(stores[0])
             layout.dependencies.append(stores[0])
     else:  # a fault on one container of several would pass without taking the store away
-        _rewrite(draft, r"^  - id: store-.*\n(?:    .*\n)+\n", "")
+        rewrite(draft, r"^  - id: store-.*\n(?:    .*\n)+\n", "")
         draft.notes.append("the store-away scenarios are left out, because they need a store that is a single container")
 
 
@@ -154,8 +162,8 @@ def _adapt_redis_cluster(draft: Draft) -> None:
         variables |= {"replicas": str(replicas)} | ({"password": secret} if password else {})
         draft.notes.append("no service seems to form the cluster, so each run forms it with redis-cli")
     masters = count // (replicas + 1)
-    _set_threshold(draft, "replicated", f"== {count - masters}")
-    _set_threshold(draft, "whole", f"== {_PACK_SIZE + count - masters}")
+    set_threshold(draft, "replicated", f"== {count - masters}")
+    set_threshold(draft, "whole", f"== {_PACK_SIZE + count - masters}")
     if (masters, replicas) != (_PACK_SIZE, 1):
         draft.notes.append(f"the scenarios are written for 3 masters with 1 replica each, not {masters} with {replicas}")
     written = _first_setting(layout.members, "cluster-node-timeout|[A-Z]+_CLUSTER_NODE_TIMEOUT")
@@ -181,9 +189,9 @@ def _adapt_redis_sentinel(draft: Draft) -> None:
     if len(variables) > 1:
         draft.notes.append("servers and Sentinels differ in their password, so reports can quote a harmless AUTH error")
     replicas, watchers = len(container_names(servers)) - 1, len(container_names(sentinels))
-    _rewrite(draft, "slaves=2,sentinels=3", f"slaves={replicas},sentinels={watchers}")
-    _set_threshold(draft, "replicated", f"== {replicas}")
-    _set_threshold(draft, "watched", f">= {watchers}")
+    rewrite(draft, "slaves=2,sentinels=3", f"slaves={replicas},sentinels={watchers}")
+    set_threshold(draft, "replicated", f"== {replicas}")
+    set_threshold(draft, "watched", f">= {watchers}")
     written = _first_setting(sentinels, r"down-after-milliseconds \S+|\w*SENTINEL_DOWN_AFTER\w*")
     default_ms = 60_000 if "bitnami" in sentinels[0].image else 30_000
     _allow_for_detection(draft, "down-after-milliseconds", written, default_ms=default_ms, pack_ms=1000, factor=1)
@@ -193,12 +201,12 @@ def _allow_for_detection(draft: Draft, setting: str, written: str, *, default_ms
     """Lengthen the failover limits and their faults by the extra time that the user's Redis needs to detect a failure."""
     timeout_ms = int(written) if written.isdecimal() else default_ms
     extra = max(0, math.ceil((timeout_ms - pack_ms) * factor / 1000))
-    _rewrite(draft, r", here \d s\)", f", here {timeout_ms / 1000:g} s)")
+    rewrite(draft, r", here \d s\)", f", here {timeout_ms / 1000:g} s)")
     if extra:
         times = r"(converge: [\w-]+, within: |hold: (?=8s|20s))(\d+)s"
-        _rewrite(draft, times, lambda found: f"{found[1]}{int(found[2]) + extra}s")
-        _rewrite(draft, "within six seconds", f"within {6 + extra} seconds")
-        _rewrite(draft, "after fifteen seconds", f"after {15 + extra} seconds")
+        rewrite(draft, times, lambda found: f"{found[1]}{int(found[2]) + extra}s")
+        rewrite(draft, "within six seconds", f"within {6 + extra} seconds")
+        rewrite(draft, "after fifteen seconds", f"after {15 + extra} seconds")
     source = "is" if written.isdecimal() else "was not found, and is assumed to be"
     draft.notes.append(
         f"{setting} {source} {timeout_ms}, so a failover may take {6 + extra} s; set your own limit in {SCENARIOS}"

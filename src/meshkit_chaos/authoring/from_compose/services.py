@@ -38,6 +38,8 @@ class Service:
     command: str = field(repr=False)
     health_check: str = field(repr=False)
     settings: str = field(repr=False)
+    server: str = ""
+    """The well-known server that was recognised before the service was renamed."""
 
     @property
     def member_names(self) -> list[str]:

@@ -20,7 +20,7 @@ _REQUEST_OPTIONS: Final = re.compile(r" (-[a-zA-Z]*[uHXd]|--(user|header|http-us
 _HEALTH_PORT: Final = re.compile(rf"{_LOOPBACK}[: /](\d+)")
 _PORT_SETTINGS: Final = r"port|listen|listen-addr(?:ess)?|(?:HTTP_|SERVER_)?PORT|(?!\w*ADVERTISED)\w*LISTEN(?:ERS|_ADDR|_PORT)?"
 _HEADER: Final = """\
-# First scenarios for your Compose project. They only check that members {respond}.
+# First scenarios for your {system}. They only check that members {respond}.
 # Next, add an indicator for what your users need, such as a successful write.
 #   meshkit-chaos run --tag smoke
 version: 1
@@ -28,7 +28,7 @@ environment: {environment}
 
 defaults:
   steady_state: {{for: 2s, within: 60s, indicators: [all-up]}}
-  rollback: {{within: 90s, verify: [all-up]}}
+  rollback: {{within: {rollback_s}s, verify: [all-up]}}
 
 indicators:
   all-up:
@@ -47,12 +47,12 @@ _OTHERS_INDICATOR: Final = """\
 """
 _SCENARIO: Final = """
   - id: {group}-{outcome}
-    title: When one {group} container is {outcome}, {others}it recovers within 30 seconds
+    title: When one {group} container is {outcome}, {others}it recovers within {recover_s} seconds
 {tags}\
     steps:
       - {{fault: {fault}, target: {{names: {names}, count: 1}}, hold: 10s}}
     objectives:
-      - {{recover: all-up, within: 30s}}
+      - {{recover: all-up, within: {recover_s}s}}
 """
 _OTHERS_OBJECTIVE: Final = "      - {stay: others-up, during: hold, tolerate: 5s}\n"
 
@@ -64,22 +64,29 @@ def add_starter_scenarios(draft: Draft) -> None:
     paths = {_health_path(one) for one in members}
     path = paths.pop() if len(paths) == 1 else ""
     kind, request = ("http", {"url": f"http://{_ADDRESS}{path}"}) if path else ("tcp", {"address": _ADDRESS})
-    respond = f"respond at {path}" if path else "accept connections"
     if all(one.health_check for one in members):
         draft.notes.append("a member is ready when its Compose health check passes")
     else:
         draft.keys["ready"] = {kind: request, "within": "60s"}
         draft.notes.append("a member is ready when it accepts connections, because not every member has a health check")
+    add_scenario_file(draft, system="Compose project", check=f"{kind}: {format_flow(request)}", path=path, recover_s=30)
+
+
+def add_scenario_file(draft: Draft, *, system: str, check: str, path: str, recover_s: int) -> None:
+    """Add scenarios that probe each member with ``check``, which is YAML. ``path`` is empty unless the check uses HTTP."""
+    members, respond = draft.layout.members, f"respond at {path}" if path else "accept connections"
     draft.notes.append(f"the scenarios only check that members {respond}; add a probe for a real request to {SCENARIOS}")
-    text = _HEADER.format(respond=respond, environment=ENVIRONMENT_FILE, check=f"{kind}: {format_flow(request)}")
+    text = _HEADER.format(respond=respond, environment=ENVIRONMENT_FILE, check=check, system=system, rollback_s=recover_s + 60)
     has_others = len(container_names(members)) > 1
     text += _OTHERS_INDICATOR.format(respond=respond) if has_others else ""
     # The kernel accepts connections for a frozen process, so only a request can observe a pause.
     faults = {"kill": "killed", "pause": "frozen"} if path else {"kill": "killed"}
-    draft.files[SCENARIOS] = f"{text}\nscenarios:{_format_scenarios(members, faults, has_others=has_others)}"
+    draft.files[SCENARIOS] = (
+        f"{text}\nscenarios:{_format_scenarios(members, faults, has_others=has_others, recover_s=recover_s)}"
+    )
 
 
-def _format_scenarios(members: list[Service], faults: dict[str, str], *, has_others: bool) -> str:
+def _format_scenarios(members: list[Service], faults: dict[str, str], *, has_others: bool, recover_s: int) -> str:
     """Return one scenario for each fault and each group of members whose names differ only in a number."""
     groups: dict[str, list[str]] = {}
     for member in members:
@@ -89,7 +96,13 @@ def _format_scenarios(members: list[Service], faults: dict[str, str], *, has_oth
         for fault, outcome in faults.items():
             tags = "" if text else "    tags: [smoke]\n"
             text += _SCENARIO.format(
-                group=group, outcome=outcome, others=others, tags=tags, fault=fault, names=format_flow(names)
+                group=group,
+                outcome=outcome,
+                others=others,
+                tags=tags,
+                fault=fault,
+                names=format_flow(names),
+                recover_s=recover_s,
             )
             text += _OTHERS_OBJECTIVE if has_others else ""
     return text
@@ -101,10 +114,15 @@ def _health_path(service: Service) -> str:
     return found[2] or "/" if found and not _REQUEST_OPTIONS.search(service.health_check) else ""
 
 
-def _guess_port(service: Service) -> int:
+def find_port(service: Service) -> int:
+    """Return the port that a service most likely listens on, or 0."""
     if found := _HEALTH_URL.search(service.health_check) or _HEALTH_PORT.search(service.health_check):
         return int(found[1] or 80)
-    if port := next(iter((*server_ports(service).values(), *service.ports)), 0) or service.port_setting(_PORT_SETTINGS):
+    return next(iter((*server_ports(service).values(), *service.ports)), 0) or service.port_setting(_PORT_SETTINGS)
+
+
+def _guess_port(service: Service) -> int:
+    if port := find_port(service):
         return port
     raise UsageError(
         f"the Compose file shows no port of the service {service.name}, so the scenarios could not probe it",

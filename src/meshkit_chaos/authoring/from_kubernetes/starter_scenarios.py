@@ -1,0 +1,156 @@
+"""Ports, checks, metrics and first scenarios for workloads that have no pack."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from meshkit_chaos.authoring.from_compose.draft import Draft, format_flow
+from meshkit_chaos.authoring.from_compose.starter_scenarios import add_scenario_file, find_port
+from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Snapshot
+from meshkit_chaos.authoring.from_kubernetes.containers import Container, reference_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.input_files import SCENARIOS
+
+_ADDRESS: Final = "${member.host}:${member.port.main}"
+_RECOVER_S: Final = 30
+_READY_STATUSES: Final = (200, 201, 202, 204, 301, 302, 303, 307, 308)
+"""The usual codes among those that the kubelet accepts, which are 200 to 399."""
+_PUBLIC_HEADERS: Final = frozenset({"host", "accept", "user-agent", "x-forwarded-proto"})
+_UNSAFE_PATH: Final = re.compile(r"(?i)\?.*(token|key|pass|secret|auth)|[\s$]")
+_SERVICE_INDICATOR: Final = """\
+  service-up:
+    probe: # takes the same way as a client in the cluster
+      {check}
+      every: 500ms
+      timeout: 2s
+      need: all
+    description: requests to the Service {service} succeed
+"""
+_SERVICE_SCENARIO: Final = """
+  - id: service-survives-crash
+    title: When one container is killed, {promise}
+    steady_state: {{for: 2s, within: 60s, indicators: [all-up, service-up]}}
+    steps:
+      - {{fault: kill, target: {{names: {names}, count: 1}}, hold: 20s}}
+    objectives:
+      - {objective}
+"""
+
+
+def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: Snapshot) -> None:
+    """Add the members' ports, readiness check and metrics, and a scenario file. Raises UsageError if a port is unknown."""
+    draft.ports = {one.name: {"main": _guess_port(one, snapshot)} for one in members}
+    probes = [_http_probe(one) for one in members]
+    probe = probes[0] if probes.count(probes[0]) == len(probes) else {}
+    check = _build_check(probe, _ADDRESS)
+    draft.keys["ready"] = check
+    draft.notes.append(f"a member is ready when its pod is ready and it {'responds' if probe else 'accepts connections'}")
+    if not probe and any(dig(one.spec, "readinessProbe.httpGet") for one in members):
+        draft.notes.append("HTTP readiness probes were not copied, because they differ, name a host or may contain a password")
+    _add_metrics(draft, members, snapshot)
+    if "https://" in format_flow(draft.keys):
+        draft.keys["tls"] = {"insecure": True}
+        draft.notes.append("like the kubelet, the probes do not verify certificates; see `tls`")
+    recover_s = _RECOVER_S + max(one.health_delay_s for one in members)
+    add_scenario_file(draft, system="workload", check=format_flow(check)[1:-1], path=probe.get("path", ""), recover_s=recover_s)
+    _add_service_scenario(draft, members[0], snapshot, probe=probe, recover_s=recover_s)
+
+
+def _http_probe(member: Container) -> dict[str, Any]:
+    """Return the scheme, path and headers of a readiness probe, or nothing unless it is an HTTP request that can be copied."""
+    request = dig(member.spec, "readinessProbe.httpGet", {})
+    headers = {one["name"]: one["value"] for one in request.get("httpHeaders", ())}
+    path = "/" + request.get("path", "").removeprefix("/")
+    if not request or request.get("host") or _UNSAFE_PATH.search(path) or set(map(str.lower, headers)) - _PUBLIC_HEADERS:
+        return {}
+    return {"scheme": request.get("scheme", "HTTP").lower(), "path": path, "headers": headers}
+
+
+def _build_check(probe: dict[str, Any], address: str) -> dict[str, Any]:
+    if not probe:
+        return {"tcp": {"address": address}}
+    headers = {"headers": probe["headers"]} if probe["headers"] else {}
+    return {"http": {"url": f"{probe['scheme']}://{address}{probe['path']}", **headers, "status": list(_READY_STATUSES)}}
+
+
+def _selecting_services(member: Container, snapshot: Snapshot) -> list[KubeObject]:
+    labels = dig(member.pod, "metadata.labels", {}).items()
+    return [one for one in snapshot.services if (wanted := dig(one, "spec.selector")) and wanted.items() <= labels]
+
+
+def _routes(member: Container, snapshot: Snapshot) -> Iterator[tuple[KubeObject, int, int]]:
+    """Yield each Service that leads to a container over TCP, with the Service's port and the container's port."""
+    declared = {port["containerPort"] for spec in member.pod["spec"]["containers"] for port in spec.get("ports", ())}
+    for service in _selecting_services(member, snapshot):
+        for port in dig(service, "spec.ports", ()):
+            target = member.port_number(port.get("targetPort", port["port"]))
+            if target and port.get("protocol", "TCP") == "TCP" and (target in member.ports or target not in declared):
+                yield service, port["port"], target
+
+
+def _guess_port(member: Container, snapshot: Snapshot) -> int:
+    def probed(probe: str) -> list[int]:
+        return [member.port_number(dig(member.spec, f"{probe}.{kind}.port", 0)) for kind in ("httpGet", "tcpSocket", "grpc")]
+
+    targets = [target for _, _, target in _routes(member, snapshot)]
+    if port := next(filter(None, (*probed("readinessProbe"), find_port(member), *targets, *probed("livenessProbe"))), 0):
+        return port
+    raise UsageError(
+        f"{reference_of(member.workload)} shows no TCP port of its container {member.spec['name']}, so it cannot be probed",
+        hint="add `ports` or a readiness probe to the container, or choose another one with --member CONTAINER",
+    )
+
+
+def find_metrics(member: Container, snapshot: Snapshot) -> tuple[int, str]:
+    """Return the port and URL template in the ``prometheus.io`` annotations of a pod or its Services, or (0, "")."""
+    for owner in (member.pod, *_selecting_services(member, snapshot)):
+        annotations = dig(owner, "metadata.annotations", {})
+        scrape, port, scheme, path = (
+            annotations.get(f"prometheus.io/{key}", "") for key in ("scrape", "port", "scheme", "path")
+        )
+        number = member.port_number(port) if port else member.port_number("metrics") or next(iter(member.ports), 0)
+        if scrape == "true" and number:
+            address = "${member.host}:${member.port.metrics}"
+            return number, f"{scheme.lower() or 'http'}://{address}/{(path or 'metrics').removeprefix('/')}"
+    return 0, ""
+
+
+def _add_metrics(draft: Draft, members: Sequence[Container], snapshot: Snapshot) -> None:
+    found = {one.name: find_metrics(one, snapshot) for one in members}
+    urls = {url for _, url in found.values()}
+    if len(urls) > 1 or "" in urls:
+        draft.notes.append("no metrics are scraped, because the members have no prometheus.io annotations in common")
+        return
+    for name, (port, _) in found.items():
+        draft.ports[name]["metrics"] = port
+    draft.keys["metrics"] = {"url": urls.pop(), "every": "1s"}
+    draft.notes.append("the metrics URL comes from the prometheus.io annotations")
+
+
+def _add_service_scenario(
+    draft: Draft, member: Container, snapshot: Snapshot, *, probe: dict[str, Any], recover_s: int
+) -> None:
+    """Add a probe through a Service. It is not part of the smoke test, because a NetworkPolicy may block the client pod."""
+    routes, main = [one for one in _routes(member, snapshot) if cluster_addresses(one[0])], draft.ports[member.name]["main"]
+    if not routes:
+        return
+    service, port, target = min(routes, key=lambda one: (one[2] != main, len(name_of(one[0]))))
+    address = f"{name_of(service)}.{snapshot.namespace}.svc:{port}"
+    check = format_flow(_build_check(probe if target == main else {}, address))[1:-1]
+    promise, objective = (
+        "the Service fails for at most 5 of 20 seconds",
+        "{stay: service-up, during: hold, allowed: 25%, tolerate: 0s}",
+    )
+    if member.replicas == 1:
+        promise, objective = (
+            f"the Service recovers within {recover_s} seconds",
+            f"{{recover: service-up, within: {recover_s}s}}",
+        )
+    indicator = _SERVICE_INDICATOR.format(check=check, service=name_of(service))
+    scenario = _SERVICE_SCENARIO.format(promise=promise, objective=objective, names=format_flow(member.member_names))
+    draft.files[SCENARIOS] = draft.files[SCENARIOS].replace("\nscenarios:", f"{indicator}\nscenarios:") + scenario
+    draft.notes.append(f"the scenario service-survives-crash probes {address} from a client pod")
