@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
@@ -200,8 +201,13 @@ class FaultExecutor:
             if shapes == calls and isinstance(self._environment, ShapesTogether):
                 await self._environment.shape_together(shapes)
                 return
-            for call in calls:
+            starts = tuple(itertools.takewhile(lambda call: isinstance(call, Start), reversed(calls)))[::-1]
+            for call in calls[: len(calls) - len(starts)]:
                 await self._pull_lever(call, until=until)
+            # A start waits for readiness, which may need the other members.
+            for result in await asyncio.gather(*(self._pull_lever(one, until=until) for one in starts), return_exceptions=True):
+                if result is not None:
+                    raise result
 
     async def _pull_lever(self, call: LeverCall, *, until: int) -> None:
         """Run one action (lever call) on a member. It must finish by the monotonic time ``until``."""
