@@ -39,7 +39,7 @@ if __name__ == "__main__":
         signal.pause()
     signal.signal(signal.SIGTERM, lambda *_: (log("term"), os._exit(0)))
     log("start")
-    time.sleep(float(os.environ.get("START_DELAY", "0")))
+    time.sleep(float(os.environ.get("START_DELAY", "0")))  # a slow start
     threading.Thread(target=echo, daemon=True).start()
     listener = socket.create_server(("::", 8000 + OFFSET), family=socket.AF_INET6, dualstack_ipv6=True)
     while True:

@@ -89,7 +89,7 @@ class EchoSystem:
         environment["ready"] = {"http": {"url": URL}, "within": "1m"}
         trial = {"id": "trial", "title": "Trial", "steps": steps, "rollback": {"within": "90s"}, "timeout": "30m"}
         trial["steady_state"] = {"for": "1500ms", "within": "1m", "indicators": ["up"]}
-        trial["objectives"] = [{"recover": "up", "within": "20s", "disturbance": "optional"}]
+        trial["objectives"] = [{"recover": "up", "within": "10s", "disturbance": "optional"}]
         up = {"probe": {"http": {"url": URL}, "every": "500ms", "timeout": "1s", "need": "all"}}
         scenarios = {
             "version": 1,

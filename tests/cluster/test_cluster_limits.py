@@ -63,7 +63,7 @@ def test_a_cpu_limit_is_lifted_on_the_node(namespace, calls):
 
 @nightly
 def test_the_limit_is_lifted_even_if_the_node_has_no_room_for_the_request(namespace):
-    """Another pod takes the CPU that the fault gave away. The revert fails with the kubelet's reason, but the member is fast."""
+    """Another pod takes the CPU that the fault gave away. The revert fails with the kubelet's reason, but lifts the limit."""
     room = int(namespace.get("node", "n3")["status"]["allocatable"]["cpu"]) * 510
     member = container(resources={"requests": {"cpu": f"{room}m"}, "limits": {"cpu": f"{room * 2}m"}})
     system = EchoSystem(namespace, workload(member, replicas=1, nodeName="n3"))

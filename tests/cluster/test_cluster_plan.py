@@ -16,8 +16,8 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import load_context
 from meshkit_chaos.environments.kinds.kubernetes.client.websocket import ChannelSocket
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import explain_not_admitted
-from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import as_root_with, build_network_helper
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explain_not_admitted
+from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import as_root_with, build_network_helper
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]

@@ -14,6 +14,7 @@ from meshkit_chaos.yaml_loading.name_suggestions import close_names
 _REFERENCE: Final = re.compile(r"\$\{([^{}$\s]*)\}")
 NON_MEMBER_PREFIXES: Final = ("client.", "dependency.")
 MEMBER_TEMPLATES: Final = ("member.name", "member.index", "member.host", "member.dir", "environment.dir")
+MEMBER_TEMPLATES_OF_ANY_KIND: Final = (*MEMBER_TEMPLATES, "member.container", "member.pod", "member.namespace")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

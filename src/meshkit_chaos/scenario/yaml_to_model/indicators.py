@@ -14,7 +14,7 @@ from meshkit_chaos.scenario.lint.label_matchers import lint_matchers
 from meshkit_chaos.scenario.lint.probe_usage_in_queries import probe_name_matchers, probes_read_by, reads_only_probes
 from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries, lint_query_against_exported
 from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
-from meshkit_chaos.scenario.placeholder_validation import TemplateNames
+from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES_OF_ANY_KIND, TemplateNames
 from meshkit_chaos.scenario.promql_static_analysis import InvalidQuery, QueryFacts, analyse_query
 from meshkit_chaos.scenario.yaml_schema.scenarios import IndicatorText, ProbeText
 from meshkit_chaos.slo import Band, CommandCheck, Duration, HttpCheck, Indicator, Probe
@@ -65,7 +65,7 @@ class LintContext(Struct, frozen=True, kw_only=True):
         """The names that ``${…}`` templates in the scenario file may use. Without an environment, most are accepted."""
         environment = self.environment
         if environment is None:
-            return TemplateNames(others=None, certificates=None)
+            return TemplateNames(member=MEMBER_TEMPLATES_OF_ANY_KIND, others=None, certificates=None)
         return template_names_of(environment)
 
 

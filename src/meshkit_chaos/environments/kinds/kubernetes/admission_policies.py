@@ -20,7 +20,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor 
     NOBODY_UID,
 )
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, KubeObject
-from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import (
+from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     HELPER_PREFIX,
     IMAGE_CHECK_COMMAND,
     NETWORK_COMMAND,
@@ -43,17 +43,6 @@ _POD_UPDATE_VALIDATIONS: Final = {
     "a container's image may only be marked as held down": (
         "object.spec.containers.all(c, oldObject.spec.containers.exists(old, old.name == c.name "
         f"&& (c.image == old.image || c.image == old.image + '{HELD_SUFFIX}' || c.image + '{HELD_SUFFIX}' == old.image)))"
-    ),
-    "nothing else in a pod may be changed": " && ".join(
-        f"object.{field} == oldObject.{field}"
-        for field in (
-            "spec.?initContainers",
-            "spec.?activeDeadlineSeconds",
-            "metadata.?labels",
-            "metadata.?annotations",
-            "metadata.?ownerReferences",
-            "metadata.?finalizers",
-        )
     ),
 }
 _CEL_NO_EXTRA_FIELDS: Final = " && ".join(
@@ -88,7 +77,15 @@ def needed_policies(
         only_helpers = {"only helpers may be attached to": f"object.?container.orValue('').startsWith('{HELPER_PREFIX}')"}
         yield "attach", _rule("CONNECT", "pods/attach"), only_helpers
     if ClusterNeed.IMAGE_HOLD in needs:
-        yield "hold", _rule("UPDATE", "pods"), _POD_UPDATE_VALIDATIONS
+        rest = {"nothing else in a pod may be changed": _unchanged("spec.?initContainers", "spec.?activeDeadlineSeconds")}
+        yield "hold", _rule("UPDATE", "pods"), _POD_UPDATE_VALIDATIONS | rest
+    if ClusterNeed.DRAIN in needs:
+        fields = ("spec.?taints", "spec.?providerID", "spec.?podCIDRs")
+        yield "cordon", _rule("UPDATE", "nodes"), {"a node may only be cordoned and uncordoned": _unchanged(*fields)}
+    if ClusterNeed.DRAIN in needs or ClusterNeed.EVICTION in needs:
+        names = (group.workload + ("-[0-9]+" if group.kind == "statefulset" else "(-[a-z0-9]+){1,2}") for group in mesh.groups)
+        only_members = {"only the pods of members may be evicted": f"request.name.matches('^({'|'.join(names)})$')"}
+        yield "evictions", _rule("CREATE", "pods/eviction"), only_members
     if mesh.helper_image:
         changes = _rule("UPDATE DELETE", "pods pods/ephemeralcontainers pods/resize")
         yield "members", changes, {"only the pods of members and helpers may be changed": _own_pod_expression(mesh)}
@@ -96,12 +93,20 @@ def needed_policies(
         own = f"(request.kind.kind == 'Namespace' ? request.name : request.namespace).startsWith('{NAMESPACE_PREFIX}')"
         if mesh.helper_namespace:
             own += f" || (request.resource.resource == 'pods' && request.namespace == '{mesh.helper_namespace}')"
+        if ClusterNeed.DRAIN in needs:
+            own += " || request.kind.kind == 'Node'"
         everything = {"apiGroups": ["*"], "resources": ["*/*"], "operations": ["*"]}
         yield "namespaces", everything, {"a run may change only the namespaces that runs created": own}
 
 
 def _rule(operations: str, resources: str) -> KubeObject:
     return {"apiGroups": [""], "resources": resources.split(), "operations": operations.split()}
+
+
+def _unchanged(*fields: str) -> str:
+    """Return a CEL expression that is true if an update changes neither these fields nor the object's metadata."""
+    metadata = (f"metadata.?{key}" for key in ("labels", "annotations", "ownerReferences", "finalizers"))
+    return " && ".join(f"object.{field} == oldObject.{field}" for field in (*fields, *metadata))
 
 
 def _any_of(expressions: Sequence[str]) -> str:

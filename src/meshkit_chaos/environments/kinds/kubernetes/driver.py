@@ -67,6 +67,14 @@ class KubernetesDriver(Driver):
         save_state(request.folder, state)
         return state
 
+    def identify_system(self, description: EnvironmentDescription) -> str:
+        mesh = resolve_settings(description)
+        return f"namespace {mesh.namespace} of {load_context(mesh.context, os.environ).cluster.server}"
+
+    def identify_registered_system(self, state: EnvironmentState) -> str:
+        pinned = state.members[0].values
+        return f"namespace {pinned['member.namespace']} of {pinned['cluster.server']}"
+
     def open(self, state: EnvironmentState, folder: Path) -> KubernetesEnvironment:
         """Open a saved environment, and allow its commands, which the user approved before the state was written."""
         environment = KubernetesEnvironment(state, folder)

@@ -17,9 +17,11 @@ from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_dispatch import PodLevers
+from meshkit_chaos.environments.kinds.kubernetes.actions.node_drain import fetch_zones
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
@@ -50,6 +52,7 @@ from meshkit_chaos.faults import (
     Lift,
     MemberState,
     NamedLever,
+    NodeDrain,
     Resume,
     Shape,
     Start,
@@ -57,7 +60,8 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.plan import Capabilities, Plan, candidates_of, capabilities_of
+from meshkit_chaos.plan import Capabilities, Placement, Plan, candidates_of, capabilities_of
+from meshkit_chaos.plan.member_placement import matches_placement
 from meshkit_chaos.plan.step_compiler import fault_steps
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.scenario.model import FaultStep
@@ -156,8 +160,10 @@ class KubernetesEnvironment:
         """Start the helpers for a step's likely targets. If a role moves meanwhile, the injection starts the missing helper."""
         target = step.target
         if self.scope.mesh.helper_image:
+            placements = await self.placements(zones=bool(target.zone))
             roles = {role: await self.holders(role) for role in (target.role, target.not_role) if role}
-            await self._levers.prepare(step, candidates_of(target, members=self.capabilities().members, roles=roles))
+            members = tuple(name for name, placement in placements.items() if matches_placement(target, placement))
+            await self._levers.prepare(step, candidates_of(target, members=members, roles=roles))
 
     async def _clean_up_earlier_run(self) -> None:
         """Revert the faults that an earlier run left in the namespace, and give the members time to become ready."""
@@ -272,6 +278,9 @@ class KubernetesEnvironment:
         if (shapes := tuple(call for call in calls if isinstance(call, Shape))) == calls:
             await self._levers.shape(shapes, max_duration=max_duration)
             return
+        if isinstance(first := calls[0], Impose) and isinstance(first.condition, NodeDrain):
+            await self._levers.drains.drain([call.member for call in calls], first.condition.scope, first.layer)
+            return
 
         async def run_member_actions(member: str) -> None:
             for call in calls:
@@ -340,6 +349,14 @@ class KubernetesEnvironment:
     async def holders(self, role: str) -> frozenset[str]:
         """Return the members that currently have a role, such as leader."""
         return await role_holders(role, self._description, check_member=self.check, timeout_of=self._timeout_for_check)
+
+    async def placements(self, *, zones: bool) -> dict[str, Placement]:
+        zone_of = await fetch_zones(self.scope.api) if zones else {}
+        return {
+            member: Placement(node=pod.node, zone=zone_of.get(pod.node, ""), labels=dig(pod.raw, "metadata.labels", {}))
+            for member, pod in (await self.scope.pods.fetch_pods()).items()
+            if not self._specs[member].dependency
+        }
 
     def _timeout_for_check(self, check: Check) -> Duration:
         return self.scope.action_timeout if isinstance(check, CommandCheck) else _REQUEST_TIMEOUT

@@ -7,7 +7,7 @@ import contextlib
 from functools import partial
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.helpers.service_client import copy
+from meshkit_chaos.environments.kinds.kubernetes.injector.service_client import copy
 from meshkit_chaos.environments.network_vantage_point import NetworkLocation
 from meshkit_chaos.environments.state_directory import MemberSpec, ports_of
 

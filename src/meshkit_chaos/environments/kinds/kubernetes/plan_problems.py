@@ -9,9 +9,9 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import SERVICES, KubeObject, name_of
-from meshkit_chaos.environments.kinds.kubernetes.helpers.image_check import find_image_problems, has_run_image
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import explain_not_admitted
-from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import (
+from meshkit_chaos.environments.kinds.kubernetes.injector.image_check import find_image_problems, has_run_image
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explain_not_admitted
+from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     as_member,
     as_root_with,
     build_network_helper,

@@ -18,7 +18,7 @@ import httpx2
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.client.pod_proxy import PodProxy
 from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import PortForwarder
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import ServiceConnector, service_name_of
 from meshkit_chaos.environments.network_vantage_point import HostLocation

@@ -8,7 +8,7 @@ from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.http_tcp_command_checks import command_result, run_redacted_check
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.local_ports import LocalPorts
 from meshkit_chaos.environments.kinds.kubernetes.pod_connections import (
     API_SERVER,

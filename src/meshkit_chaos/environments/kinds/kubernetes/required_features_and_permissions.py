@@ -56,6 +56,8 @@ class ClusterNeed(Enum):
     IMAGE_CHECK = "checking helper_image"
     SERVICE = "querying a Service"
     DIAGNOSING = "warnings and Kubernetes' own reasons"
+    ZONES = "targets by zone"
+    DRAIN = "drain-node and zone-outage"
     REPLACING = "replacing a pod"
 
 
@@ -100,6 +102,8 @@ _RIGHTS: Final = {
     ClusterNeed.IMAGE_CHECK: [("", "pods", "create delete"), ("", "pods/log", "get")],
     ClusterNeed.SERVICE: [("", "pods", "create delete"), ("", "pods/portforward", "get create")],
     ClusterNeed.DIAGNOSING: [("", "events", "list"), ("", "services", "list"), (BUDGETS.group, BUDGETS.plural, "list")],
+    ClusterNeed.ZONES: [("", "nodes", "list")],
+    ClusterNeed.DRAIN: [("", "nodes", "list patch"), ("", "pods/eviction", "create"), _DELETE_PODS],
     ClusterNeed.REPLACING: [_DELETE_PODS],
     ClusterNeed.PROXY: [("", "pods/proxy", "get")],
     ClusterNeed.PROXY_POST: [("", "pods/proxy", "create")],
@@ -124,6 +128,7 @@ _NEED_BY_LEVER: Final = {
     "kill": ClusterNeed.CRASH,
     "shape": ClusterNeed.LINKS,
     "pause": ClusterNeed.PAUSE,
+    "drain-node": ClusterNeed.DRAIN,
     "limit-cpu": ClusterNeed.CPU,
     "limit-memory": ClusterNeed.MEMORY,
 }
@@ -143,7 +148,8 @@ def rights_for(need: ClusterNeed, mesh: KubernetesSettings) -> Iterator[AccessRi
     for group, resource, verbs in _RIGHTS[need]:
         name = mesh.workload if group == "apps" else ""
         yield from (
-            AccessRight("" if resource == "namespaces" else namespace, group, resource, verb, name) for verb in verbs.split()
+            AccessRight("" if resource in {"namespaces", "nodes"} else namespace, group, resource, verb, name)
+            for verb in verbs.split()
         )
     if need is ClusterNeed.OBSERVING:
         yield AccessRight(mesh.helper_namespace, "", "pods", "list")
@@ -197,6 +203,8 @@ def _needs_of_faults(scenario: Scenario, mesh: KubernetesSettings) -> Iterator[C
     for step in fault_steps(scenario.steps):
         fault = CATALOGUE[step.fault].given(step.parameters)
         yield from (_NEED_BY_LEVER[lever] for lever in fault.pulls if lever in _NEED_BY_LEVER)
+        if step.target.zone:
+            yield ClusterNeed.ZONES
         if "stop" not in fault.pulls:
             continue
         if mesh.stop_by == "eviction":

@@ -12,8 +12,8 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import PortForwarder
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher
-from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import (
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     HELPER_PREFIX,
     SERVICE_CLIENT_PORT,
     build_service_client,

@@ -44,6 +44,7 @@ class KubernetesKind(EnvironmentKind):
     remote = True
     outlives_boots = True
     runs_workloads = True
+    places_members = True
     look_every_s = 1.0
     teardown_within = Duration(300 * 10**9)
 
@@ -62,10 +63,10 @@ class KubernetesKind(EnvironmentKind):
         return tuple(lever for lever in (*LIFECYCLE_LEVERS, *LINK_LEVERS) if lever not in missing)
 
     def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
-        """Return the lasting changes (conditions) that faults can apply: CPU and memory limits, and any
+        """Return the lasting changes (conditions) that faults can apply: CPU and memory limits, drains, and any
         user-defined actions.
         """
-        return ("limit-cpu", "limit-memory", *(("named-lever",) if description.named_levers else ()))
+        return ("limit-cpu", "limit-memory", "drain-node", *(("named-lever",) if description.named_levers else ()))
 
     def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         """Return True, because Kubernetes shows when a member's process was replaced."""

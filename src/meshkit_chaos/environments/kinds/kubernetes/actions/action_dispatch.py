@@ -11,11 +11,12 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import A
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import ChaosMeshLinks
 from meshkit_chaos.environments.kinds.kubernetes.actions.kill_and_stop import PodStopper
 from meshkit_chaos.environments.kinds.kubernetes.actions.network_faults import PodLinks
+from meshkit_chaos.environments.kinds.kubernetes.actions.node_drain import NodeDrains, read_drains
 from meshkit_chaos.environments.kinds.kubernetes.actions.pause import PodPauser
 from meshkit_chaos.environments.kinds.kubernetes.actions.process_faults import PodProcesses
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import PodLimits
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import DOWN
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -50,6 +51,7 @@ class PodLevers:
         self._processes, self._links = PodProcesses(scope, launcher), PodLinks(scope, launcher, ports)
         self._pauser, self._chaos_mesh_links = PodPauser(scope), ChaosMeshLinks(scope)
         self._stopper, self._limits = PodStopper(scope, self._processes), PodLimits(scope)
+        self.drains = NodeDrains(scope)
 
     async def prepare(self, step: FaultStep, members: Collection[str]) -> None:
         """Start the helpers that a step needs if it targets any of these members."""
@@ -95,6 +97,8 @@ class PodLevers:
                 await (self._links if self._built_in else self._chaos_mesh_links).unshape(call.member, call.layer)
             case Impose(condition=CpuLimit() | MemoryLimit() as limit):
                 await self._limits.impose(call.member, limit, call.layer)
+            case Lift(condition="drain-node"):
+                await self.drains.lift(call.member, call.layer)
             case Lift():
                 await self._limits.lift(call.member, call.layer)
             case _:
@@ -115,7 +119,7 @@ class PodLevers:
                 paused=member in paused,
                 layers=layers.get(member, ()),
                 counts=counts.get(member, {}),
-                conditions=limits.get(member, {}),
+                conditions=limits.get(member, {}) | read_drains(member, pods.get(member), notes),
             )
             for member in self._scope.pods.members
         }
@@ -131,7 +135,13 @@ class PodLevers:
         """
         try:
             await gather_all(
-                (self._pauser.resume(), self._processes.resume(), self._links.unshape(), self._restore_containers())
+                (
+                    self._pauser.resume(),
+                    self._processes.resume(),
+                    self._links.unshape(),
+                    self.drains.lift(),
+                    self._restore_containers(),
+                )
             )
             await self._launcher.delete_pods()
         finally:

@@ -16,9 +16,9 @@ from msgspec import Struct, structs
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, SERVICES, dig
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher, container_state, find_helpers
-from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import build_network_helper
-from meshkit_chaos.environments.kinds.kubernetes.helpers.session import HelperGone, HelperSession
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher, container_state, find_helpers
+from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import build_network_helper
+from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
 from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, services_of, target_ports

@@ -19,16 +19,16 @@ from msgspec import Struct
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
-from meshkit_chaos.environments.kinds.kubernetes.helpers.image_check import lacks_python
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import HelperLauncher, container_state, explain_not_admitted
-from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import (
+from meshkit_chaos.environments.kinds.kubernetes.injector.image_check import lacks_python
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher, container_state, explain_not_admitted
+from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     NODE_HELPER,
     as_member,
     as_root_with,
     build_node_helper,
     build_process_helper,
 )
-from meshkit_chaos.environments.kinds.kubernetes.helpers.session import HelperGone, HelperSession
+from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
 from meshkit_chaos.errors import EnvironmentProblem

@@ -18,7 +18,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, name_of
-from meshkit_chaos.environments.kinds.kubernetes.helpers.session import HelperGone, HelperSession
+from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import IMAGE_PULL_TIMEOUT

@@ -13,13 +13,13 @@ from typing import Final
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import LABEL_PREFIX, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, dig, name_of
-from meshkit_chaos.environments.kinds.kubernetes.helpers.launcher import (
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import (
     JOB_LABEL,
     container_state,
     describe_state,
     wait_for_container,
 )
-from meshkit_chaos.environments.kinds.kubernetes.helpers.manifests import build_image_check
+from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import build_image_check
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import QDISCS_BY_FAULT
 from meshkit_chaos.errors import EnvironmentProblem

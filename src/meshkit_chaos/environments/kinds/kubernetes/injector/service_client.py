@@ -22,6 +22,7 @@ async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, activ
 
 
 async def main() -> None:
+    """Serve connections until none has been used for the idle time."""
     active = asyncio.Event()
 
     async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -52,7 +52,7 @@ class Tracer(threading.Thread):
 
     def __init__(self, seconds: float) -> None:
         super().__init__(daemon=True)
-        self.until, self.kills = time.monotonic() + seconds, False
+        self.until, self.kills = os.times().elapsed + seconds, False
         self.stopped, self.ending = threading.Event(), threading.Event()
         self.seized: set[Path] = set()
 
@@ -68,7 +68,7 @@ class Tracer(threading.Thread):
                 break
             self.seized |= {thread for thread in new if ptrace(SEIZE, thread) and ptrace(INTERRUPT, thread)}
             time.sleep(0.005)
-        while self.stopped.is_set() and time.monotonic() < self.until and not self.ending.wait(0.25) and self.frozen():
+        while self.stopped.is_set() and os.times().elapsed < self.until and not self.ending.wait(0.25) and self.frozen():
             pass
         for thread in self.seized if self.kills else ():
             ptrace(SETOPTIONS, thread, EXITKILL)
@@ -101,6 +101,7 @@ def kill_without_tracing() -> None:
 
 
 def main() -> None:
+    """Serve requests such as ``ID freeze SECONDS`` from stdin, until the time from the last ``end_in`` has passed."""
     signal.alarm(int(sys.argv[2]))
     tracer = Tracer(0)
     for line in sys.stdin:

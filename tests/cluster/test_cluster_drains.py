@@ -1,0 +1,58 @@
+"""Faults select members by node, zone and label, and a drain moves only the members."""
+
+from __future__ import annotations
+
+import pytest
+from echo_system import EchoSystem, budget, workload
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
+nightly = pytest.mark.nightly
+
+
+def preferring(node):
+    term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}
+    return {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "preference": term}]}}
+
+
+def cordoned(namespace):
+    return [node["metadata"]["name"] for node in namespace.get("nodes")["items"] if node["spec"].get("unschedulable")]
+
+
+@nightly
+@pytest.mark.usefixtures("whole_cluster")
+@pytest.mark.parametrize(
+    ("fault", "target", "nodes"),
+    [("drain-node", {"names": ["echo-0"]}, ["n1"]), ("zone-outage", {"zone": "z1"}, ["n1", "n2"])],
+    ids=["node", "zone"],
+)
+def test_a_drain_moves_only_the_members(namespace, fault, target, nodes):
+    """It needs the flag, takes all members there, and uncordons only what it cordoned."""
+    system = EchoSystem(
+        namespace, workload(affinity=preferring("n1")), workload(name="other", replicas=1, nodeName="n1"), budget(1)
+    )
+    system.describe({"fault": fault, "target": target, "hold": "4s"}, scenario={"blast_radius": {"members": 2}})
+    other = namespace.container_cgroup("other-0").pids()
+    for node in nodes[1:]:
+        namespace.kubectl("cordon", node)
+    assert system.run("run") == 2
+    assert "--allow-cordon" in system.output
+    run = system.start("run", "--allow-cordon", "--out", "out")
+    system.wait_for_event("fault.injected")
+    assert cordoned(namespace) == nodes
+    assert run.wait() == 0, system.output
+    assert {namespace.get("pod", name)["spec"]["nodeName"] for name in ("echo-0", "echo-1")}.isdisjoint(nodes)
+    assert (cordoned(namespace), namespace.container_cgroup("other-0").pids()) == (nodes[1:], other)
+    system.assert_nothing_left()
+
+
+@nightly
+@pytest.mark.parametrize("target", [{"node": "n3"}, {"zone": "z2"}, {"labels": {"app": "far"}}], ids=str)
+def test_targets_are_chosen_by_placement(namespace, target):
+    """Only the matching member restarts, and only its pod gets a helper."""
+    system = EchoSystem(namespace, workload(replicas=1, nodeName="n1"), workload(name="far", replicas=1, nodeName="n3"))
+    system.describe(
+        {"fault": "restart", "target": target}, members=[{"statefulset": one, "count": 1} for one in ("echo", "far")]
+    )
+    assert system.run("run") == 0, system.output
+    assert (system.events("echo-0"), system.events("far-0")) == (["start"], ["start", "start"])
+    assert "ephemeralContainers" not in namespace.get("pod", "echo-0")["spec"]
