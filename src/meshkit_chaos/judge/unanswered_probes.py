@@ -65,7 +65,7 @@ def _find_timeouts(record: Record, probe: Probe) -> Iterator[tuple[str, set[int]
         member, durations = label(series.labels, "member"), dict(zip(series.times, series.values, strict=True))
         timeouts = {tick for tick, took in durations.items() if took > limit}
         for window in (one for one in fault_windows(record) if member in one.members):
-            reverted = window.reverted or record.entries[-1].t
+            reverted = dict(window.moved).get(member) or window.reverted or record.entries[-1].t
             end = next((tick for tick, took in durations.items() if tick > reverted and took <= limit), reverted)
             timeouts = {tick for tick in timeouts if not window.intended - probe.timeout.ns <= tick <= end}
         yield member, timeouts

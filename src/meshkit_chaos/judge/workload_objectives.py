@@ -197,11 +197,11 @@ def _find_silent_members(record: Record, operations: Sequence[Operation]) -> str
 
 def _describe_unanswered_claims(record: Record, operations: Sequence[Operation]) -> str:
     """Return a clause that names the members which left several claims in a row unanswered without being faulted, or ""."""
-    faults = [(one.members, one.intended, one.reverted or NEVER) for one in fault_windows(record)]
+    faults = [(one, one.intended, one.reverted or NEVER) for one in fault_windows(record)]
     streaks, silent = Counter[str](), set[str]()
     for one in (one for one in operations if one.f == "claim"):
         member, start, end = one.member or "", one.start_ns or 0, one.end_ns or NEVER
-        faulted = any(member in members and began <= end and start <= ended for members, began, ended in faults)
+        faulted = any(began <= end and start <= ended and member in fault.affected_at(start) for fault, began, ended in faults)
         streaks[member] = streaks[member] + 1 if one.outcome == "unknown" and not faulted else 0
         silent |= {member} if streaks[member] >= _UNANSWERED_CLAIMS else set()
     return f"; {format_list(sorted(silent))} did not answer some claims, and may have held the lock then" if silent else ""

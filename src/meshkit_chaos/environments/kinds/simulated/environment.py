@@ -145,6 +145,8 @@ class SimulatedEnvironment:
         is_client_link = isinstance(call, Shape | Unshape) and call.member in self._clients
         if call.member not in self.mesh.everyone and not is_client_link:
             raise EnvironmentProblem(f"there is no member {call.member!r}")
+        if lever_name(call) == "drain-node":
+            raise EnvironmentProblem("a simulated environment has no nodes to drain")
         match self._misbehaviour.get(lever_name(call)):
             case "raises":
                 raise EnvironmentProblem(f"the action {lever_name(call)} failed")

@@ -1,0 +1,40 @@
+"""Faults on several containers at once, which the Engine starts one after another."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from lab_runs import Sandbox
+from private_docker_engine import PrivateEngine
+from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_scenario
+
+from meshkit_chaos.run_journal import events as ev
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.nightly]
+SLOW = json.dumps(
+    {
+        "image": "local/busybox",
+        "stop_signal": "SIGKILL",
+        "command": ["busybox", "sh", "-c", "sleep 6; exec httpd -f -p 8080 -h /etc"],
+    }
+)
+STEPS = {
+    "restart": "{fault: restart, target: {share: 100%}}",
+    "kill": "{fault: kill, target: {share: 100%}, hold: 1s}",
+    "stop": "{fault: stop, target: {share: 100%}, hold: 1s}",
+    "separate steps": ", ".join(f"{{fault: kill, id: {name}, target: {{names: [{name}]}}}}" for name in "abc") + ", {wait: 1s}",
+}
+
+
+@pytest.mark.parametrize("steps", STEPS)
+def test_a_slow_member_that_starts_first_prevents_a_pass(corner: Sandbox, engine: PrivateEngine, steps: str) -> None:
+    """All targets are down together, and the six seconds of the first one count against a limit just below that."""
+    services = f"services: {{a: {SLOW}, b: {shell_service('true')}, c: {shell_service('true')}}}"
+    with running_project(corner.folder, mesh_of("[a, b, c]", STAGING), services):
+        write_scenario(corner.folder, STEPS[steps], "{recover: answers, within: 5900ms, settle: 1s}")
+        run = corner.run("trial")
+        assert run.ended(within=180) in {1, 2}, run.said()
+        assert run.record().last(ev.RunFinished)[1].outcome == "completed"
+        states = [engine.inspect(f"staging-{name}-1")["State"] for name in "abc"]
+        assert max(state["FinishedAt"] for state in states) < min(state["StartedAt"] for state in states)
