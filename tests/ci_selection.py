@@ -121,7 +121,6 @@ ONE_CASE = (
     "ci/test_gate_",
     "consistency/test_workloads_on_real_systems.py",
     "containers/",
-    "kubernetes/test_kubernetes_end_to_end.py",
     "lab/",
 )
 """Path prefixes of the most expensive suites. CI runs one case of each of their slow tests that ``SAMPLES`` does not list."""

@@ -105,7 +105,12 @@ class EchoSystem:
         self.namespace.cluster.kubectl(
             "apply",
             "--filename=-",
-            stdin="\n".join(map(json.dumps, DRIVER.build_permission_manifests(self.description, chosen, account="chaos"))),
+            stdin="\n".join(
+                map(
+                    json.dumps,
+                    DRIVER.build_permission_manifests(self.description, chosen, account=f"{self.namespace.name}:chaos"),
+                )
+            ),
         )
         os.environ["KUBECONFIG"] = str(self.namespace.kubeconfig_for("chaos"))  # the fixture restores it
         for one in workloads:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 
 import pytest
+from cluster_access import eventually
 from echo_system import EchoSystem, container, step, workload
 
+from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
     CpuLimit,
@@ -16,6 +18,7 @@ from meshkit_chaos.faults import (
     Start,
     Stop,
 )
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
@@ -90,3 +93,34 @@ def test_page_cache_is_named_as_the_reason_for_a_rejected_limit(namespace):
         left = int(caught.value.hint.partition("at least ")[2].partition("mb")[0]) * 10**6
         system.pull(Impose(member="echo-0", condition=MemoryLimit(more=left), layer="memory", lasting=LONG))
         assert namespace.container_cgroup("echo-0").limits().memory < 2**27
+
+
+@nightly
+def test_each_of_several_limits_counts_only_its_own_hits(namespace):
+    """The strictest limit applies. A limit that the member never reached has no evidence."""
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("cpu-pressure", share="5%"))
+
+    def measured(figure):
+        return system.observe()["echo-0"].conditions["mild"].measured[figure]
+
+    with system.claimed():
+        for layer, share in (("strict", 0.05), ("mild", 0.9)):
+            system.pull(Impose(member="echo-0", condition=CpuLimit(share=share), layer=layer, lasting=LONG))
+        assert namespace.container_cgroup("echo-0").limits().cpu == 0.05
+        eventually(lambda: fetch(namespace, "/bytes/10000000") or measured(Figure.THROTTLED_PERIODS), what="it is throttled")
+        system.pull(Lift(member="echo-0", condition="limit-cpu", layer="strict"))
+        assert namespace.container_cgroup("echo-0").limits().cpu == 0.9
+        eventually(lambda: measured(Figure.SECONDS), what="there are samples")
+        assert not measured(Figure.THROTTLED_PERIODS)
+        with pytest.raises(EnvironmentProblem, match="would have no effect"):
+            system.pull(Impose(member="echo-0", condition=CpuLimit(share=1), layer="none", lasting=LONG))
+
+
+@nightly
+def test_a_limit_that_cannot_be_measured_gives_no_pass(namespace):
+    """Pod Security rejects the pod that reads the cgroups, and ``plan`` warns about that."""
+    system = EchoSystem(namespace, workload(replicas=1), level="baseline").describe(step("cpu-pressure", share="50%"))
+    assert "cannot be measured" in DRIVER.find_plan_warnings([system.plan])[0]
+    assert system.run("run") == 2, system.output
+    assert "violates PodSecurity" in system.output
+    system.assert_nothing_left()

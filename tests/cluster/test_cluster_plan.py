@@ -11,14 +11,17 @@ from cluster_access import eventually
 from echo_system import HELPER, EchoSystem, budget, container, service, step, workload
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import build_pod_selector
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NETWORK_CHAOS, POD_CHAOS, POD_NETWORKS, PODS
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import load_context
 from meshkit_chaos.environments.kinds.kubernetes.client.websocket import ChannelSocket
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explain_not_admitted
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import as_root_with, build_network_helper
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Kill
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 nightly = pytest.mark.nightly
@@ -100,3 +103,34 @@ def test_the_account_may_add_only_the_helpers_and_only_to_members(namespace):
             with pytest.raises(ApiRefusal, match="ValidatingAdmissionPolicy"):
                 runner.run(request())
         runner.run(api.close())
+
+
+def build_crd(plural: str, kind: str) -> dict:
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    versions = [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}]
+    spec = {"group": POD_CHAOS.group, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.{POD_CHAOS.group}"},
+        "spec": spec,
+    }
+
+
+@nightly
+def test_the_policy_for_chaos_mesh_admits_only_faults_on_named_pods(namespace, request):
+    """Only its resource types are installed, so a fault is admitted, and withdrawn when nothing injects it."""
+    types = [build_crd(one.plural, one.kind) for one in (POD_CHAOS, NETWORK_CHAOS, POD_NETWORKS)]
+    namespace.apply(types)
+    request.addfinalizer(lambda: namespace.kubectl("delete", "crd", *(one["metadata"]["name"] for one in types)))
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("kill"), helper_image=None, lever_timeout="3s")
+    fault = {"action": "pod-failure", "duration": "1s", **build_pod_selector(namespace.name, ["echo-0"])}
+    elsewhere = build_pod_selector("default", ["a"])
+    with system.claimed():
+        with pytest.raises(EnvironmentProblem, match="Chaos Mesh did not process it"):
+            system.pull(Kill("echo-0"))
+        assert not namespace.get("podchaos")["items"]
+        for change in (elsewhere, {"target": elsewhere}, {"selector": {"namespaces": [namespace.name]}}, {"duration": None}):
+            wider = POD_CHAOS.new({"name": "a"}, spec={key: value for key, value in (fault | change).items() if value})
+            with pytest.raises(ApiRefusal, match=r"denied request: a (lasting )?fault"):
+                system.runner.run(system.environment.scope.api.create(POD_CHAOS.path(namespace.name), wider))

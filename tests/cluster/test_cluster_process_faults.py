@@ -8,7 +8,7 @@ import signal
 
 import pytest
 from cluster_access import eventually
-from echo_system import RESTRICTED, EchoSystem, container, step, workload
+from echo_system import RESTRICTED, EchoSystem, budget, container, step, workload
 
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -126,3 +126,41 @@ def test_a_wrong_image_adds_nothing_to_the_members_pods(namespace):
         pass
     assert "ephemeralContainers" not in namespace.get("pod", "echo-0")["spec"]
     system.assert_nothing_left()
+
+
+@nightly
+def test_a_file_without_a_helper_image_pauses_and_scales(namespace):
+    """Neither needs Chaos Mesh. A second pod resumes the member if the first is killed, and only the last member is stopped."""
+    keys = {"helper_image": None, "pause_helper": ON_NODE["pause_helper"], "stop_by": "scaling"}
+    system = EchoSystem(namespace).describe(step("pause"), step("stop", on="echo-1"), **keys)
+    with system.claimed():
+        system.pull(Pause("echo-0"))
+        helper = namespace.get("pods")["items"][-1]["metadata"]["name"]
+        for pid in namespace.container_cgroup(helper).pids():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        eventually(lambda: namespace.get("pod", helper)["status"]["phase"] == "Failed", what="the helper has failed")
+        assert system.observe()["echo-0"].paused
+        assert set(namespace.container_cgroup("echo-0").states().values()) == {"T"}
+        system.pull(Resume("echo-0"))
+        with pytest.raises(EnvironmentProblem, match="a different pod"):
+            system.pull(Stop("echo-0"))
+        system.pull(Stop("echo-1"))
+        assert [state.up for state in system.observe().values()] == [True, False]
+        system.pull(Start("echo-1"))
+
+
+@nightly
+def test_eviction_respects_the_disruption_budget(namespace):
+    """The member keeps running until the budget allows its eviction."""
+    system = EchoSystem(namespace, workload(), budget(0)).describe(step("stop"), step("rolling-restart"), stop_by="eviction")
+    with system.claimed():
+        before = system.observe()
+        for calls in ((Stop("echo-0"),), (Stop("echo-0"), Start("echo-0"))):
+            with pytest.raises(EnvironmentProblem, match=r"\(429\).*disruption budget"):
+                system.pull(*calls)
+        assert system.observe() == before
+        namespace.apply(budget(1))
+        eventually(lambda: namespace.get("pdb", "echo")["status"]["disruptionsAllowed"], what="the budget allows it")
+        system.pull(*calls)
+        assert system.observe()["echo-0"].identity != before["echo-0"].identity

@@ -1,20 +1,13 @@
-"""Fixtures that keep tests away from the developer's own cluster, unless a variable names that cluster."""
+"""Fixtures that keep tests away from the developer's own cluster."""
 
 from __future__ import annotations
 
 import gc
-import os
 import warnings
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-
-_ONLY_WITH = {
-    "test_real_cluster.py": "MESHKIT_CHAOS_TEST_KUBECONFIG",
-    "test_real_api_server.py": "MESHKIT_CHAOS_TEST_KUBE_BINARIES",
-}
-collect_ignore = [name for name, variable in _ONLY_WITH.items() if not os.environ.get(variable)]
 
 
 @pytest.fixture(autouse=True)

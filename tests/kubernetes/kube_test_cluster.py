@@ -6,9 +6,6 @@ import asyncio
 import copy
 import functools
 import json
-import os
-import re
-import sys
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
@@ -16,29 +13,26 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from fake_cluster.cluster import FakeCluster
+from fake_cluster.cluster_settings import ClusterBehaviour
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import FakeCluster, process_backed_cluster
-from meshkit_chaos.environments.kinds.kubernetes.fake.cluster_settings import ClusterBehaviour
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_DURATION_S
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.faults import LinkPolicy, Shape
 from meshkit_chaos.input_files import load_environment_file, load_scenarios_for
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Duration
 
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "etcd" / "kubernetes"
 PACK = ROOT / "src" / "meshkit_chaos" / "packs" / "etcd"
-ACCOUNT = "system:serviceaccount:mesh:meshkit-chaos"
 MINUTE = Duration.parse("1m")
 DEPLOYED: KubeObject = {"namespace": None, "deploy": {"manifests": [str(EXAMPLE / "k8s")]}}
 CUT = Shape(member="etcd-0", towards=("etcd-1",), policy=LinkPolicy(cut=True), layer="cut", lasting=MINUTE)
@@ -47,15 +41,14 @@ STEPS: dict[str, KubeObject] = {
     | ({} if "restart" in kind else {"hold": "2s"})
     | ({"with": parameters} if parameters else {})
     for kind, parameters in {
-        **dict.fromkeys(("kill", "restart", "stop", "rolling-restart", "pause", "partition")),
+        **dict.fromkeys(("kill", "restart", "stop", "rolling-restart", "partition")),
         "latency": {"delay": "50ms", "jitter": "5ms"},
         "packet-loss": {"loss": "25%"},
-        **{kind: {"share": "20%"} for kind in ("corruption", "duplication", "reordering", "cpu-pressure")},
+        **{kind: {"share": "20%"} for kind in ("corruption", "duplication", "reordering")},
         "bandwidth": {"rate": "256kbit"},
-        "memory-pressure": {"left": "64mb"},
     }.items()
 }
-"""One step for each fault that pods support."""
+"""One step for each fault that the fake cluster supports."""
 _DOCUMENT: KubeObject = {
     "version": 1,
     "name": "staging",
@@ -63,7 +56,6 @@ _DOCUMENT: KubeObject = {
     "namespace": "mesh",
     "members": {"statefulset": "etcd", "count": 3},
     "ports": {"client": 2379},
-    "pause_helper": {"image": "busybox:1.37"},
 }
 _SIMULATED: KubeObject = {
     "version": 1,
@@ -117,18 +109,10 @@ def write_scenario_file(folder: Path, **steps: list[KubeObject]) -> Path:
     return write_json(folder / "chaos-scenarios.yaml", whole)
 
 
-def copy_pack_file(folder: Path, file: str) -> None:
-    """Copy a pack file without loss bursts, which Chaos Mesh lacks, and with longer timeouts for kubelet back-off."""
-    text = (PACK / file).read_text(encoding="utf-8").replace(", burst: 3", "").replace("within: 20s,", "within: 90s,")
-    (folder / file).write_text(text.replace("timeout: 2m", "timeout: 5m"), encoding="utf-8")
-
-
-def scenarios_of_pack(file: str) -> list[str]:
-    return re.findall(r"^  - id: (\S+)$", (PACK / file).read_text(encoding="utf-8"), re.MULTILINE)
-
-
-def plan_of(description: EnvironmentDescription, *faults: str) -> Plan:
-    file = write_scenario_file(Path(description.path).parent, trial=[STEPS[fault] for fault in faults])
+def plan_of(description: EnvironmentDescription, *faults: str | KubeObject) -> Plan:
+    file = write_scenario_file(
+        Path(description.path).parent, trial=[STEPS[fault] if isinstance(fault, str) else fault for fault in faults]
+    )
     return make_plan(load_scenarios_for(file, description).scenarios[0], description, capabilities_of(description), seed=1)
 
 
@@ -192,49 +176,16 @@ class ClusterHarness:
 
 @asynccontextmanager
 async def fake_cluster_in(
-    folder: Path, running: list[KubeObject] | None = None, *, processes: Path | None = None, **behaviour: Any
+    folder: Path, running: list[KubeObject] | None = None, **behaviour: Any
 ) -> AsyncIterator[ClusterHarness]:
-    """Start a fake cluster with the manifests ``running`` applied.
-
-    Pods are simulated members in a fast cluster, or real processes from the environment file ``processes`` in a cluster of
-    normal speed.
-    """
+    """Start a fake cluster with the manifests ``running`` applied."""
     async with AsyncExitStack() as stack:
-        if processes is not None:
-            cluster = await stack.enter_async_context(process_backed_cluster(load_environment_file(processes), folder))
-        else:
-            backing = SimulatedEnvironment(
-                load_environment_file(write_json(folder / "backing.yaml", _SIMULATED)), SystemClock(), marker="it"
-            )
-            stack.push_async_callback(backing.close)
-            await backing.deploy()
-            quick = ClusterBehaviour(**{"injects_after_s": 0, "restarts_after_s": 0.02, "webhook_timeout_s": 0} | behaviour)
-            cluster = await stack.enter_async_context(FakeCluster(backing, folder, quick).serve())
+        backing = SimulatedEnvironment(
+            load_environment_file(write_json(folder / "backing.yaml", _SIMULATED)), SystemClock(), marker="it"
+        )
+        stack.push_async_callback(backing.close)
+        await backing.deploy()
+        cluster = await stack.enter_async_context(FakeCluster(backing, folder, ClusterBehaviour(**behaviour)).serve())
         cluster.write_kubeconfig()
         await cluster.apply(example_manifests() if running is None else running, "mesh")
         yield ClusterHarness(cluster, folder, stack)
-
-
-async def start_cli(folder: Path, *words: object, **variables: object) -> asyncio.subprocess.Process:
-    """Start the command in its own process. Output goes to ``said.txt``, since the watchdog would keep a pipe open."""
-    with (folder / "said.txt").open("wb") as log:
-        env = os.environ | {name: str(value) for name, value in variables.items()}
-        argv = (sys.executable, "-m", "meshkit_chaos", *map(str, words))
-        return await asyncio.create_subprocess_exec(*argv, cwd=folder, env=env, stdout=log, stderr=log, start_new_session=True)
-
-
-async def run_cli(folder: Path, *words: object, **variables: object) -> tuple[int, str]:
-    """Run the command to completion and return its exit code and output."""
-    code = await (await start_cli(folder, *words, **variables)).wait()
-    return code, (folder / "said.txt").read_text(encoding="utf-8")
-
-
-def assert_faults_took_effect_and_reverted(out: Path, *, runs: int) -> None:
-    """Assert what must hold for every run however busy the machine is: effective faults, all reverted, a clean end."""
-    results = read_results(out)
-    assert len(results.records) == runs
-    for verdict, record in zip(results.verdict.runs, results.records, strict=True):
-        assert record is not None, verdict
-        assert (verdict.outcome, verdict.environment) == ("completed", "clean"), verdict
-        assert {effect.bit for _, effect in record.of(ev.EffectObserved)} == {True}, verdict
-        assert len(list(record.of(ev.RevertDone))) == len(list(record.of(ev.FaultIntended))), verdict

@@ -1,4 +1,4 @@
-"""Conformance checks in the fake cluster for each workload type, running or deployed, and for every fault."""
+"""Conformance checks of the Chaos Mesh backend for each workload type, running or deployed, and for every fault."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from meshkit_chaos.json_codec import encode
 pytestmark = pytest.mark.slow
 MESHES: dict[str, tuple[list[KubeObject], KubeObject]] = {
     "statefulset": (example_manifests(), {}),
-    "deployment": (example_manifests("Deployment"), {"members": {"deployment": "etcd", "count": 3}, "pause_helper": None}),
+    "deployment": (example_manifests("Deployment"), {"members": {"deployment": "etcd", "count": 3}}),
     "deployed": ([], DEPLOYED),
 }
 
@@ -56,8 +56,7 @@ def case_in(folder: Path, mesh: str = "statefulset", fault: str = "") -> kit.Cas
             await undo_subprocess_main.main(folder / environment.marker, encode(calls))
 
     parameters = STEPS.get(fault, {}).get("with", {})
-    tolls = fault.endswith("-pressure")  # packets are not counted
-    return kit.Case(open=opened, fault=CATALOGUE.get(fault), parameters=parameters, elsewhere=elsewhere, tolls=tolls)
+    return kit.Case(open=opened, fault=CATALOGUE.get(fault), parameters=parameters, elsewhere=elsewhere, tolls=False)
 
 
 @pytest.mark.parametrize("check", kit.checks(case_in(Path())), ids=str)

@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 from kube_test_cluster import (
-    ACCOUNT,
     DEPLOYED,
     EXAMPLE,
-    MINUTE,
     PACK,
     STEPS,
     ClusterHarness,
@@ -30,15 +30,12 @@ from kube_test_cluster import (
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.environments.kinds.kubernetes.fake.admission import check_schema
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import read_manifests
 from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import resolve_settings
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentProblem
-from meshkit_chaos.faults import (
-    CATALOGUE,
-    Aim,
-)
 from meshkit_chaos.input_files import load_environment_file
+
+ETCD = {"statefulset": "etcd", "count": 3}
 
 
 @pytest.mark.parametrize(
@@ -50,7 +47,13 @@ from meshkit_chaos.input_files import load_environment_file
         ({"namespace": "${var.where}"}, "unknown template"),
         ({"members": {"statefulset": "etcd"}}, "count"),
         ({"members": {"count": 3}}, "statefulset"),
-        ({"members": {"deployment": "web", "count": 2}, "stop_by": "scaling"}, "chooses"),
+        ({"members": {"deployment": "web", "count": 2}, "stop_by": "scaling"}, "one StatefulSet"),
+        ({"members": [ETCD, ETCD]}, "two members are called 'etcd-0'"),
+        ({"members": [ETCD, ETCD | {"name": "b"}]}, "listed twice"),
+        ({"members": [ETCD | {"container": "a"}, ETCD | {"name": "b", "container": "b"}]}, "cannot share a pod"),
+        ({"members": [ETCD | {"container": "a"}, ETCD | {"name": "b", "container": "b", "count": 2}]}, "2 replicas here"),
+        ({"members": "etcd"}, "a mapping such as"),
+        ({"pause_helper": {"namespace": "tools"}}, "has no image"),
         ({"host": "etcd.mesh.svc"}, "all members would have the host"),
         ({"ports": ["client"]}, "need numbers"),
         ({"metrics": {"url": "http://${member.pod}/metrics"}}, "available only in checks and commands"),
@@ -65,7 +68,7 @@ def test_lint_reports_invalid_kubernetes_environments(tmp_path: Path, keys: Kube
 @pytest.mark.parametrize(
     ("keys", "step", "said"),
     [
-        ({"pause_helper": None}, {"fault": "pause"}, "add `pause_helper: {image:"),
+        ({}, {"fault": "pause"}, "add `helper_image:"),
         ({}, {"fault": "udp-blocked"}, "by protocol or port"),
         ({}, {"fault": "packet-loss", "with": {"loss": "10%", "burst": 3}}, "remove `burst`"),
         ({}, {"fault": "disk-full"}, "fill-disk"),
@@ -84,7 +87,7 @@ def test_plan_rejects_unsupported_steps_without_a_cluster(
     assert said in " ".join("".join(capsys.readouterr()).split())
 
 
-async def unsupported_reasons(world: ClusterHarness, *faults: str, **keys: Any) -> str:
+async def unsupported_reasons(world: ClusterHarness, *faults: str | KubeObject, **keys: Any) -> str:
     """Return why the cluster cannot run the faults, and assert that the check changed nothing."""
     plan, before = (
         plan_of(load_environment_file(write_environment_file(world.folder, **keys)), *faults),
@@ -99,14 +102,14 @@ async def unsupported_reasons(world: ClusterHarness, *faults: str, **keys: Any) 
 @async_test
 async def test_missing_cluster_features_are_reported(tmp_path: Path) -> None:
     """All missing features are reported together, and only for the faults that need them."""
-    async with fake_cluster_in(tmp_path, chaos_mesh="absent", metrics_server=False, resizes=False, baseline=True) as world:
-        reasons = await unsupported_reasons(world, "kill", "memory-pressure")
+    async with fake_cluster_in(tmp_path, chaos_mesh="absent") as world:
+        reasons = await unsupported_reasons(
+            world, "kill", STEPS["kill"] | {"fault": "memory-pressure", "with": {"left": "1mb"}}
+        )
         assert re.search(
-            "Chaos Mesh is not installed; it is needed for kill, network faults.*cannot resize.*metrics-server is not "
-            "installed",
+            "Chaos Mesh is not installed: add `helper_image.*cannot resize.*metrics-server is not installed",
             reasons,
         )
-        assert re.search("violates PodSecurity.*give `pause_helper` a `namespace`", await unsupported_reasons(world, "pause"))
         assert await unsupported_reasons(world, "rolling-restart") == ""
         world.cluster.behaviour.chaos_mesh = "webhook down"
         assert re.search(
@@ -117,10 +120,9 @@ async def test_missing_cluster_features_are_reported(tmp_path: Path) -> None:
 @pytest.mark.slow
 @async_test
 async def test_workload_that_differs_from_the_file_is_rejected(tmp_path: Path) -> None:
-    """A mismatched workload is rejected, as is a fault that would affect the node or could not be reverted."""
+    """A mismatched workload is rejected, as is a fault that would affect the node."""
     service, workload = example_manifests()
     workload["spec"]["template"]["spec"]["hostNetwork"] = True
-    del workload["spec"]["template"]["spec"]["containers"][0]["resources"]
     async with fake_cluster_in(tmp_path, [service, workload]) as world:
         reasons = await unsupported_reasons(
             world, "partition", members={"statefulset": "etcd", "count": 5, "container": "main"}
@@ -128,7 +130,6 @@ async def test_workload_that_differs_from_the_file_is_rejected(tmp_path: Path) -
         assert re.search(
             "3 replicas, but the blast radius was planned for 5.*no container main.*would affect the whole node", reasons
         )
-        assert "has no cpu limit" in await unsupported_reasons(world, "cpu-pressure")
         assert "no statefulset etcd in namespace other" in await unsupported_reasons(world, "kill", namespace="other")
         with pytest.raises(EnvironmentProblem, match="no statefulset etcd in namespace other"):
             await world.open(namespace="other").observe()
@@ -198,56 +199,8 @@ def test_invalid_manifest_is_reported(tmp_path: Path, monkeypatch: pytest.Monkey
         load_manifest_bodies(tmp_path, "k8s")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("fault", "keys"),
-    [
-        *(
-            (fault, {})
-            for fault in ("kill", "stop", "rolling-restart", "pause", "partition", "cpu-pressure", "memory-pressure")
-        ),
-        *((fault, {"stop_by": by}) for fault in ("stop", "rolling-restart") for by in ("eviction", "scaling")),
-        ("pause", {"pause_helper": {"image": "busybox", "namespace": "tools"}}),
-    ],
-    ids=str,
-)
-@async_test
-async def test_printed_roles_are_sufficient_and_minimal(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, keys: KubeObject
-) -> None:
-    """A run is rejected without the roles. With them, it uses every write permission except the one for a hung fault."""
-    async with fake_cluster_in(tmp_path) as world:
-        monkeypatch.setenv("KUBECONFIG", str(world.cluster.write_kubeconfig(ACCOUNT)))
-        mesh = world.open(**keys)
-        plan = plan_of(mesh.state.description, fault)
-        with pytest.raises(CannotRun, match=r"this user may not get/list/watch.* pods in mesh.*env rbac"):
-            await mesh.claim(plan)
-        documents = await asyncio.to_thread(
-            DRIVER.build_permission_manifests, plan.environment, [plan.scenario], account="meshkit-chaos"
-        )
-        await world.cluster.apply(documents, "mesh")
-        await mesh.claim(plan)
-        kind = CATALOGUE[fault]
-        aim = Aim(
-            node="a",
-            targets=("etcd-2",),
-            members=plan.capabilities.members,
-            parameters=kind.completed(STEPS[fault].get("with", {})),
-            lasting=MINUTE,
-        )
-        before = await mesh.observe()
-        await mesh.pull_together(kind.inject(aim), lasting=MINUTE)
-        assert kind.effect(aim, "etcd-2", before, await mesh.observe()) is None
-        await mesh.pull_together(kind.revert(aim), lasting=MINUTE)
-        await mesh.close()
-        await world.until_only()
-        granted = {(rule["resources"][0], verb) for one in documents for rule in one.get("rules", ()) for verb in rule["verbs"]}
-        unused = granted - {(right.resource, right.verb) for right in world.cluster.server.asked}
-        assert {right for right in unused if right[1] not in {"get", "watch"}} <= {("pods", "delete")}
-
-
 def test_env_rbac_prints_policies_before_roles(capsys: pytest.CaptureFixture[str]) -> None:
-    """The YAML and JSON outputs agree and match the schemas. Other kinds of environment give an error."""
+    """The YAML and JSON outputs agree. Other kinds of environment give an error."""
     pack = ["env", "rbac", "--file", str(PACK / "chaos-scenarios.yaml")]
     argv = [*pack, "--env", str(EXAMPLE / "deployed.yaml"), "--account", "ci:chaos"]
     assert run(argv) == 0
@@ -255,7 +208,30 @@ def test_env_rbac_prints_policies_before_roles(capsys: pytest.CaptureFixture[str
     assert run([*argv, "--format", "json"]) == 0
     assert json.loads(capsys.readouterr().out)["items"] == documents
     policy = ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"]
-    assert [one["kind"] for one in documents] == [*policy * 3, "ServiceAccount", "ClusterRole", "ClusterRoleBinding"]
-    for one in documents:
-        check_schema(one)
+    assert [one["kind"] for one in documents] == [*policy * 6, "ServiceAccount", "ClusterRole", "ClusterRoleBinding"]
     assert run(pack) == run([*argv, "--account", "it's"]) == 4
+
+
+@async_test
+async def test_traffic_that_would_escape_chaos_mesh_is_rejected(tmp_path: Path) -> None:
+    """Overlapping queues, a Service with a cluster IP, and IPv6 would all be reported as injected."""
+    async with fake_cluster_in(tmp_path) as world:
+        lasting = {key: value for key, value in STEPS["latency"].items() if key != "hold"}
+        assert await unsupported_reasons(world, "latency", "packet-loss", lasting, "partition") == ""
+        for second in ("latency", "packet-loss", "bandwidth"):
+            assert "overlap" in await unsupported_reasons(world, lasting, second)
+        world.cluster.objects.get("Service", "mesh", "etcd")["spec"]["clusterIPs"] = ["192.0.2.1"]
+        assert "through the Service etcd" in await unsupported_reasons(world, "latency")
+        assert await unsupported_reasons(world, "partition") == ""
+        world.pod("etcd-1")["status"]["podIPs"] = [{"ip": "2001:db8::1"}]
+        assert "IPv6" in await unsupported_reasons(world, "partition")
+
+
+@pytest.mark.slow
+def test_other_kinds_do_not_import_kubernetes_code() -> None:
+    """Neither ``plan`` nor ``env status`` imports Kubernetes modules for other kinds of environment."""
+    for words in (["plan"], ["env", "status"]):
+        argv = [sys.executable, "-v", "-m", "meshkit_chaos", *words]
+        imported = subprocess.run(argv, cwd=PACK, capture_output=True, text=True, check=True).stderr
+        assert "import 'meshkit_chaos.environments.kinds.driver'" in imported
+        assert not re.findall(r"import '\S*(?:kubernetes|wsproto)", imported)

@@ -9,12 +9,12 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import httpx2
 import pytest
 from kube_test_cluster import (
-    ACCOUNT,
     async_test,
     example_manifests,
     fake_cluster_in,
@@ -25,16 +25,17 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import explain_not_injected, is_injected
 from meshkit_chaos.environments.kinds.kubernetes.actions.kill_and_stop import find_exit_code
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, dig
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.pod_connections import PodConnector, build_pod_client
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import describe_deletion_blockers
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings, MemberGroup
 
 RECORDED = {path.stem: json.loads(path.read_bytes()) for path in sorted(Path(__file__).with_name("recorded").glob("*.json"))}
-MESH = KubernetesSettings(workload_kind="statefulset", workload="etcd", namespace="default")
+GROUP = MemberGroup(kind="statefulset", workload="etcd", container="", members=("etcd-0", "etcd-1", "etcd-2"))
+MESH = KubernetesSettings(workload_kind="statefulset", workload="etcd", namespace="default", groups=(GROUP,))
 
 
 def recorded_body(name: str) -> Any:
@@ -60,7 +61,7 @@ async def replaying(*names: str) -> AsyncIterator[KubeApi]:
 
 
 def pods_of(api: KubeApi) -> WorkloadPods:
-    return WorkloadPods(api, MESH, members=("etcd-0", "etcd-1", "etcd-2"), folder=None)
+    return WorkloadPods(api, MESH, folder=None)
 
 
 @async_test
@@ -103,7 +104,9 @@ async def test_a_crash_is_followed_through_watches_that_fail_first() -> None:
 async def test_member_503_is_distinguished_from_proxy_503() -> None:
     """The member's 503 is a response, whereas the proxy's 503 is a connection error."""
     async with replaying("statefulset", "pods", "proxy-503-of-the-member", "proxy-503-of-the-api-server") as api:
-        reach = PodConnector(api.connection, MESH, pods=pods_of(api), hosts={"etcd-0": "etcd-0"})
+        reach = PodConnector(
+            SimpleNamespace(api=api, namespace="default", pods=pods_of(api), mesh=MESH), None, hosts={"etcd-0": "etcd-0"}
+        )
         async with build_pod_client(reach, None, Path()) as client:
             assert (await client.get("http://etcd-0:2379/health")).json()["health"] == "false"
             with pytest.raises(httpx2.ConnectError, match="connection refused"):
@@ -143,28 +146,23 @@ async def test_the_fake_answers_recorded_requests_as_the_real_one_did(tmp_path: 
         *(
             "chaos-404",
             "pod-404",
-            "pod-422",
             "podchaos-422",
             "policy-422",
             "networkchaos-bad-duration",
             "networkchaos-bad-loss",
         ),
-        *("delete-precondition-409", "resize-besteffort", "proxy-503-of-the-api-server", "namespace-create", "rbac-403"),
-        *("evict-201", "evict-429", "scale", "watch-410", "watch-too-large-504", "webhook-down-500"),
+        *("delete-precondition-409", "namespace-create"),
+        *("watch-410", "watch-too-large-504", "webhook-down-500"),
     )
     async with fake_cluster_in(tmp_path, [service, workload], watch_errors=[410, 504]) as world:
         connection = world.open().scope.api.connection
         for name in names:
-            world.cluster.behaviour.least_ready = 3 if name == "evict-429" else 0
             world.cluster.behaviour.chaos_mesh = "webhook down" if name == "webhook-down-500" else "works"
             request = json.loads(json.dumps(RECORDED[name]["request"]).replace("default", "mesh"))
-            headers = {"Impersonate-User": ACCOUNT} if name == "rbac-403" else {}
             content = json.dumps(request["body"]).encode() if request["body"] else b""
-            answer = await connection.send(request["method"], request["path"], headers=headers, content=content)
+            answer = await connection.send(request["method"], request["path"], headers={}, content=content)
             given = json.loads(await answer.aread())
             assert answer.status_code == RECORDED[name]["status"], name
             assert all(
                 dig(given, key) == dig(recorded_body(name), key) for key in ("kind", "reason", "object.code", "object.reason")
             ), name
-        with pytest.raises(ApiRefusal, match=r"\(422\).*'holder' was unexpected"):
-            await world.open().scope.api.create(LEASES.path("mesh"), LEASES.new({"name": "a"}, spec={"holder": "me"}))

@@ -12,7 +12,6 @@ from kube_test_cluster import (
     DEPLOYED,
     MINUTE,
     async_test,
-    example_manifests,
     fake_cluster_in,
     plan_of,
     write_json,
@@ -23,10 +22,7 @@ from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_abandoned_namespaces
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem
 from meshkit_chaos.faults import (
-    CpuLimit,
-    Impose,
     Kill,
-    Pause,
     Start,
     Stop,
     Unshape,
@@ -35,8 +31,6 @@ from meshkit_chaos.slo import Duration
 
 ALL_ACTIONS = (
     CUT,
-    Impose(member="etcd-0", condition=CpuLimit(share=0.1), layer="a", lasting=MINUTE),
-    Pause("etcd-0"),
     Kill("etcd-1"),
     Stop("etcd-2"),
 )
@@ -59,22 +53,21 @@ async def test_only_one_of_two_concurrent_runs_gets_the_namespace(tmp_path: Path
 
 @async_test
 async def test_faults_end_by_themselves(tmp_path: Path) -> None:
-    """Unattended, a kill, stop, pause and partition all end after their hold plus a margin. The Lease owns their objects."""
+    """Unattended, a kill, stop and partition all end after their hold plus a margin. The Lease owns their objects."""
     async with fake_cluster_in(tmp_path) as world:
-        await world.open().pull_together((CUT, *ALL_ACTIONS[2:]), lasting=Duration.parse("6s"))
+        await world.open().pull_together(ALL_ACTIONS, lasting=Duration.parse("6s"))
         assert {spec.get("duration") for spec in world.specs("PodChaos") + world.specs("NetworkChaos")} == {None, "26s", "66s"}
         world.cluster.behaviour.ahead_s = 66
-        await world.until_only("Lease", "NetworkChaos", "Pod", "PodChaos", "PodChaos", "PodChaos")
+        await world.until_only("Lease", "NetworkChaos", "PodChaos", "PodChaos", "PodChaos")
         world.cluster.objects.delete(world.cluster.objects.all("Lease")[0])
         await world.until_only()
 
 
 @async_test
 async def test_successor_reverts_everything_and_old_holder_is_fenced(tmp_path: Path, golden) -> None:
-    """The successor also reverts what garbage collection would not: a resize, a scaled workload and a remote helper."""
-    async with fake_cluster_in(tmp_path, [*example_manifests(), NAMESPACES.new({"name": "tools"})]) as world:
-        keys = {"stop_by": "scaling", "pause_helper": {"image": "busybox", "namespace": "tools"}}
-        sleeper, successor = world.open(**keys), world.open(**keys)
+    """A run that was only suspended can neither inject another fault nor revert those of its successor."""
+    async with fake_cluster_in(tmp_path) as world:
+        sleeper, successor = world.open(), world.open()
         await sleeper.pull_together(ALL_ACTIONS, lasting=MINUTE)
         world.outlive(sleeper)
         await successor.claim(plan_of(successor.state.description, "partition"))

@@ -7,6 +7,7 @@ from decimal import Decimal
 from pathlib import Path
 
 import pytest
+from fake_cluster.chaos_mesh import parse_link_policy
 from kube_test_cluster import (
     CUT,
     MINUTE,
@@ -17,22 +18,16 @@ from kube_test_cluster import (
 from msgspec import structs
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import to_network_chaos_action
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import lower_resources, parse_quantity
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import lower_resources
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, dig
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.environments.kinds.kubernetes.fake.chaos_mesh import parse_link_policy
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
-    CpuLimit,
     Impose,
     Kill,
-    LeverCall,
     Lift,
     LinkPolicy,
-    MemoryLimit,
     NamedLever,
-    Pause,
-    Resume,
     Start,
     Stop,
     Unshape,
@@ -80,35 +75,6 @@ async def test_pod_with_matching_labels_but_no_owner_is_not_a_member(tmp_path: P
         await mesh.pull(Kill("etcd-1"))
         assert not (await mesh.observe())["etcd-1"].up
         assert not world.specs("PodChaos")
-
-
-@pytest.mark.parametrize("calls", [(Stop("etcd-0"),), (Stop("etcd-0"), Start("etcd-0"))], ids=["held", "rolling"])
-@async_test
-async def test_eviction_respects_the_disruption_budget(tmp_path: Path, calls: tuple[LeverCall, ...]) -> None:
-    """A 429 leaves the member running, and the eviction succeeds once the budget allows it."""
-    async with fake_cluster_in(tmp_path, least_ready=3) as world:
-        mesh = world.open(stop_by="eviction")
-        before = await mesh.observe()
-        with pytest.raises(EnvironmentProblem, match=r"\(429\).*disruption budget"):
-            await mesh.pull_together(calls, lasting=MINUTE)
-        assert await mesh.observe() == before
-        world.cluster.behaviour.least_ready = 2
-        await mesh.pull_together(calls, lasting=MINUTE)
-        assert (await mesh.observe())["etcd-0"].identity != before["etcd-0"].identity
-
-
-@async_test
-async def test_scaling_holds_the_last_member_without_chaos_mesh(tmp_path: Path, golden) -> None:
-    """Scaling can stop only the last member. Any other is rejected, since a different pod would be removed."""
-    async with fake_cluster_in(tmp_path, chaos_mesh="absent") as world:
-        mesh = world.open(stop_by="scaling")
-        with pytest.raises(EnvironmentProblem) as raised:
-            await mesh.pull(Stop("etcd-0"))
-        assert str(raised.value) == golden
-        await mesh.pull(Stop("etcd-2"))
-        assert [state.up for state in (await mesh.observe()).values()] == [True, True, False]
-        await mesh.pull(Start("etcd-2"))
-        assert all(state.up for state in (await mesh.observe()).values())
 
 
 @pytest.mark.parametrize("replaced", ["etcd-0", "etcd-1"], ids=["sender", "receiver"])
@@ -183,39 +149,6 @@ async def test_a_late_injection_is_seen_through_broken_watches(tmp_path: Path) -
         assert (await world.cluster.node.backing.observe())["node-0"].layers
 
 
-@async_test
-async def test_killed_pause_helper_is_replaced_to_resume(tmp_path: Path) -> None:
-    """A new helper resumes the member, which is correctly reported as paused until then."""
-    async with fake_cluster_in(tmp_path) as world:
-        mesh = world.open()
-        await mesh.pull(Pause("etcd-0"))
-        await world.cluster.node.crash(world.cluster.objects.all("Pod")[-1])
-        assert (await mesh.observe())["etcd-0"].paused
-        assert (await world.cluster.node.backing.observe())["node-0"].paused
-        await mesh.pull(Resume("etcd-0"))
-        await world.until_only("Lease")
-
-
-@async_test
-async def test_strictest_of_several_limits_applies(tmp_path: Path, golden) -> None:
-    """Each limit is removed separately, and the container ends with its original resources."""
-    async with fake_cluster_in(tmp_path) as world:
-        mesh, container = world.open(), world.pod("etcd-0")["spec"]["containers"][0]
-        before = container["resources"]
-        for layer, limit in {"a": CpuLimit(share=0.02), "b": CpuLimit(share=0.5), "c": MemoryLimit(growth=0.5)}.items():
-            await mesh.pull(Impose(member="etcd-0", condition=limit, layer=layer, lasting=MINUTE))
-        for layer, cpu, memory in (("a", "20m", "48Mi"), ("c", "500m", "48Mi"), ("b", "500m", "512Mi")):
-            assert list(map(parse_quantity, container["resources"]["limits"].values())) == [
-                parse_quantity(cpu),
-                parse_quantity(memory),
-            ]
-            await mesh.pull(Lift(member="etcd-0", condition="limit-cpu", layer=layer))
-        assert container["resources"] == before
-        with pytest.raises(EnvironmentProblem) as raised:
-            await mesh.pull(Impose(member="etcd-0", condition=CpuLimit(share=1), layer="d", lasting=MINUTE))
-        assert str(raised.value) == golden
-
-
 @pytest.mark.parametrize(("before", "after"), [("1000m", "0.1"), ("500m", "0.099"), ("10m", "0.010")])
 def test_a_lower_limit_keeps_the_qos_class(before: str, after: str) -> None:
     """A request equals its limit afterwards only if it did before."""
@@ -227,7 +160,7 @@ def test_a_lower_limit_keeps_the_qos_class(before: str, after: str) -> None:
 @pytest.mark.parametrize(
     ("policy", "path", "text"),
     [
-        (LinkPolicy(rate=256_000), "bandwidth.rate", "32000bps"),
+        (LinkPolicy(rate=256_000), "bandwidth.rate", "256000bit"),
         (LinkPolicy(loss=Ratio.parse("0.01%")), "loss.loss", "0.01"),
         (LinkPolicy(corrupt=Ratio.parse("7%")), "corrupt.corrupt", "7"),
         (LinkPolicy(delay=MINUTE, reorder=Ratio.parse("30%")), "delay.latency", "60000000us"),
@@ -235,7 +168,7 @@ def test_a_lower_limit_keeps_the_qos_class(before: str, after: str) -> None:
     ],
 )
 def test_link_policy_converts_to_chaos_mesh_units(policy: LinkPolicy, path: str, text: str) -> None:
-    """Rates become bytes and shares become bare percentages, and the conversion round-trips."""
+    """Rates are in bits and shares become bare percentages, and the conversion round-trips."""
     assert dig(to_network_chaos_action(policy), path) == text
     assert parse_link_policy(to_network_chaos_action(policy)) == policy
 
@@ -251,3 +184,15 @@ async def test_custom_action_receives_the_pod_name(tmp_path: Path) -> None:
         assert (tmp_path / f"mesh.{mesh.scope.pods.last['etcd-0'].name}").exists()
         await mesh.pull(Lift(member="etcd-0", condition="named-lever", layer="a"))
         assert not (await mesh.observe())["etcd-0"].conditions
+
+
+@async_test
+async def test_chaos_mesh_gets_only_one_queue_for_a_link(tmp_path: Path) -> None:
+    """It would silently apply only one of two. A partition, another link and a ramp's next step are possible."""
+    async with fake_cluster_in(tmp_path) as world:
+        mesh = world.open()
+        for call in (SLOW, SLOW, structs.replace(CUT, layer="b"), structs.replace(SLOW, layer="c", towards=("etcd-2",))):
+            await mesh.pull(call)
+        for policy in (SLOW.policy, LinkPolicy(rate=8000), LinkPolicy(loss=Ratio(0.1))):
+            with pytest.raises(EnvironmentProblem, match="only one fault other than a partition"):
+                await mesh.pull(structs.replace(CUT, layer="d", policy=policy))

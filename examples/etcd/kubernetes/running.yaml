@@ -5,7 +5,7 @@ kind: kubernetes
 namespace: mesh
 members: {statefulset: etcd, count: 3}
 ports: {client: 2379}
-pause_helper: {image: "busybox:1.37"}
+helper_image: nicolaka/netshoot:v0.14
 ready: {http: {url: "http://${member.host}:${member.port.client}/health", path: health, equals: "true"}, within: 2m}
 metrics: {url: "http://${member.host}:${member.port.client}/metrics", every: 500ms, timeout: 500ms}
 roles:

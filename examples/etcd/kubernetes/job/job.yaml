@@ -31,6 +31,7 @@ spec:
               wait $!
               verdict=$?
               wait # for the rollback, if a signal ended the first wait
+              meshkit-chaos recover results --wait 2m # after a crash, the watchdog must finish before the pod ends
               meshkit-chaos history import results || exit
               if [ -z "$MESHKIT_CHAOS_HISTORY" ]; then # no shared history: the log carries the bundle home
                 meshkit-chaos history push bundles || exit

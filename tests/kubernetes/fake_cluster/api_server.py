@@ -1,4 +1,4 @@
-"""The fake API server: authentication, authorisation, and the operations on objects."""
+"""The fake API server's operations on objects."""
 
 from __future__ import annotations
 
@@ -8,13 +8,11 @@ import re
 from collections.abc import AsyncIterator
 from typing import Final
 
+from fake_cluster.admission import check_admission
+from fake_cluster.http_exchange import ApiExchange
+from fake_cluster.object_store import ObjectStore, StatusFailure
 from meshkit_chaos.environments.kinds.kubernetes.client import api_resource_types
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import ApiResource, KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.fake.admission import ADMINISTRATOR, check_admission, check_schema, is_allowed
-from meshkit_chaos.environments.kinds.kubernetes.fake.http_exchange import ApiExchange
-from meshkit_chaos.environments.kinds.kubernetes.fake.kubelet_and_controllers import MEMORY_IN_USE, FakeNode
-from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, StatusFailure
-from meshkit_chaos.environments.kinds.kubernetes.fake.subresources import FakeSubresources
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import AccessRight
 
 _PATH: Final = re.compile(
@@ -45,14 +43,12 @@ _WATCH_ERRORS: Final = {410: ("Expired", "too old resource version"), 504: ("Tim
 class FakeApiServer:
     """An HTTP server that imitates the Kubernetes API.
 
-    ``users`` maps tokens to user names. The attribute ``asked`` lists every RBAC right that a request needed, in order.
+    The attribute ``asked`` lists every RBAC right that a request needed, in order.
     """
 
-    def __init__(self, objects: ObjectStore, node: FakeNode) -> None:
-        self.users: dict[str, str] = {}
+    def __init__(self, objects: ObjectStore) -> None:
         self.asked: list[AccessRight] = []
         self._objects, self._behaviour = objects, objects.behaviour
-        self._subresources = FakeSubresources(objects, node).by_name
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Handle the requests on one client connection until it closes."""
@@ -71,12 +67,7 @@ class FakeApiServer:
                 writer.transport.abort()
 
     async def _handle(self, exchange: ApiExchange) -> None:
-        """Authenticate, authorise and route one request, and send its response."""
-        await self._objects.until(lambda: not self._behaviour.stalled)
-        user = self._authenticate(exchange)
-        if self._behaviour.throttled:
-            self._behaviour.throttled -= 1
-            return exchange.answer(b"Too many requests", 429, {"Content-Type": "text/plain", "Retry-After": "1"})
+        """Route one request, and send its response."""
         found = _PATH.fullmatch(exchange.path)
         group, version, namespace, plural, name, subresource = found.groups("") if found else ("",) * 6
         served = self._served_resources(f"{group}/{version}".lstrip("/"))
@@ -88,51 +79,33 @@ class FakeApiServer:
             return exchange.answer({"kind": "APIResourceList", "resources": listed})
         verb = _VERBS[exchange.method] if name or exchange.method != "GET" else "watch" if "watch" in exchange.query else "list"
         right = AccessRight(namespace, group, f"{plural}/{subresource}".rstrip("/"), verb, name)
-        for item in (right, right._replace(verb="create")) if subresource == "portforward" else (right,):
-            self.asked.append(item)
-            if not is_allowed(self._objects, user, item):
-                raise StatusFailure(
-                    403, "Forbidden", f'{plural} is forbidden: User "{user}" cannot {item.verb} "{item.resource}"'
-                )
-        if plural not in served or subresource not in {"", *self._subresources}:
+        self.asked.append(right)
+        if plural not in served or subresource:
             return exchange.answer(b"404 page not found", 404, {"Content-Type": "text/plain"})
-        if subresource:
-            return await self._subresources[subresource](exchange, self._objects.get(served[plural].kind, namespace, name))
         if verb == "watch":
             return await exchange.stream(self._watch(exchange, served[plural].kind, namespace))
         if verb == "create":
-            return exchange.answer(await self._create(exchange, namespace, user), 201)
+            return exchange.answer(self._create(exchange, namespace), 201)
         return exchange.answer(self._handle_simple_verb(exchange, served[plural], right))
-
-    def _authenticate(self, exchange: ApiExchange) -> str:
-        """Return the user of a request, from its certificate or token. Raises a 401 StatusFailure otherwise."""
-        user = exchange.common_name or self.users.get(exchange.headers.get("authorization", "").removeprefix("Bearer "))
-        if not user:
-            raise StatusFailure(401, "Unauthorized", "Unauthorized")
-        return exchange.headers.get("impersonate-user", user) if user == ADMINISTRATOR else user
 
     def _served_resources(self, version: str) -> dict[str, ApiResource]:
         """Return the resource types that the fake cluster serves for an API version, by plural name."""
         installed = {
             api_resource_types.POD_CHAOS.version: self._behaviour.chaos_mesh != "absent",
-            api_resource_types.POD_METRICS.version: self._behaviour.metrics_server,
+            api_resource_types.POD_METRICS.version: False,
         }
-        served = {
+        return {
             resource.plural: resource for resource in _RESOURCES if resource.version == version and installed.get(version, True)
         }
-        return served | ({"pods/resize": api_resource_types.PODS} if version == "v1" and self._behaviour.resizes else {})
 
-    async def _create(self, exchange: ApiExchange, namespace: str, user: str) -> KubeObject:
+    def _create(self, exchange: ApiExchange, namespace: str) -> KubeObject:
         """Handle a create request: validate and store the object, or evaluate an access review."""
         obj = exchange.body
         if namespace and obj["metadata"].setdefault("namespace", namespace) != namespace:
             raise StatusFailure(400, "BadRequest", "the namespace of the object does not match that of the request")
-        await check_admission(obj, self._behaviour)
+        check_admission(obj, self._behaviour)
         if obj["kind"] == api_resource_types.ACCESS_REVIEWS.kind:
-            attributes = obj["spec"]["resourceAttributes"]
-            attributes["resource"] = f"{attributes['resource']}/{attributes.get('subresource', '')}".rstrip("/")
-            right = AccessRight(*(attributes.get(key, "") for key in AccessRight._fields))
-            return {**obj, "status": {"allowed": is_allowed(self._objects, user, right)}}
+            return {**obj, "status": {"allowed": True}}
         return obj if "dryRun" in exchange.query else self._objects.create(obj)
 
     def _handle_simple_verb(self, exchange: ApiExchange, resource: ApiResource, right: AccessRight) -> KubeObject:
@@ -141,14 +114,7 @@ class FakeApiServer:
         if right.verb == "list":
             items = [obj for obj in objects.all(resource.kind, right.namespace) if _matches_selectors(obj, exchange)]
             return {"kind": f"{resource.kind}List", "metadata": {"resourceVersion": str(len(objects.changes))}, "items": items}
-        if resource is api_resource_types.POD_METRICS:
-            containers = objects.get("Pod", right.namespace, right.name)["spec"]["containers"]
-            return {"containers": [{"name": obj["name"], "usage": {"memory": MEMORY_IN_USE}} for obj in containers]}
         obj = objects.get(resource.kind, right.namespace, right.name)
-        if right.verb == "patch":
-            raise StatusFailure(405, "MethodNotAllowed", "this fake patches only pods/resize and scale")
-        if exchange.content:
-            check_schema(exchange.body)
         if right.verb == "delete":
             objects.check_preconditions(obj, exchange.body.get("preconditions", {}))
             objects.delete(obj)

@@ -9,9 +9,9 @@ import uuid
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from fake_cluster.cluster_settings import ClusterBehaviour
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig, format_timestamp, name_of
-from meshkit_chaos.environments.kinds.kubernetes.fake.cluster_settings import ClusterBehaviour
 
 
 class StatusFailure(Exception):

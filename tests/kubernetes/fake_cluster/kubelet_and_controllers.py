@@ -5,33 +5,27 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
-import fnmatch
 import hashlib
 import ipaddress
 import itertools
 import secrets
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.pause import FROZEN, THAWED
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import parse_quantity
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import is_meter_pod
+from fake_cluster.object_store import ObjectStore, owned_by
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
-    EVENTS,
     PODS,
     KubeObject,
     dig,
     format_timestamp,
     name_of,
 )
-from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, owned_by
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import CpuLimit, Impose, Kill, Lift, Pause, Resume, Start, Stop
+from meshkit_chaos.faults import Kill, Start, Stop
 from meshkit_chaos.slo import Duration
 
 PAUSE_IMAGE: Final = "gcr.io/google-containers/pause:latest"
 FOREVER: Final = Duration(24 * 3600 * 10**9)
-MEMORY_IN_USE: Final = "32Mi"
 _TEMPLATE_HASH: Final = "5d4f8b"
 _POD_ADDRESS_BASE: Final = ipaddress.ip_address("127.42.0.0")
 
@@ -49,13 +43,12 @@ def is_running(pod: KubeObject) -> bool:
 class FakeNode:
     """A fake kubelet, with workload controllers, that runs pods as members of the ``backing`` environment.
 
-    ``pods`` maps each member to its pod. Additional pods stay pending. A memory limit is reported but not enforced.
+    ``pods`` maps each member to its pod. Additional pods stay pending.
     """
 
     def __init__(self, objects: ObjectStore, backing: Environment) -> None:
         self.backing = backing
         self.pods: dict[str, KubeObject] = {}
-        self.logs: dict[str, str] = {}
         self._objects = objects
         self._members = backing.capabilities().members
         self._numbers = itertools.count(1)
@@ -102,10 +95,9 @@ class FakeNode:
             await objects.until(mismatched_slots)
 
     async def _run_pod(self, pod: KubeObject) -> None:
-        """Schedule a pod, run it as a member or a helper, and remove it once it is deleted."""
+        """Schedule a pod, run it as a member, and remove it once it is deleted."""
         objects, container = self._objects, pod["spec"]["containers"][0]
-        run_helper = self._run_pause_helper if pod["spec"].get("hostPID") else self._run_meter if is_meter_pod(pod) else None
-        await objects.until(lambda: run_helper or len(self.pods) < len(self._members) or not objects.is_live(pod))
+        await objects.until(lambda: len(self.pods) < len(self._members) or not objects.is_live(pod))
         if objects.is_live(pod):
             pod["spec"]["nodeName"] = "node-1"
             status = {"name": container["name"], "state": {}, "ready": False, "restartCount": 0, "image": "", "imageID": ""}
@@ -114,7 +106,7 @@ class FakeNode:
                 "podIP": str(_POD_ADDRESS_BASE + next(self._numbers)),
                 "containerStatuses": [status],
             }
-            await (run_helper or self._run_member)(pod)
+            await self._run_member(pod)
         await objects.until(lambda: not objects.is_live(pod))
         objects.remove(pod)
 
@@ -130,7 +122,7 @@ class FakeNode:
                 continue
             await self._run_container(pod, member)
             if objects.is_live(pod):
-                await asyncio.sleep(objects.behaviour.restarts_after_s)
+                await asyncio.sleep(0.02)
         del self.pods[member]
 
     async def _run_container(self, pod: KubeObject, member: str) -> None:
@@ -143,7 +135,6 @@ class FakeNode:
         tasks = [
             starting,
             objects.spawn(self._mark_ready_after_start(pod, starting)),
-            objects.spawn(self._follow_resizes(pod, member)),
         ]
         await objects.until(lambda: not (is_running(pod) and objects.is_live(pod) and container["image"] == image))
         for task in tasks:
@@ -171,70 +162,6 @@ class FakeNode:
         first_container_status(pod)["ready"] = is_running(pod)
         self._objects.touch(pod)
 
-    async def _follow_resizes(self, pod: KubeObject, member: str) -> None:
-        """Apply each change of a pod's CPU limit to its member, and report the new resources in the pod's status."""
-        container, status = pod["spec"]["containers"][0], first_container_status(pod)
-        while True:
-            await self._objects.until(lambda: container.get("resources", {}) != status["resources"])
-            resources = copy.deepcopy(container["resources"])
-            share = float(parse_quantity(dig(resources, "limits.cpu", "1")))
-            limit = Impose(member=member, condition=CpuLimit(share=share), layer="resize", lasting=FOREVER)
-            with contextlib.suppress(EnvironmentProblem):  # not every machine delegates cgroups
-                await self.backing.pull(limit if share < 1 else Lift(member=member, condition="limit-cpu", layer="resize"))
-            status["resources"] = resources
-            self._objects.touch(pod)
-
-    async def _run_pause_helper(self, helper: KubeObject) -> None:
-        """Simulate ``pause.sh``: freeze the target member, and resume it when the helper pod expires or is deleted."""
-        objects, container = self._objects, helper["spec"]["containers"][0]
-        *_, container_id, seconds = container["command"]
-        await asyncio.sleep(objects.behaviour.injects_after_s)
-        members = [
-            member
-            for member, pod in self.pods.items()
-            if first_container_status(pod).get("containerID", "").endswith(container_id)
-        ]
-        self._mark_started(helper, container["image"])
-        for member in members:
-            if int(seconds):
-                await self.backing.pull(Pause(member))
-                self.logs[helper["metadata"]["uid"]] = f"{FROZEN}\n"
-                await self._wait_while_running(helper, deadline=objects.now() + int(seconds))
-            if is_running(helper):
-                await self.backing.pull(Resume(member))
-        self._mark_terminated(helper, 0, message=THAWED)
-
-    async def _run_meter(self, meter: KubeObject) -> None:
-        """Simulate the helper pod that prints a member's cgroup counters.
-
-        The counters are derived from the member's CPU and memory limits and the fake cluster's configured demand.
-        """
-        objects, container = self._objects, meter["spec"]["containers"][0]
-        status = first_container_status(
-            next(pod for pod in self.pods.values() if fnmatch.fnmatch(pod["metadata"]["uid"], container["command"][-1]))
-        )
-        self._mark_started(meter, container["image"])
-        throttled = at_limit = 0
-        while is_running(meter) and objects.is_live(meter):
-            throttled += parse_quantity(dig(status, "resources.limits.cpu", "1E")) < parse_quantity(
-                objects.behaviour.cpu_demand
-            )
-            at_limit += parse_quantity(dig(status, "resources.limits.memory", "1E")) < parse_quantity(
-                objects.behaviour.memory_demand
-            )
-            group = status["containerID"].rpartition("/")[2]
-            self.logs[meter["metadata"]["uid"]] = (
-                f"{objects.now():.2f} {group}/cpu.stat:nr_throttled {throttled} {group}/memory.events.local:max {at_limit} "
-                f"{group}/memory.current:{parse_quantity(MEMORY_IN_USE)}\n"
-            )
-            await asyncio.sleep(0.05)
-
-    async def _wait_while_running(self, pod: KubeObject, *, deadline: float) -> None:
-        """Wait until the pod stops, the pod is deleted, or the cluster's clock reaches the deadline."""
-        await self._objects.until(
-            lambda: self._objects.now() >= deadline or not (is_running(pod) and self._objects.is_live(pod))
-        )
-
     def _mark_started(self, pod: KubeObject, image: str) -> None:
         """Record in a pod's status and events that a new container has started."""
         status = first_container_status(pod)
@@ -246,9 +173,6 @@ class FakeNode:
             resources=copy.deepcopy(pod["spec"]["containers"][0].get("resources", {})),
         )
         self._set_container_state(pod, {"running": {"startedAt": format_timestamp(self._objects.now())}})
-        if self._objects.is_live(pod):
-            event = {"involvedObject": {"name": name_of(pod)}, "type": "Normal", "reason": "Started", "message": image}
-            self._objects.create(EVENTS.new({"name": f"started-{next(self._numbers)}", **owned_by(pod)}, **event))
 
     def _mark_terminated(self, pod: KubeObject, code: int, **fields: str) -> None:
         if is_running(pod):

@@ -6,9 +6,10 @@ and keeps reporting ``AllInjected`` for a pod that was replaced.
 
 from __future__ import annotations
 
-import asyncio
 import math
 
+from fake_cluster.kubelet_and_controllers import FOREVER, PAUSE_IMAGE, FakeNode
+from fake_cluster.object_store import ObjectStore, owned_by
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     POD_NETWORKS,
     KubeObject,
@@ -16,8 +17,6 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     name_of,
     parse_timestamp,
 )
-from meshkit_chaos.environments.kinds.kubernetes.fake.kubelet_and_controllers import FOREVER, PAUSE_IMAGE, FakeNode
-from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, owned_by
 from meshkit_chaos.faults import LinkPolicy, Shape, Unshape
 from meshkit_chaos.slo import Duration, Ratio
 
@@ -36,7 +35,7 @@ def parse_link_policy(spec: KubeObject) -> LinkPolicy:
         duplicate=read_ratio("duplicate.duplicate"),
         corrupt=read_ratio("corrupt.corrupt"),
         reorder=read_ratio("delay.reorder.reorder"),
-        rate=8 * int(dig(spec, "bandwidth.rate", "0").removesuffix("bps")),
+        rate=int(dig(spec, "bandwidth.rate", "0").removesuffix("bit")),
     )
 
 
@@ -54,7 +53,6 @@ class FakeChaosMesh:
         pods = self._selected_pods(fault["spec"])
         fault["metadata"]["finalizers"] = ["chaos-mesh/records"]
         self._set_status(fault, Selected=bool(pods))
-        await asyncio.sleep(self._behaviour.injects_after_s)
         if pods and not self._has_ended(fault):
             inject = {"container-kill": self._inject_container_kill, "pod-failure": self._inject_pod_failure}.get(
                 fault["spec"]["action"], self._inject_network_fault
