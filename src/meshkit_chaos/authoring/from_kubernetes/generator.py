@@ -54,6 +54,7 @@ def generate_files(snapshot: Snapshot, *, pack: Pack | None, members: Sequence[s
         fitting = [name for name in find_fitting_packs([one for pod in pods for one in pod if server_of(one)]) if name in PACKS]
         draft.notes += (f"for ready-made scenarios, run `init` in another directory with --mesh {name}" for name in fitting)
     _set_time_limits(draft, [*chosen, *stores])
+    _slow_down_probes(draft)
     draft.notes += dict.fromkeys(_describe_workloads(chosen))
     draft.notes.append(f"the nodes must be able to pull {helper_image}, which injects the faults (--helper-image)")
     environment = _format_environment(draft, snapshot, members=chosen, stores=stores, helper_image=helper_image)
@@ -110,6 +111,14 @@ def _set_time_limits(draft: Draft, containers: Sequence[Container]) -> None:
     restarts = sum(one.replicas for one in containers) if draft.base else 1
     minutes = _MIN_TIMEOUT_MINUTES + math.ceil(restarts * (grace_s + ready_s) / 60)
     rewrite(draft, r"^(?=    steps:)", f"    timeout: {minutes}m\n")
+
+
+def _slow_down_probes(draft: Draft) -> None:
+    """Probe at most twice a second. A sample is unknown if the API server delays it by more than the probe's interval."""
+    rewrite(draft, r"^      every: (\d\d|[1-4]\d\d)ms\b.*\n", "")
+    rewrite(draft, r"^    probe:.*\n(?:      (?!every:).*\n)+(?!      )", r"\g<0>      every: 500ms\n")
+    rewrite(draft, r"within: \d{1,3}ms", "within: 1s")
+    draft.notes.append("probes go through the API server, so they run at most every 500ms, and no `within` is below 1s")
 
 
 def _describe_workloads(members: Sequence[Container]) -> Iterator[str]:
