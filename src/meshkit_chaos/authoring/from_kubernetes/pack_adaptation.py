@@ -35,6 +35,7 @@ def adapt_pack(draft: Draft, pack: Pack, *, members: Sequence[Container], snapsh
         _require_servers_and_sentinels(members)
         add_pack(draft, pack)
         _remove_first_write(draft)
+        _limit_redis_connections(draft)
     else:
         add_pack(draft, pack)
     _leave_out(draft, r"with: \{process:", "faults in Kubernetes act on all processes of a container")
@@ -66,6 +67,12 @@ def _remove_first_write(draft: Draft) -> None:
     """Remove the check for the key that a client writes after deployment. A probe that wrote the key would hide its loss."""
     rewrite(draft, r"^  kept:\n(?:    .*\n)+|^      - \{recover: kept,.*\n|, kept(?=[],])", "")
     draft.notes.append("the indicator `kept` is left out; the workload `numbers` finds lost writes in every scenario")
+
+
+def _limit_redis_connections(draft: Draft) -> None:
+    """Send fewer requests, because each one opens a port-forward. The probe that times a failover keeps its rate."""
+    rewrite(draft, r'^(?=    promql: .*probe="(watched|replicated)")', "      every: 2s\n")
+    rewrite(draft, r"^    model: set\n", r"\g<0>    every: 250ms\n")
 
 
 def _meshkit_ports(member: Container, snapshot: Snapshot) -> dict[str, int]:
