@@ -63,6 +63,7 @@ class _TimedResult(Struct, frozen=True, kw_only=True):
     least: float = 0
     most: float = 0
     stalled: float = 0
+    preparing: float = 0
     left: tuple[int, int] | None = None
     delay: str = ""
 
@@ -110,6 +111,8 @@ class Prober:
         self._running: dict[str, set[asyncio.Task[CheckResult]]] = {member: set() for member in self._members}
         self._pending: deque[_PendingRound] = deque()
         self._accelerated, self._last_duration, self._timed = False, 0, timed
+        self._preparation = 0
+        """The recent time to set up one round's connections, in ns. A faster rate would overload a port-forward's servers."""
         self._last_sent: dict[str, int] = {}
         self._series = {member: _probe_series_labels(probe.name, member) for member in self._members}
 
@@ -133,6 +136,7 @@ class Prober:
             self._probe.every.ns // _MAX_SPEEDUP,
             _MIN_INTERVAL_NS,
             self._last_duration,
+            self._preparation,
             self._probe.timeout.ns // _MAX_ACCELERATED_CHECKS,
         )
         self._ticker.set_extra_interval(interval if enabled and interval < self._probe.every.ns else None)
@@ -195,6 +199,7 @@ class Prober:
             least=stopwatch.counted,
             most=stopwatch.elapsed,
             stalled=stopwatch.stalled,
+            preparing=stopwatch.preparing,
             left=(sent_at, sent_at + round((stopwatch.stalled + stopwatch.relayed) * 1e9)),
             delay=stopwatch.cause if stopwatch.preparing or stopwatch.elapsed > stopwatch.counted else "",
         )
@@ -240,6 +245,7 @@ class Prober:
         self._last_duration = max(
             (round(timed.most * 1e9) for timed in known.values() if timed.result.ok), default=self._last_duration
         )
+        self._preparation = max(round(sum(timed.preparing for timed in results.values()) * 1e9), self._preparation // 2)
         self.set_accelerated(enabled=self._accelerated)
 
     def _build_samples(self, member: str, timed: _TimedResult, *, any_succeeded: bool) -> list[Sample]:

@@ -38,6 +38,8 @@ class ServiceConnector:
     def __init__(self, scope: ActionContext, launcher: HelperLauncher, forwarder: PortForwarder) -> None:
         self._scope, self._launcher, self._forwarder = scope, launcher, forwarder
         self._pod = ""
+        self._unused: list[Streams] = []
+        """Tunnels whose last request was rejected. Reusing them keeps an outage from flooding the API server."""
 
     async def start(self) -> None:
         """Start the client pod, and wait until it listens. Raises EnvironmentProblem."""
@@ -64,32 +66,44 @@ class ServiceConnector:
         self.register_probe()
         try:
             with pause_stopwatch(_CLIENT_POD):
-                reader, writer = await self._open()
+                streams = await self._open()
         except OSError as error:
             report_tool_failure(f"{_CLIENT_POD} failed: {error}")
             raise
-        writer.write(f"{service_name_of(host)} {port}\n".encode())
-        await _expect_empty_line((reader, writer), f"{host}:{port}")
-        return reader, writer
+        if problem := await _request(streams, f"{service_name_of(host)} {port}"):
+            self._unused.append(streams)
+            raise ConnectionRefusedError(f"{host}:{port}: {problem}")
+        return streams
 
     async def _open(self) -> Streams:
+        """Return a tunnel on which the client pod has just responded."""
         if not self._pod:
             raise ConnectionError("it runs only during a run with `.svc` in the address of a probe or workload")
-        streams = await self._forwarder.connect(self._scope.namespace, self._pod, SERVICE_CLIENT_PORT)
-        await _expect_empty_line(streams, f"pod {self._pod}")
+        namespace = self._scope.namespace
+        streams = (
+            self._unused.pop() if self._unused else await self._forwarder.connect(namespace, self._pod, SERVICE_CLIENT_PORT)
+        )
+        await _request(streams, "")
         return streams
 
     async def _ping(self) -> None:
-        (await self._open())[1].close()
+        self._unused.append(await self._open())
+
+    def close(self) -> None:
+        while self._unused:
+            self._unused.pop()[1].close()
 
 
-async def _expect_empty_line(streams: Streams, what: str) -> None:
-    """Read the client pod's confirmation. Otherwise close the connection, and raise OSError."""
-    line = b""
+async def _request(streams: Streams, line: str) -> str:
+    """Send a line to the client pod, and return its error or "". Without a response, close the tunnel and raise OSError."""
+    (reader, writer), response = streams, b""
     try:
-        line = await streams[0].readline()
+        writer.write(f"{line}\n".encode())
+        response = await reader.readline()
     finally:
-        if line != b"\n":
-            streams[1].close()
-    if line != b"\n":
-        raise ConnectionRefusedError(f"{what}: {line.decode(errors='replace').strip() or 'the connection was closed'}")
+        if not response:
+            writer.close()
+    if not response:
+        report_tool_failure(f"{_CLIENT_POD} closed the connection")
+        raise ConnectionResetError(f"{_CLIENT_POD} closed the connection")
+    return response.decode(errors="replace").strip()

@@ -1,7 +1,7 @@
 """Relays connections from a port-forward to the Services of one namespace. This runs in a pod, as real clients do.
 
-The arguments are the port, the namespace, and the idle seconds after which to exit. Each connection gets an empty line, sends
-``HOST PORT``, and gets another empty line or an error.
+The arguments are the port, the namespace, and the idle seconds after which to exit. A connection sends ``HOST PORT``, and gets
+an empty line once it is relayed. After any other line, which is an error, it may send another request.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ async def main() -> None:
     active = asyncio.Event()
 
     async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        active.set()
-        with contextlib.closing(writer):
-            writer.write(b"\n")
-            try:
-                if not (asked := re.fullmatch(rf"([\w.-]+\.{sys.argv[2]}\.svc) (\d+)\n", (await reader.readline()).decode())):
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            while line := await reader.readline():
+                active.set()
+                if not (asked := re.fullmatch(rf"([\w.-]+\.{sys.argv[2]}\.svc) (\d+)\n", line.decode())):
                     writer.write(f"it is not a Service in namespace {sys.argv[2]}\n".encode())
-                    return
-                far_reader, far_writer = await asyncio.open_connection(asked[1], int(asked[2]))
-            except OSError as error:
-                writer.write(f"{error}\n".encode())
-                return
-            writer.write(b"\n")
-            await asyncio.gather(copy(reader, far_writer, active), copy(far_reader, writer, active))
+                    continue
+                try:
+                    far_reader, far_writer = await asyncio.open_connection(asked[1], int(asked[2]))
+                except OSError as error:
+                    writer.write(f"{error}\n".encode())
+                    continue
+                writer.write(b"\n")
+                await asyncio.gather(copy(reader, far_writer, active), copy(far_reader, writer, active))
 
     server = await asyncio.start_server(relay, "127.0.0.1", int(sys.argv[1]))
     active.set()
