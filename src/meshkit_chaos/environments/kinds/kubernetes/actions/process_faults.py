@@ -64,6 +64,8 @@ class PodProcesses:
         self._scope, self._launcher = scope, launcher
         self._helpers: dict[str, _Helper] = {}
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._killed: set[str] = set()
+        """The containers whose helpers have died with them, even if the status of their pods does not show that yet."""
         self._users: dict[str, tuple[int, int]] = {}
         """The user and group of the processes of each image."""
 
@@ -158,6 +160,7 @@ class PodProcesses:
                 await hold()
             if survived:
                 raise EnvironmentProblem(f"{member} is too idle to be killed without ptrace", hint=helper.cannot_freeze.hint)
+        self._killed.add(pod.container_id)
         await helper.session.close()
 
     async def find_paused_members(self, pods: Mapping[str, MemberPod], notes: Mapping[str, str]) -> frozenset[str]:
@@ -184,7 +187,8 @@ class PodProcesses:
         The kernel resumes a container when its tracer exits, but only a new helper can resume it after a signal from the node.
         """
         namespace, name, container = record.helper
-        if container != NODE_HELPER and "running" not in container_state(pod.raw, container):
+        exited = container != NODE_HELPER and "running" not in container_state(pod.raw, container)
+        if exited or record.container_id in self._killed:
             return ""
         session = self._launcher.attach(namespace, name, container)
         if command == "thaw":

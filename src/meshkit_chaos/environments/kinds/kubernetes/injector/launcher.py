@@ -152,7 +152,7 @@ class HelperLauncher:
         for session in self._sessions.values():
             if session.silent_for_s > _SILENT_AFTER_S:
                 raise EnvironmentProblem(
-                    f"{session.label} did not respond for {_SILENT_AFTER_S} s, so its kubelet may be stalled"
+                    f"{session.label} did not respond for {_SILENT_AFTER_S} s, so its kubelet or the API server may be stalled"
                 )
 
     async def close(self) -> None:
