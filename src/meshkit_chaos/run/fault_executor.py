@@ -16,7 +16,7 @@ from typing import Final, Protocol
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.protocol import Environment, PlacesMembers, PreparesFaults, PullsTogether, ShapesTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
-from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, Shape, Start
+from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, ProcessHit, Shape, Start
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_call
@@ -510,6 +510,8 @@ class FaultExecutor:
             return
         await self._record_replaced_members(identities, one_process="hit-process" in injection.proof.fault.pulls)
         started = first_start or running  # further tries only waited for a slow member, which is part of its recovery
+        if isinstance(hit := injection.proof.condition, ProcessHit) and hit.act != "pause" and not was_down:
+            started.not_before, started.since = None, began  # so is the time that its supervisor takes
         self._emit(ev.RevertDone(node=node, running=started.since, starting=started.not_before), sync=True)
 
     def _record_start(self, node: str, running: int) -> None:

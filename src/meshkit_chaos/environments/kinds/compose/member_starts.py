@@ -41,6 +41,7 @@ class MemberStarter:
         and restarting the member later would be an outage that no scenario requested.
         """
         self.running_since.pop(name, None)
+        self.started_after.pop(name, None)
         await self.lifecycle.finish_stopping(name)
         async with self.addresses.in_address_order(name), contextlib.AsyncExitStack() as stack:
             earlier = self.addresses.addresses_of(name)
@@ -48,7 +49,8 @@ class MemberStarter:
             if was_down:
                 await stack.enter_async_context(self.addresses.reserved_for(name))
             async with self.links.enforced_while_starting(name):
-                self.started_after[name] = SystemClock().monotonic_ns()
+                if was_down:  # otherwise it is running, or Docker restarts it, and no time may be left out of its recovery
+                    self.started_after[name] = SystemClock().monotonic_ns()
                 await (create() if create is not None else self.lifecycle.start(name))
                 self.running_since[name] = SystemClock().monotonic_ns()
         await self.hooks.after_start(name)

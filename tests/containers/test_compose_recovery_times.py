@@ -1,4 +1,4 @@
-"""Faults on several containers at once, which the Engine starts one after another."""
+"""No part of a container's recovery time is left out because the tool was still busy with the revert."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 import pytest
 from lab_runs import Sandbox
 from private_docker_engine import PrivateEngine
-from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_scenario
+from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_project, write_scenario
 
 from meshkit_chaos.run_journal import events as ev
 
@@ -38,3 +38,16 @@ def test_a_slow_member_that_starts_first_prevents_a_pass(corner: Sandbox, engine
         assert run.record().last(ev.RunFinished)[1].outcome == "completed"
         states = [engine.inspect(f"staging-{name}-1")["State"] for name in "abc"]
         assert max(state["FinishedAt"] for state in states) < min(state["StartedAt"] for state in states)
+
+
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(("fault", "delay", "code"), [("kill", 10, 1), ("stop", 10, 1), ("kill", 0, 0), ("pause", 10, 0)])
+def test_the_delay_of_a_supervisor_counts_as_recovery_time(corner: Sandbox, fault: str, delay: int, code: int) -> None:
+    """The revert waits for the supervisor, but starts nothing itself."""
+    script = f"while :; do busybox httpd -f -p 8080 -h /etc; sleep {delay}; done"
+    member = json.dumps(json.loads(SLOW) | {"command": ["busybox", "sh", "-c", script]})
+    write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {member}}}")
+    step = f"{{fault: {fault}, target: {{count: 1}}, with: {{arguments: httpd}}, hold: 1s}}"
+    write_scenario(corner.folder, step, "{recover: answers, within: 4s, settle: 1s, disturbance: optional}")
+    run = corner.run("trial")
+    assert run.ended(within=180) == code, run.said()
