@@ -23,7 +23,7 @@ STEPS = {
     "restart": "{fault: restart, target: {share: 100%}}",
     "kill": "{fault: kill, target: {share: 100%}, hold: 1s}",
     "stop": "{fault: stop, target: {share: 100%}, hold: 1s}",
-    "separate steps": ", ".join(f"{{fault: kill, id: {name}, target: {{names: [{name}]}}}}" for name in "abc") + ", {wait: 1s}",
+    "separate steps": ", ".join(f"{{fault: kill, id: {name}, target: {{names: [{name}]}}}}" for name in "cba") + ", {wait: 1s}",
 }
 
 

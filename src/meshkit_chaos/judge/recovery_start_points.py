@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import assert_never
+from typing import Final, assert_never
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.indicator_series import effective_kind, sampling_interval, series_of
@@ -19,6 +19,8 @@ from meshkit_chaos.plan import injections_evaluated_by, step_of
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, phase_spans
 from meshkit_chaos.slo import Indicator, Objective
+
+_BACK_TO_BACK_NS: Final = 500 * 10**6
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -188,9 +190,7 @@ def _revert_origin(windows: Sequence[FaultWindow]) -> Origin | str:
         return f"{pending[0].node} was never reverted" + failed
     last = max(windows, key=lambda window: window.reverted or 0)
     name = f"{last.node} started the new process" if last.restarts and last.acted is not None else f"{last.node} was reverted"
-    # Reverts that overlap count as one, because the order in which the tool got to them must not decide the verdict.
-    requested, done = _revert_span(last)
-    together = [one for one in windows if one is last or (_revert_span(one)[0] < done and _revert_span(one)[1] > requested)]
+    together = _reverted_together(last, windows)
     begun = min(max(_revert_span(one)[0], one.starting or 0) for one in together)
     acknowledged = max(_revert_span(one)[1] for one in together)
     return Origin(
@@ -202,6 +202,21 @@ def _revert_origin(windows: Sequence[FaultWindow]) -> Origin | str:
         seqs=last.seqs,
         ready=last.reverted or 0,
     )
+
+
+def _reverted_together(last: FaultWindow, windows: Sequence[FaultWindow]) -> list[FaultWindow]:
+    """Return the faults whose reverts count as one with the ``last``, because the tool's order must not decide the verdict.
+
+    These overlap with it, or started a member directly before it.
+    """
+    (requested, done), together = _revert_span(last), [last]
+    for window in sorted((one for one in windows if one is not last), key=lambda one: -(one.reverted or 0)):
+        began, acted = _revert_span(window)
+        directly_before = last.intended < began and requested - (window.reverted or 0) < _BACK_TO_BACK_NS
+        if (began < done and acted > requested) or (window.starting is not None and not window.restarts and directly_before):
+            together.append(window)
+            requested = min(requested, began)
+    return together
 
 
 def _revert_span(window: FaultWindow) -> tuple[int, int]:
