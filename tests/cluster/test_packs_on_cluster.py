@@ -1,10 +1,12 @@
 """``init`` and the packs on a real cluster, with only the account from ``env rbac``.
 
 Use ``-s`` to see each verdict, and set MESHKIT_CHAOS_TEST_SCENARIOS to a regular expression to run only some scenarios.
+On a busy machine, MESHKIT_CHAOS_TEST_REACH=direct probes the pods without the API server, as a job in the cluster does.
 """
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -23,6 +25,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 MAIN = "chaos-scenarios.yaml"
 SELECTED = os.environ.get("MESHKIT_CHAOS_TEST_SCENARIOS", "")
+DIRECT = os.environ.get("MESHKIT_CHAOS_TEST_REACH") == "direct"
 FILES = {"etcd": ("", "-data", "-network"), "redis-sentinel": ("", "-network"), "meshkit": ("", "-fencing", "-network")}
 WEB = """
 apiVersion: apps/v1
@@ -77,7 +80,7 @@ def true_results(namespace: Namespace, samples: list[Sample], journal: Path, obj
 def check_scenario(namespace: Namespace, account: Path, file: Path, scenario: dict) -> tuple[bool, str]:
     """Run a scenario, and return whether its verdict agrees with the truth, and a description of both."""
     out = file.parent / scenario["id"]
-    with sampling(namespace) as samples:
+    with sampling(namespace) as samples, namespace.cluster.network() if DIRECT else contextlib.nullcontext():
         done = run_cli(file.parent, account, "run", out.name, "--file", file, "--out", out, "--allow-writes", "--seed=1")
     output, journal = done.stdout + done.stderr, next(out.rglob("journal.jsonl"), None)
     out.with_suffix(".log").write_text(output)
@@ -98,6 +101,9 @@ def check_scenario(namespace: Namespace, account: Path, file: Path, scenario: di
 
 def check_file(namespace: Namespace, file: Path, *, tag: str = "") -> None:
     document, wrong = yaml.safe_load(file.read_text()), []
+    if DIRECT:
+        environment = file.with_name("chaos-environment.yaml")
+        environment.write_text(f"{environment.read_text()}reach: direct\n")
     with least_privilege(namespace, file.parent, f"--file={file}", *([f"--tag={tag}"] if tag else [])) as account:
         for scenario in document["scenarios"]:
             if tag in {"", *scenario.get("tags", ())} and re.search(SELECTED, scenario["id"]):
