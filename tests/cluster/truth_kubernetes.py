@@ -28,6 +28,8 @@ REACHES = ("proxy", "direct", "port-forward")
 _PODS = ("node-1", "node-2", "node-0")
 """The pod of each of ``MEMBERS``. A StatefulSet numbers its pods from 0."""
 _PORT = 8000
+_INTERVAL_S = 0.4
+"""Also the timeout of probes. With less, hardly any run is decided while the cluster keeps the machine busy."""
 _ANCHORS = ("fault.intended", "fault.injected", "revert.intended", "revert.done")
 # Imports are slow on a busy machine, so a member also logs its start before them.
 _LOG_START = """import sys, time
@@ -50,7 +52,7 @@ class Stall(Trouble):
 
 
 def kubernetes_case_of(seed: int) -> Case:
-    """Return the case that local processes run for a seed, with stalls of 0.3 to 8 s in place of the stalled runner."""
+    """Return a slower version of a seed's local case, with stalls of 0.3 to 8 s in place of the stalled runner."""
     rng = Random(f"stalled cluster/{seed}")
     troubles = tuple(
         Stall(
@@ -61,7 +63,7 @@ def kubernetes_case_of(seed: int) -> Case:
         )
         for anchor in rng.sample(_ANCHORS, rng.choice([1, 1, 2]))
     )
-    return replace(case_of(seed, real=True), troubles=troubles, keep_alive=rng.random() < 0.5)
+    return replace(case_of(seed, real=True, real_interval=_INTERVAL_S), troubles=troubles, keep_alive=rng.random() < 0.5)
 
 
 def _with_pod_names(case: Case) -> Case:

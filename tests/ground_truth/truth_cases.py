@@ -142,14 +142,14 @@ def _with_units(value: Any, key: str = "") -> Any:
     return f"{round(value * 100)}%" if key == "allowed" else value
 
 
-def case_of(seed: int, *, real: bool = False, close_calls: bool = True) -> Case:
+def case_of(seed: int, *, real: bool = False, close_calls: bool = True, real_interval: float = 0.2) -> Case:
     """Generate the case for a seed.
 
-    With ``real``, it is short, and the only tool failure is a stall, which SIGSTOP can cause.
+    With ``real``, it is short, and the only tool failure is a stall, which SIGSTOP can cause. ``real_interval`` sets its pace.
     """
     rng = Random(f"case/{seed}")
     source: Source = rng.choice(["scrape", "probe"] if real else ["scrape", "probe", "probe", "prometheus"])
-    interval = 0.2 if real else rng.choice([0.1, 0.2, 0.2, 0.25, 0.5, 1.0])
+    interval = real_interval if real else rng.choice([0.1, 0.2, 0.2, 0.25, 0.5, 1.0])
     timeout = interval * (rng.choice([0.25, 0.5, 0.5, 1, 2]) if source == "probe" and not real else 1)
     latency = 0.02 if real else min(interval, timeout) * rng.choice([0.02, 0.02, 0.1, 0.4])
     if source == "probe" and not real and Random(f"slow/{seed}").random() < 0.1:  # several probes are always under way
