@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ sys.path.append(str(Path(__file__).parents[1] / "ground_truth"))
 from cluster_access import Namespace
 from test_truth_examples import case, fault, outage, within
 from truth_cases import Case
-from truth_kubernetes import REACHES, KubernetesDirector, Stall, kubernetes_case_of
+from truth_kubernetes import BACK, DOWN, REACHES, KubernetesDirector, Stall, kubernetes_case_of
 from truth_laws import Result, Tally
 from truth_real import run_case
 
@@ -44,7 +45,7 @@ LATE_STOP = case(
 LATE_START_REPORT = case(  # the member restarts slowly, and is ready by the time that the API shows its start
     [fault("restart")],
     within("recover", 1.5, **DEFAULTS),
-    **stall("api-server", "fault.intended", 8, 0.5),
+    **stall("api-server", BACK, 8),
     need="all",
     boot_time=3,
 )
@@ -53,8 +54,10 @@ SILENT_TUNNELS = case([fault("kill", hold=6)], STAY, **stall("kubelets", "fault.
 LATE_EXIT_REPORT = case(  # the outage is over before the pod's status shows the kill
     [fault("kill", hold=3)], STAY, outage(0, 0.5, 2), **stall("kubelet", "fault.injected", 5), interval=0.5, timeout=0.5
 )
+LATE_STOP_REPORT = replace(LATE_EXIT_REPORT, steps=(fault("stop", hold=3),), **stall("kubelet", DOWN, 5))
 EXAMPLES = {
     "late report of an exit": (LATE_EXIT_REPORT, "direct", NO_PASS),
+    "late report of a stop": (LATE_STOP_REPORT, "direct", NO_PASS),
     "late start": (LATE_START, "direct", {"pass"}),
     "late stop": (LATE_STOP, "proxy", NO_FAIL),
     "late report of a start": (LATE_START_REPORT, "direct", NO_PASS),

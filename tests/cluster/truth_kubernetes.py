@@ -25,6 +25,8 @@ from truth_oracle import Injection
 from truth_real import MEMBER_PROGRAM, Director
 
 REACHES = ("proxy", "direct", "port-forward")
+DOWN, BACK = "down", "back"
+"""Anchors that the journal lacks: the target's process has really stopped, or really runs again."""
 _PODS = ("node-1", "node-2", "node-0")
 """The pod of each of ``MEMBERS``. A StatefulSet numbers its pods from 0."""
 _PORT = 8000
@@ -39,7 +41,7 @@ with open(sys.argv[4] + "/heartbeats", "a") as log: log.write(f"{sys.argv[1]} st
 
 @dataclass(frozen=True, kw_only=True)
 class Stall(Trouble):
-    """A daemon stands still. ``delay`` counts from each journal event of the kind ``anchor``.
+    """A daemon stands still. ``delay`` counts from each event of the kind ``anchor``.
 
     ``kubelet`` is the kubelet of the latest fault's target, and ``kubelets`` are those of all nodes.
     """
@@ -173,8 +175,10 @@ class KubernetesDirector(Director):
         if effect.down == math.inf and process_status(effect.pid).get("State", "X")[0] in "tTZX":
             effect.down = time.monotonic()
             self.start_outages("injection", node)
+            self.react({"kind": DOWN}, effect.down)
         if effect.back == math.inf and float(self.logs[effect.member][-1][1]) > effect.down:
             effect.back = min(instant for instant in self._instants(effect.member) if instant > effect.down)
+            self.react({"kind": BACK}, effect.back)
         if effect.reverting and effect.back < math.inf and not effect.undone:
             effect.undone = True
             self.start_outages("undo", node)
