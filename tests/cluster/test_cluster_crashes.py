@@ -230,5 +230,5 @@ def test_the_watchdog_cleans_up_after_the_runner(namespace):
             send(pid, signal.SIGKILL)
         command.wait()
     eventually(lambda: has_exited(journal_pid(system, "watchdog.started")), what="the watchdog ends", within=120)
-    assert {"writer.changed", "run.finished"} <= event_times(system).keys()
+    assert {"writer.changed", "environment.verified"} <= event_times(system).keys()
     assert_restored(system)
