@@ -113,6 +113,7 @@ def check_file(namespace: Namespace, file: Path, *, tag: str = "") -> None:
     assert not wrong
 
 
+@pytest.mark.nightly
 def test_from_a_kubeconfig_to_a_true_verdict(namespace: Namespace, tmp_path: Path) -> None:
     """``init`` needs only read access, and etcd's smoke test gives the true verdict without an edit."""
     deploy_and_init(namespace, tmp_path, "etcd")

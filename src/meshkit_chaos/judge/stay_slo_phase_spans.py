@@ -14,6 +14,7 @@ from meshkit_chaos.judge.runner_stalls import covered_time
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, PhaseSpan, Record, phase_spans
 from meshkit_chaos.run_journal.gateway_outage_finder import find_slow_gateway_periods
+from meshkit_chaos.scenario.environment_kinds.registry import KINDS, kind_of
 from meshkit_chaos.slo import PhaseName
 
 
@@ -60,7 +61,7 @@ def _phases_without_stalls(record: Record, during: PhaseName | None) -> list[Pha
     short to be recorded can explain an action that took no longer than that.
     """
     stalls = [(event.since - ev.STALL_CHECK_NS, entry.t) for entry, event in record.of(ev.RunnerStalled)]
-    stalls += find_slow_gateway_periods(record)
+    stalls += [*find_slow_gateway_periods(record), *_unreported_exit_periods(record)]
     phases = list(phase_spans(record))
     for index, span in enumerate(phases[:-1]):
         if span.phase in {"inject", "revert"}:
@@ -70,6 +71,16 @@ def _phases_without_stalls(record: Record, during: PhaseName | None) -> list[Pha
             border = max(span.start + 1, span.end - stalled) if stalled else span.end
             phases[index], phases[index + 1] = replace(phases[index], end=border), replace(phases[index + 1], start=border)
     return phases
+
+
+def _unreported_exit_periods(record: Record) -> Iterator[tuple[int, int]]:
+    """Yield the periods in which a fault may have taken a member down before its environment reported that."""
+    if record.started is None or record.started.plan.environment.kind not in KINDS:
+        return
+    if kind_of(record.started.plan.environment).reports_exits_late:
+        for window in find_injections(record):
+            if window.fault in {"kill", "stop", "drain-node", "zone-outage"}:
+                yield window.intended, window.revert_intended or record.entries[-1].t
 
 
 def _merge_spans(spans: Iterable[PhaseSpan]) -> tuple[PhaseSpan, ...]:

@@ -44,6 +44,8 @@ class EnvironmentKind:
     """
     runs_workloads = False
     """Whether the driver's environments implement ``RunsWorkloads``."""
+    reports_exits_late = False
+    """Whether the exit of a member is reported after an unknown delay, so that a hold may begin before it is recorded."""
     places_members = False
     """Whether the driver's environments implement ``PlacesMembers``."""
     look_every_s = 0.5

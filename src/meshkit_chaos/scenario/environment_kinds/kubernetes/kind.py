@@ -45,6 +45,7 @@ class KubernetesKind(EnvironmentKind):
     outlives_boots = True
     runs_workloads = True
     places_members = True
+    reports_exits_late = True
     look_every_s = 1.0
     teardown_within = Duration(300 * 10**9)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+from collections import defaultdict
 from http import HTTPStatus
 from typing import Final
 
@@ -22,6 +23,8 @@ from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, repo
 
 DATA_CHANNEL: Final = b"\0"
 ERROR_CHANNEL: Final = b"\1"
+_MAX_OPENING: Final = 3
+"""The number of tunnels to one pod that are opened at a time, so that a slow API server gets no further load."""
 _CHUNK_BYTES: Final = 65536
 _POD_GONE_STATUSES: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND})
 _POD_GONE_MESSAGES: Final = ("sandbox", "not found", "not running")
@@ -37,6 +40,7 @@ class PortForwarder:
 
     def __init__(self, connection: ApiConnection) -> None:
         self._connection = connection
+        self._opening: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_OPENING))
         self._tunnels: set[asyncio.Task[None]] = set()
 
     async def connect(self, namespace: str, pod: str, port: int) -> Streams:
@@ -68,7 +72,8 @@ class PortForwarder:
     async def _upgrade(self, namespace: str, pod: str, port: int) -> ChannelSocket:
         target = f"{PODS.path(namespace, pod, 'portforward')}?ports={port}"
         try:
-            return await ChannelSocket.open(self._connection, target, what="a port-forward")
+            async with self._opening[pod]:
+                return await ChannelSocket.open(self._connection, target, what="a port-forward")
         except ApiRefusal as error:
             pod_is_gone = error.status in _POD_GONE_STATUSES or any(words in error.said for words in _POD_GONE_MESSAGES)
             raise (ConnectionRefusedError if pod_is_gone else _TunnelUnavailable)(error.message) from None
