@@ -53,9 +53,11 @@ def test_faults_catch_both_families_and_services(namespace):
             with injected(system, call):
                 assert [system.echoes("echo-0", *route) for route in routes] == [0] * 4
                 assert system.observe()[call.member].counts["fault"].dropped == 20
-        with injected(system, shape("echo-1", ("echo-0",), loss=Ratio(0.5))):
-            received = [system.echoes("echo-0", *route, packets=100) for route in routes[::2]]
-            assert all(25 < count < 75 for count in received)
+        for call in (shape(loss=Ratio(0.5)), shape("echo-1", ("echo-0",), loss=Ratio(0.5))):
+            with injected(system, call):
+                received = sum(system.echoes("echo-0", *route, packets=50) for route in routes)
+                assert 60 < received < 140
+                assert 200 <= system.observe()[call.member].counts["fault"].seen < 215  # with IPv6 neighbour discovery
         resolver = namespace.kubectl("exec", "echo-0", "--", "grep", "nameserver", "/etc/resolv.conf").split()[1]
         with injected(system, shape(cut=True, only="dns", port_of=("echo-0",))):
             assert not system.echoes("echo-0", resolver, 53, data=DNS_QUERY)

@@ -78,8 +78,8 @@ class LinkEndpoint:
     the environment file does not list. ``starting`` marks a container that is about to start, and has no rules of its own yet.
     ``discards`` is false if the container cannot have the queue that discards packets.
 
-    For a pod, ``service_ports`` are its ports behind Services, and ``shared_addresses`` belong to the Services that also lead
-    to other pods. ``docker_dns`` is false, because its name server is outside its own namespace.
+    For a pod, ``service_ports`` are its ports behind Services. ``service_addresses`` lead only to it, and ``shared_addresses``
+    also lead to other pods. ``docker_dns`` is false, because its name server is outside its own namespace.
     """
 
     addresses: tuple[str, ...]
@@ -89,6 +89,7 @@ class LinkEndpoint:
     starting: bool = False
     discards: bool = True
     service_ports: tuple[int, ...] = ()
+    service_addresses: tuple[str, ...] = ()
     shared_addresses: tuple[str, ...] = ()
     docker_dns: bool = True
 
@@ -263,7 +264,9 @@ def _build_link_table(
     """Return the table that applies ``action`` to a link: at the sender if it uses a queue, or else at the receiver."""
     rules = tuple(f"{packets} {action}" for packets in _build_packet_matches(layer.call.policy, *link, endpoints))
     hook, side, peer = (_EGRESS_HOOK, "daddr", link[1]) if queue else (_INGRESS_HOOK, "saddr", link[0])
-    return NftTable(layer=layer, hook=hook, side=side, addresses=endpoints[peer].addresses, rules=rules, queue=queue)
+    # A packet from a Service's address is a response, to which its sender has already applied the fault.
+    addresses = endpoints[peer].addresses + (endpoints[peer].service_addresses if queue else ())
+    return NftTable(layer=layer, hook=hook, side=side, addresses=addresses, rules=rules, queue=queue)
 
 
 def _build_drop_tables(

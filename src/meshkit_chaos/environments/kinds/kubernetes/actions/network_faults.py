@@ -186,7 +186,7 @@ class PodLinks:
         return list(merged.values())
 
     async def _find_endpoints(self, pods: Mapping[str, MemberPod], layers: Sequence[LinkLayer]) -> dict[str, LinkEndpoint]:
-        """Return the addresses at which each pod is reached. A Service for just one pod counts as an address of that pod."""
+        """Return the addresses at which each pod is reached, directly and through Services."""
         mesh, services = self._scope.mesh, await self._scope.api.items(SERVICES.path(self._scope.namespace))
         selecting = {slot: services_of(pod.raw, services) for slot, pod in pods.items()}
         virtual = {slot: [address for one in found for address in cluster_addresses(one)] for slot, found in selecting.items()}
@@ -195,7 +195,8 @@ class PodLinks:
         for slot in dict.fromkeys(map(mesh.slot_of, self._ports)):
             pod, own = pods.get(slot, MemberPod({}, "")), virtual.get(slot, [])
             endpoints[slot] = LinkEndpoint(
-                addresses=(*pod.addresses, *(address for address in own if uses[address] == 1)),
+                addresses=pod.addresses,
+                service_addresses=tuple(address for address in own if uses[address] == 1),
                 shared_addresses=tuple(address for address in own if uses[address] > 1),
                 service_ports=target_ports(pod.raw, selecting.get(slot, ())),
                 ports={
