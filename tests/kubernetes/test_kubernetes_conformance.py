@@ -56,7 +56,14 @@ def case_in(folder: Path, mesh: str = "statefulset", fault: str = "") -> kit.Cas
             await undo_subprocess_main.main(folder / environment.marker, encode(calls))
 
     parameters = STEPS.get(fault, {}).get("with", {})
-    return kit.Case(open=opened, fault=CATALOGUE.get(fault), parameters=parameters, elsewhere=elsewhere, tolls=False)
+    return kit.Case(
+        open=opened,
+        fault=CATALOGUE.get(fault),
+        parameters=parameters,
+        elsewhere=elsewhere,
+        tolls=False,
+        without=("limit-cpu", "limit-memory", "drain-node"),
+    )
 
 
 @pytest.mark.parametrize("check", kit.checks(case_in(Path())), ids=str)

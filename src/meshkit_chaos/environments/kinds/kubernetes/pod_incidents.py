@@ -24,6 +24,7 @@ class PodIncidents:
         self._explained: set[str] = set()
         """The ids of containers and pods whose end needs no report, or has had one."""
         self._own_exits: set[str] = set()
+        self._crashes: set[str] = set()
         self._places: dict[str, MemberPod] = {}
 
     def note(self, where: str, message: str) -> None:
@@ -71,8 +72,11 @@ class PodIncidents:
             exits = [end for end in _exits(status) if end.get("containerID", "") not in self._own_exits]
             for end in (end for end in exits if end.get("containerID", "") not in self._explained):
                 self._explained.add(end.get("containerID", ""))
+                self._crashes.add(end.get("containerID", ""))
                 self.note(where, f"it exited with code {end['exitCode']} ({end.get('reason')})")
-            if exits and dig(status, "state.waiting.reason") == "CrashLoopBackOff":
+            # The kubelet can take ten seconds to report a back-off, which follows a second exit in a row.
+            crashed_twice = len(exits) > 1 and exits[0].get("containerID") in self._crashes
+            if crashed_twice or (exits and dig(status, "state.waiting.reason") == "CrashLoopBackOff"):
                 self.note(where, "the kubelet delayed its restart (CrashLoopBackOff)")
 
     async def _watch_events(self) -> None:
