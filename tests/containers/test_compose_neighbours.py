@@ -7,8 +7,19 @@ import contextlib
 from pathlib import Path
 
 import pytest
+from lab_runs import Sandbox
 from private_docker_engine import PrivateEngine
-from small_compose_project import MESH, SERVER, deployed, request_for, write_project
+from small_compose_project import (
+    MESH,
+    SERVER,
+    deployed,
+    mesh_of,
+    request_for,
+    running_project,
+    shell_service,
+    write_project,
+    write_scenario,
+)
 
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.errors import CannotRun
@@ -79,3 +90,22 @@ def test_conflicts_with_other_containers_are_detected(
 
 async def _prepare_and_close(request) -> None:
     await (await DRIVER.prepare(request)).close()
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("engine")
+def test_requests_to_a_port_that_only_the_teams_stack_publishes_are_rejected(corner: Sandbox) -> None:
+    """The port may come from an override file. A container of another project only causes a warning."""
+    text = "name: %s\nservices: {a: %s}"
+    with running_project(corner.folder, mesh_of("[a]"), text % ("staging", shell_service("true", "ports: ['80:8080']"))):
+        for project, check, code in (
+            ("staging", "tcp: {address: 'localhost:80'}", 2),
+            ("staging", "http: {url: 'http://127.0.0.1/hostname'}", 2),
+            ("staging", "http: {url: 'http://[::1]:80?a=b'}", 2),
+            ("other", "http: {url: 'http://localhost'}", 0),
+        ):
+            (corner.folder / "compose.yaml").write_text(text % (project, shell_service("true")))
+            step, more = "{fault: kill, target: {count: 1}, hold: 2s}", f"  served: {{probe: {{{check}}}}}"
+            write_scenario(corner.folder, step, "{stay: served, during: hold}", more=more)
+            result, output, warnings = corner.command("plan")
+            assert (result, "the container staging-a-1" in output + warnings) == (code, True), output + warnings

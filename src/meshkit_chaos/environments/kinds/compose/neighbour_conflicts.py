@@ -18,6 +18,7 @@ from meshkit_chaos.environments.command_allowlist import CommandUse
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names, replica_count
 from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, Container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.host_addresses import is_this_machine
 from meshkit_chaos.environments.kinds.compose.mounted_text_files import read_text_files
 from meshkit_chaos.errors import EnvironmentProblem
 
@@ -58,12 +59,7 @@ def find_port_conflicts(
     needed: Mapping[int, str], running: Sequence[Container], *, local: bool
 ) -> Iterator[EnvironmentProblem]:
     """Yield a problem if a host port that a run needs is in use. ``needed`` has the reason for each port."""
-    owners = {
-        int(binding["HostPort"]): container
-        for container in running
-        for bindings in (container.facts["NetworkSettings"]["Ports"] or {}).values()
-        for binding in bindings or ()
-    }
+    owners = _port_owners(running)
     for port, reason in sorted(needed.items()):
         if (owner := owners.get(port)) is not None or (local and _is_listening(port)):
             user, alternative = (f"the container {owner.name}", _test_in_place(owner.labels)) if owner else ("a program", "")
@@ -73,6 +69,37 @@ def find_port_conflicts(
                 hint=f"stop it, or add a compose file in which services reach each other only by name{alternative}",
             )
             return
+
+
+def _port_owners(running: Sequence[Container]) -> dict[int, Container]:
+    return {
+        int(binding["HostPort"]): container
+        for container in running
+        for bindings in (container.facts["NetworkSettings"]["Ports"] or {}).values()
+        for binding in bindings or ()
+    }
+
+
+def find_outside_requests(
+    addresses: Iterable[tuple[str, str]], running: Sequence[Container], *, published: Collection[int]
+) -> dict[str, Container]:
+    """Return the containers that requests to this machine would reach, because the run's files do not publish their port."""
+    owners = {str(port): owner for port, owner in _port_owners(running).items() if port not in published}
+    return {
+        f"{host}:{port}": owners[port]
+        for host, port in addresses
+        if port in owners and "${" not in host and is_this_machine(host)
+    }
+
+
+def reject_requests_to_stack(outside: Mapping[str, Container], project: str) -> Iterator[EnvironmentProblem]:
+    """Yield a problem for each request that would reach the team's own copy of the project."""
+    for address, owner in outside.items():
+        if owner.labels.get(PROJECT_LABEL) == project:
+            yield EnvironmentProblem(
+                f"requests to {address} would reach the container {owner.name} of your own stack, and not the run's copy",
+                hint="use the service's name and its port in the container, or add the file or profile that publishes the port",
+            )
 
 
 def _is_listening(port: int) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from meshkit_chaos.environments.command_allowlist import environment_commands, scenario_commands
+from meshkit_chaos.environments.configured_requests import address_of, network_checks
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names, parse_duration
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.container_processes import describe_shared_processes
@@ -21,9 +22,11 @@ from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     find_command_conflicts,
     find_host_name_conflicts,
     find_network_conflicts,
+    find_outside_requests,
     find_port_conflicts,
     find_saved_addresses,
     list_running_containers,
+    reject_requests_to_stack,
 )
 from meshkit_chaos.environments.kinds.compose.network_faults import describe_shared_network
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
@@ -81,7 +84,10 @@ async def survey_project(
 
     scenarios = [plan.scenario for plan in plans]
     commands = (*environment_commands(state.description, used_by=scenarios or None), *scenario_commands(scenarios))
+    addresses = (address_of(check, state.description) for check in network_checks(state.description, scenarios))
+    outside = find_outside_requests(addresses, running if local else (), published=published)
     problems = [
+        *reject_requests_to_stack(outside, original["name"]),
         *(
             EnvironmentProblem(f"the external volume {name} does not exist", hint=f"run `docker volume create {name}`")
             for name, volume in volumes.items()
@@ -97,6 +103,7 @@ async def survey_project(
     warnings = [
         *(place.describe(running) for place in places if place.why_not_copied),
         *describe_outside_references(isolated),
+        *(f"requests to {address} reach the container {one.name}, outside the project" for address, one in outside.items()),
         *(f"{reason}, which is outside the project" for port, reason in used.items() if port not in needed),
         *(
             f"a run replaces the image {image}, because another Dockerfile needs that name"

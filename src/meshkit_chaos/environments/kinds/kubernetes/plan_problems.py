@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
 from typing import Final
 
+from meshkit_chaos.environments.configured_requests import host_of, network_checks
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import ONE_QUEUE_PER_LINK
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
@@ -18,7 +19,7 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     build_process_helper,
 )
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import HELD_SUFFIX, MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed, host_of, network_checks
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
 from meshkit_chaos.environments.kinds.kubernetes.service_routes import services_of
 from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import QDISCS_BY_FAULT

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from meshkit_chaos.environments.configured_requests import host_of, network_checks
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import vary_resources
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import BUDGETS, PODS, SERVICES, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, format_label_selector
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
-from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import host_of, network_checks
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import Plan

@@ -5,11 +5,11 @@ The generated roles and the preflight check use the same table.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
+from meshkit_chaos.environments.configured_requests import host_of, network_checks
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     BUDGETS,
     LEASES,
@@ -23,8 +23,8 @@ from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan.step_compiler import fault_steps
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
-from meshkit_chaos.scenario.model import CheckPrerequisite, Scenario
-from meshkit_chaos.slo import Check, HttpCheck, TcpCheck
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import HttpCheck, TcpCheck
 
 
 class ClusterNeed(Enum):
@@ -180,24 +180,6 @@ def find_cluster_needs(
     return [need for need in ClusterNeed if need in found]
 
 
-def network_checks(description: EnvironmentDescription, scenarios: Iterable[Scenario]) -> list[HttpCheck | TcpCheck]:
-    """Return the HTTP and TCP requests of an environment, and of the scenarios' probes, prerequisites and workloads."""
-    checks: list[object] = list(_environment_checks(description))
-    for scenario in scenarios:
-        checks += [indicator.probe.check for indicator in scenario.indicators if indicator.probe]
-        checks += [one.check for one in scenario.prerequisites if isinstance(one, CheckPrerequisite)]
-        checks += [request.check for workload in scenario.workloads for request in workload.requests.values()]
-    return [check for check in checks if isinstance(check, HttpCheck | TcpCheck)]
-
-
-def host_of(check: HttpCheck | TcpCheck, description: EnvironmentDescription) -> str:
-    """Return the host of a request, with only the environment's variables filled in."""
-    address = check.url if isinstance(check, HttpCheck) else check.address
-    for name, value in description.vars.items():
-        address = address.replace(f"${{var.{name}}}", value)
-    return re.split("[:/]", address.split("://", 1)[-1])[0]
-
-
 def _needs_of_faults(scenario: Scenario, mesh: KubernetesSettings) -> Iterator[ClusterNeed]:
     """Yield the Kubernetes capabilities, such as eviction or pod resizing, that a scenario's faults need."""
     for step in fault_steps(scenario.steps):
@@ -215,18 +197,6 @@ def _needs_of_faults(scenario: Scenario, mesh: KubernetesSettings) -> Iterator[C
             yield ClusterNeed.HOLD
         if not fault.momentary:
             yield ClusterNeed.SCALING if mesh.stop_by == "scaling" else ClusterNeed.HOLD
-
-
-def _environment_checks(description: EnvironmentDescription) -> Iterator[Check | None]:
-    """Yield the checks in an environment file: for roles, readiness, draining, named actions and metrics."""
-    yield from description.roles.values()
-    yield from (
-        settings.check for settings in (description.ready, description.drain, *description.named_levers.values()) if settings
-    )
-    if description.drain is not None:
-        yield description.drain.until
-    if description.metrics is not None and description.metrics.url:
-        yield HttpCheck(url=description.metrics.url)
 
 
 def _need_of_check(check: HttpCheck | TcpCheck, description: EnvironmentDescription, mesh: KubernetesSettings) -> ClusterNeed:
