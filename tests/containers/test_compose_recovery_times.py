@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
-from lab_runs import Sandbox
-from private_docker_engine import PrivateEngine
+from lab_runs import Sandbox, wait_for
+from private_docker_engine import PrivateEngine, run_checked
 from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_project, write_scenario
 
 from meshkit_chaos.run_journal import events as ev
@@ -51,3 +51,18 @@ def test_the_delay_of_a_supervisor_counts_as_recovery_time(corner: Sandbox, faul
     write_scenario(corner.folder, step, "{recover: answers, within: 4s, settle: 1s, disturbance: optional}")
     run = corner.run("trial")
     assert run.ended(within=180) == code, run.said()
+
+
+def test_an_oom_kill_with_a_quick_restart_shows_that_the_limit_was_reached(corner: Sandbox, engine: PrivateEngine) -> None:
+    """The member needs the memory only once, and the restart resets its counters."""
+    script = "until rm /etc/grow; do sleep 0.2; done; exec dd if=/dev/zero of=/dev/null bs=200M count=1"
+    with running_project(
+        corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {shell_service(script, 'restart: always')}}}"
+    ):
+        step = "{fault: memory-pressure, target: {count: 1}, with: {left: 24mb}, hold: 8s}"
+        write_scenario(corner.folder, step, "{recover: answers, within: 4s, settle: 1s, disturbance: optional}")
+        run = corner.run("trial")
+        wait_for(lambda: engine.inspect("staging-a-1")["HostConfig"]["Memory"], within=90, what="the limit is set")
+        run_checked("docker", "exec", "--detach", "staging-a-1", "busybox", "touch", "/etc/grow")
+        assert run.ended(within=180) == 0, run.said()
+        assert engine.inspect("staging-a-1")["RestartCount"] == 1

@@ -46,8 +46,10 @@ class _Incidents:
 class IncidentWatcher:
     """Watches all containers of a project. An exit that follows a fault's signal is no incident."""
 
-    def __init__(self, containers: ProjectContainers, *, on_one_off: Callable[[str], None]) -> None:
-        self._containers, self._on_one_off = containers, on_one_off
+    def __init__(
+        self, containers: ProjectContainers, *, on_one_off: Callable[[str], None], on_oom: Callable[[str], None]
+    ) -> None:
+        self._containers, self._on_one_off, self._on_oom = containers, on_one_off, on_oom
         self._incidents: defaultdict[str, _Incidents] = defaultdict(_Incidents)
         self._names: dict[str, str] = {}
         self._remarks: set[tuple[str, str]] = set()
@@ -90,6 +92,7 @@ class IncidentWatcher:
         match event["Action"]:
             case "oom":
                 incidents.oom_kills += 1
+                self._on_oom(name)
             case "die":
                 incidents.signalled = name in self._expected
                 self._expected.discard(name)

@@ -140,7 +140,8 @@ class ComposeEnvironment:
         ports, image = {name: ports_of(spec) for name, spec in self._specs.items()}, self._settings.helper_image
         self._addresses = AddressBook(containers, folder, image)
         self._links = ContainerLinks(containers, ports, self._addresses, folder=folder, image=image)
-        self._incidents = IncidentWatcher(containers, on_one_off=self._links.note_one_off)
+        self._limits = ContainerLimits(containers, folder, image)
+        self._incidents = IncidentWatcher(containers, on_one_off=self._links.note_one_off, on_oom=self._limits.note_oom_kill)
         self._starter = MemberStarter(
             containers=containers,
             lifecycle=self._lifecycle,
@@ -153,7 +154,6 @@ class ComposeEnvironment:
         helpers = HelperContainers(containers, image, PROCESS_SIGNALS)
         self._processes = {name: ContainerProcessTable(name, containers, helpers, self._lifecycle) for name in self._specs}
         self._workload_access: ClientAccess | None = None
-        self._limits = ContainerLimits(containers, folder, image)
         self._actions = MemberActions(folder, description, dict, self, process_table=self._processes.__getitem__)
 
     def capabilities(self) -> Capabilities:

@@ -60,6 +60,11 @@ class ContainerLimits:
         self._undo_records = UndoRecords(folder / "limits", _LimitLayer)
         self._meters: dict[str, asyncio.Task[None]] = {}
         self._usage: dict[tuple[str, ConditionName], tuple[ResourceUsage, ResourceUsage]] = {}
+        self._killed: set[tuple[str, ConditionName]] = set()
+
+    def note_oom_kill(self, member: str) -> None:
+        """Record that a member reached its memory limit. A quick restart resets the counters that would show that."""
+        self._killed.add((member, "limit-memory"))
 
     async def impose(self, member: str, layer: str, condition: Condition) -> None:
         """Apply a CPU or memory limit to a member's container, and start measuring the member's usage.
@@ -75,6 +80,7 @@ class ContainerLimits:
             layer_key(member, layer),
             _LimitLayer(member=member, name=layer, lever=lever, limit=limit, before=before, container=container.id),
         )
+        self._killed.discard((member, lever))
         changed = await self._apply_strictest(member, lever)
         if lever == "limit-cpu":
             self._containers.throttled[container.id] = Container(
@@ -94,6 +100,7 @@ class ContainerLimits:
         await self._apply_strictest(member, lever, without=layer)
         self._undo_records.delete(layer_key(member, layer))
         self._usage.pop((member, lever), None)  # usage under this layer proves nothing about the others
+        self._killed.discard((member, lever))
 
     def seen(self, member: str, container: Container) -> dict[str, Reading]:
         """Return the measured effect of each CPU or memory limit on a member's container, by the id of its fault.
@@ -107,6 +114,8 @@ class ContainerLimits:
             limit = resource.limit(container.facts["HostConfig"])
             layers = [layer.name for layer in self._layers(member) if layer.lever == lever]
             figures = resource.measure(limit, first, last) | {Figure.PROCESSES_OUTSIDE: float(not limit)}
+            if (member, lever) in self._killed:
+                figures[Figure.LIMIT_HITS] = max(1.0, figures[Figure.LIMIT_HITS])
             unmeasured = _NO_STATISTICS if lever == "limit-cpu" and first.at == last.at else ""
             readings |= dict.fromkeys(layers, Reading.of(lever, figures, unmeasured=unmeasured))
             if limit and not layers:
